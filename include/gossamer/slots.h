@@ -48,6 +48,7 @@ _Static_assert(sizeof(struct slot) == 64, "a slot is one cache line");
 struct latency_record {
     _Atomic uint64_t at_ms;             /* of the last sample */
     _Atomic float weight;               /* about how many samples the averages cover */
+    _Atomic float age_ms;               /* the mean age of those samples, at at_ms */
     _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
 };
 
@@ -61,6 +62,8 @@ struct slot_evidence {
      * that last counted as a fault (proxy/exchange/hang.h); 0: never. */
     _Atomic uint64_t answered_ms, timed_out_ms, hung_ms;
     _Atomic uint64_t hung_key; /* the consistent hash of that request; 0: it had none */
+    /* Until then, a burst may use the endpoint beside its trial; see balance_share_burst(). */
+    _Atomic uint64_t burst_until_ms;
     /* When the last pause ends that the endpoint has asked for with Retry-After. */
     _Atomic uint64_t cooling_until_ms;
     /* Until when requests fail at once if the endpoint is unreachable (proxy/upstream/reach.c). */

@@ -536,6 +536,70 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
     return e;
 }
 
+/* ---- a burst after an ejection ---- */
+
+#define BURST_CALLS 4 /* so many requests in flight at an endpoint may be a part of a burst */
+#define BURST_MS 2000 /* about how long a client takes to start all calls of one */
+#define OVERDUE_MS 5000
+
+static bool
+is_overdue(const struct worker *w, uint64_t ejection)
+{
+    return w->loop->now_ms >= ejection_until_ms(ejection) + OVERDUE_MS;
+}
+
+/* A trial that begins long after it was due shows that calls are rare. If the endpoint still fails,
+ * the trial's error soon ends the burst's use of it. But a hang would cost the endpoint's whole
+ * share of each burst, so we risk that only once. */
+static void
+on_trial(struct worker *w, const struct endpoint *e, const struct outlier_trial *trial)
+{
+    struct slot_evidence *evidence = worker_endpoint(w, e)->evidence;
+    uint64_t last_ms = evidence->burst_until_ms;
+    bool still_hangs =
+        evidence->answered_ms < last_ms && evidence->timed_out_ms + BURST_MS > last_ms;
+
+    if (is_overdue(w, trial->before) && !still_hangs)
+        evidence->burst_until_ms = w->loop->now_ms + BURST_MS;
+}
+
+static bool
+takes_burst(struct worker *w, const struct endpoint *e, const struct tried *tried)
+{
+    const struct slot *slot = worker_slot(w, e);
+
+    if (!(slot->ejection & EJECTION_TRIED) || slot_is_unreachable(slot) || tried_has(tried, e))
+        return false;
+    return w->loop->now_ms < worker_endpoint(w, e)->evidence->burst_until_ms &&
+           cooling_until_ms(w, e, tried->head) == 0;
+}
+
+const struct endpoint *
+balance_share_burst(struct worker *w, const struct subset *s, const struct endpoint *picked,
+                    const struct tried *tried, struct outlier_trial *trial)
+{
+    uint64_t active = worker_active(w, picked);
+    const struct endpoint *const *group;
+    uint32_t count;
+
+    if (trial->token != 0)
+        on_trial(w, picked, trial);
+    if (trial->token != 0 || active < BURST_CALLS || s->count > COMPARED_MAX || is_quick(w, picked))
+        return picked;
+    group = pick_group_of(s, picked, &count);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct endpoint *e = group[i];
+
+        if ((uint64_t)worker_active(w, e) * picked->weight >= active * e->weight)
+            continue;
+        if (is_overdue(w, worker_slot(w, e)->ejection) && start_trial(w, s, e, tried, trial))
+            on_trial(w, e, trial);
+        if (trial->token != 0 || takes_burst(w, e, tried))
+            return e;
+    }
+    return picked;
+}
+
 /* ---- results ---- */
 
 static void

@@ -94,6 +94,14 @@ balance_is_due(const struct worker *w, const struct endpoint *e, const struct tr
  * subset is empty. trial: set if the endpoint is ejected and this request tests it. */
 const struct endpoint *balance_pick(struct worker *w, const struct subset *s,
                                     const struct tried *tried, struct outlier_trial *trial);
+/* Suppose that an ejection has expired minutes ago, and the next calls are a burst. Its trial takes
+ * as long as any call, so the other endpoints would get all the rest. This returns such an endpoint
+ * instead of `picked` if it has fewer requests in flight, and may start its trial. Call it for a
+ * first attempt that could go anywhere. A large subset does not miss one endpoint, and is
+ * skipped. */
+const struct endpoint *balance_share_burst(struct worker *w, const struct subset *s,
+                                           const struct endpoint *picked, const struct tried *tried,
+                                           struct outlier_trial *trial);
 /* Returns the better one of two endpoints. Pass them in the order in which they were drawn. */
 const struct endpoint *balance_better(struct worker *w, const struct subset *s,
                                       const struct endpoint *first, const struct endpoint *other);

@@ -8,6 +8,7 @@
 #define SAMPLES_MIN 3     /* fewer prove nothing */
 #define SAMPLES_MAX 32    /* the averages cover about this many */
 #define FADE_MS 3600000.0 /* the time constant with which the samples lose their weight */
+#define TRUSTED_MS 60000  /* samples are trusted for at least this long; see is_stale() */
 #define OFFSET_NS 2e6     /* added to each latency, so that a hop in the network counts little */
 #define ASSUMED_SAMPLES 2 /* a few samples may agree by chance, so add some with a variance of 1 */
 #define DEVIATIONS 2      /* so many standard errors of a difference are put down to chance */
@@ -24,6 +25,20 @@ weight_of(const struct latency_record *r, uint64_t now_ms)
     return now_ms < at_ms + 1000 ? r->weight : r->weight * exp(-(double)(now_ms - at_ms) / FADE_MS);
 }
 
+static double
+quiet_ms(const struct latency_record *r, uint64_t now_ms)
+{
+    return fmax((double)now_ms - (double)r->at_ms, 0);
+}
+
+/* Samples are trusted for about as long as it took to collect them. An instance that was slow for
+ * half a minute may well be fine two minutes later, but hardly one that has been so for an hour. */
+static bool
+is_stale(const struct latency_record *r, uint64_t now_ms)
+{
+    return quiet_ms(r, now_ms) > fmax(2 * r->age_ms, TRUSTED_MS);
+}
+
 void
 latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms)
 {
@@ -35,6 +50,7 @@ latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms)
     r->mean = (float)(mean + step);
     r->last = (float)sample;
     r->weight = (float)weight;
+    r->age_ms = (float)((1 - 1 / weight) * (r->age_ms + quiet_ms(r, now_ms)));
     r->at_ms = now_ms;
 }
 
@@ -62,7 +78,7 @@ proven_ratio(const struct latency_record *slow, const struct latency_record *fas
         return 1;
     slow_weight = weight_of(slow, now_ms);
     fast_weight = weight_of(fast, now_ms);
-    if (slow_weight < SAMPLES_MIN || fast_weight < SAMPLES_MIN)
+    if (slow_weight < SAMPLES_MIN || fast_weight < SAMPLES_MIN || is_stale(slow, now_ms))
         return 1;
     error = sqrt(squared_error(slow, slow_weight) + squared_error(fast, fast_weight));
     return fmin(exp(fmax(difference - DEVIATIONS * error, 0)), RATIO_MAX);

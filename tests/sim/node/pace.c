@@ -173,6 +173,16 @@ a_slower_instance_gets_less(struct mesh *m)
     expect_even_burst(m, 15, POST());
 }
 
+static void
+a_slow_spell_is_forgotten(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "late:10000", "late:2000");
+    trickle(m, 45, SECOND, POST());
+    mesh_run(m, 115 * SECOND);
+    expect_even_burst(m, 20, POST(.how = "late:1000"));
+}
+
 /* ---- ejection ---- */
 
 #define OTHER_CLIENT .fields = "user-agent: other\r\n"
@@ -318,6 +328,22 @@ a_trial_of_minutes_readmits(struct mesh *m)
     set_moods(m, "late:120000", "late:120000");
     trickle(m, 180, SECOND, POST());
     expect(m, !is_ejected(m));
+}
+
+/* In the second round, the instance hangs. Once a trial has shown that, it gets only trials. */
+static void
+a_burst_awaits_no_trial(struct mesh *m)
+{
+    eject(m);
+    mesh_run(m, 110 * SECOND);
+    expect_even_burst(m, 20, POST(.how = "late:5000"));
+    eject(m);
+    set_moods(m, "hang", "late:5000");
+    for (int i = 0; i < 2; i++) {
+        mesh_run(m, 200 * SECOND);
+        burst(m, 60, POST(.leaves_ms = 20000));
+    }
+    expect(m, m->instances[0].asked <= 1);
 }
 
 /* Five nodes together make one call in ten seconds. */
@@ -511,6 +537,7 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_fan_out_is_even, ANYWHERE, .instances = 3),
     SCENARIO(calls_of_other_nodes_skew_nothing, ONLY_THERE),
     SCENARIO(a_slower_instance_gets_less, ONLY_HERE),
+    SCENARIO(a_slow_spell_is_forgotten, ONLY_HERE, .instances = 3),
     SCENARIO(a_timeout_steers_its_caller, ANYWHERE),
     SCENARIO(a_hang_is_ejected, ANYWHERE),
     SCENARIO(a_hang_after_the_headers_is_ejected, ANYWHERE),
@@ -520,6 +547,7 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(an_abandoned_trial_is_not_repeated, ONLY_THERE),
     SCENARIO(trials_take_a_normal_share, ONLY_THERE),
     SCENARIO(a_trial_of_minutes_readmits, ONLY_THERE),
+    SCENARIO(a_burst_awaits_no_trial, ONLY_HERE, .instances = 3),
     SCENARIO(rare_failures_are_shared, ONLY_EVERYWHERE, .nodes = 5, .instances = 3),
     SCENARIO(a_retry_prefers_what_works, ANYWHERE),
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
