@@ -19,16 +19,20 @@
  * that it would lose. That is what bid_cost() accepts, if a GPU reads 20,000 tokens a second. */
 #define PATIENCE_MS_PER_BLOCK 150
 #define PATIENCE_MAX_MS 30000
+#define SKIPPED_ROUNDS_MAX 4
+#define REFUSALS_MAX 6 /* so a waiting request avoids an idle instance for at most 64 s */
 
 struct bidder {
     struct side response;
     struct side *request; /* NULL: it has ended, or the instance is on this node */
     struct auction *auction;
     const struct endpoint *endpoint;
+    struct slot_evidence *evidence; /* of the endpoint; it outlives the snapshot */
     uint32_t active;    /* this node's requests in flight to the endpoint when it asked */
     bool is_withdrawal; /* the request asks for no bid: see leave() */
     bool has_bid;
     bool is_denied; /* the instance's policy allows this caller no bid */
+    bool sits_out;
     struct bid bid;
 };
 
@@ -36,9 +40,11 @@ struct auction { /* in the arena of the exchange, whose pinned snapshot keeps th
     struct exchange *exchange;
     uint32_t room, count, open; /* bidders: allocated, in use, and still awaited */
     bool has_remote_bid;
-    uint32_t seen_blocks;    /* of the prompt, by the winner */
-    struct gs_timer recheck; /* armed while the request waits for a slot */
-    struct bidder bidders[]; /* the first is the balancer's choice */
+    uint32_t seen_blocks;         /* of the prompt, by the winner */
+    uint32_t rivals;              /* of the winner */
+    struct slot_evidence *winner; /* NULL: there is none, or its result has been recorded */
+    struct gs_timer recheck;      /* armed while the request waits for a slot */
+    struct bidder bidders[];      /* the first is the balancer's choice */
 };
 
 /* Is the request placed already, and only looks for a better instance while it waits? */
@@ -46,6 +52,66 @@ static bool
 is_recheck(const struct auction *a)
 {
     return a->exchange->attempt.slot != NULL;
+}
+
+static struct bidder
+bidder_of(struct auction *a, const struct endpoint *e)
+{
+    return (struct bidder){ .auction = a,
+                            .endpoint = e,
+                            .evidence = slots_evidence(a->exchange->worker->root->slots, e->slot) };
+}
+
+/* ---- instances that refuse calls ----
+ *
+ * An instance that responds with 429 or 401 at once is always idle, so it would win every auction.
+ * After a refusal it therefore sits out a round, which is one auction for each of its rivals, as
+ * with round robin. Further refusals add rounds. Counting auctions instead of time works at any
+ * rate of calls. All workers share the counts, and a lost update costs only a few turns. */
+
+void
+auction_on_result(struct auction *a, bool is_good, bool is_refused)
+{
+    struct slot_evidence *e = a->winner;
+
+    a->winner = NULL;
+    if (e && is_refused) {
+        uint32_t refusals = e->refusals + 1u;
+
+        e->refusals = (uint8_t)GS_MIN(refusals, REFUSALS_MAX);
+        e->auctions_to_skip = (uint8_t)(a->rivals * GS_MIN(refusals, SKIPPED_ROUNDS_MAX));
+    } else if (e && is_good) {
+        e->refusals = 0;
+    }
+}
+
+/* Sets `sits_out` of each bidder. If all have refused their last call, the cause is probably a
+ * caller, such as one with a wrong key, so the refusals are forgotten. */
+static void
+count_turn(struct auction *a)
+{
+    bool have_all_refused = !GS_ANY(i, a->count, a->bidders[i].evidence->refusals == 0);
+
+    GS_EACH(struct bidder, b, a->bidders, a->count) {
+        uint8_t left = b->evidence->auctions_to_skip;
+
+        b->sits_out = left > 0 && !have_all_refused;
+        if (have_all_refused)
+            b->evidence->refusals = b->evidence->auctions_to_skip = 0;
+        else if (left > 0 && a->exchange->placement->moves == 0)
+            b->evidence->auctions_to_skip = left - 1;
+    }
+}
+
+/* May a waiting request move to this bidder? If no new calls arrive, there are no auctions to sit
+ * out. So time counts here too: 2 s after one refusal, and twice as long after each further one. */
+static bool
+has_sat_out(const struct bidder *b)
+{
+    uint32_t refusals = b->evidence->refusals;
+
+    return b->evidence->auctions_to_skip == 0 || refusals == 0 ||
+           b->bid.idle_ms >= 1000u << refusals;
 }
 
 /* ---- the result ---- */
@@ -68,11 +134,21 @@ complete_bids(struct auction *a)
         } else if (b->has_bid && active > b->active) {
             bid_add_requests(&b->bid, active - b->active);
         }
+        if (hang_load(x, b->endpoint) > 0) /* otherwise its cache would undo hang_steer() */
+            b->bid.seen = 0;
         counter_add(&x->worker->counters.bids_missed, !b->has_bid);
         if (b->has_bid && b->bid.slots > slots)
             slots = b->bid.slots;
     }
     return slots;
+}
+
+/* Has the bidder seen more of the prompt than any other? The call then continues a conversation
+ * that the instance has not refused, because its node forgets a refused prompt. */
+static bool
+is_home(const struct auction *a, const struct bidder *b)
+{
+    return !GS_ANY(i, a->count, &a->bidders[i] != b && a->bidders[i].bid.seen >= b->bid.seen);
 }
 
 /* Returns NULL if there is no bid. */
@@ -84,16 +160,22 @@ cheapest(struct auction *a)
     const struct bidder *best = NULL;
     double best_cost = 0;
 
-    for (const struct bidder *b = a->bidders; b < a->bidders + a->count; b++) {
-        double cost;
+    count_turn(a);
+    GS_EACH(struct bidder, b, a->bidders, a->count) {
+        double cost, chance = pick_chance(x->worker, x->route.subset, b->endpoint);
 
-        if (!b->has_bid)
+        /* The errors of other calls must not take a conversation away from its cache. But a bid
+         * may be false, so the error rate still counts if the instance keeps refusing. */
+        if (is_home(a, b)) {
+            b->sits_out = false;
+            chance = b->evidence->refusals < REFUSALS_MAX ? 1 : chance;
+        }
+        if (!b->has_bid || (best && b->sits_out && !best->sits_out))
             continue;
         /* An instance that hangs looks idle once its callers have given up. */
         cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) *
-               (1 + hang_load(x, b->endpoint)) /
-               (b->endpoint->weight * pick_chance(x->worker, x->route.subset, b->endpoint));
-        if (!best || cost < best_cost ||
+               (1 + hang_load(x, b->endpoint)) / (b->endpoint->weight * chance);
+        if (!best || (best->sits_out && !b->sits_out) || cost < best_cost ||
             (cost == best_cost && bid_wins_tie(&b->bid, &best->bid, x->placement->claim.model))) {
             best = b;
             best_cost = cost;
@@ -157,13 +239,15 @@ on_over(struct exchange *x, enum hold_result result GS_UNUSED, void *auction)
         a->seen_blocks = seen_blocks;
         p->cached_percent = blocks > 0 ? (int)(100 * seen_blocks / blocks) : -1;
     }
+    a->winner = winner->evidence;
+    a->rivals = a->count - 1;
     x->attempt.picked = winner->endpoint;
     return step_then(THEN_NEXT);
 }
 
 /* ---- the bids of other nodes ---- */
 
-static bool move_if_free(struct auction *a, const struct bid *b);
+static bool move_if_free(struct auction *a, const struct bidder *b);
 
 static struct bidder *
 of_response(struct side *s)
@@ -184,7 +268,7 @@ on_head(struct side *to, struct head *h)
                            &b->bid);
     counter_add(&x->worker->counters.bids_invalid, !b->has_bid);
     if (b->has_bid && is_recheck(b->auction)) {
-        (void)move_if_free(b->auction, &b->bid);
+        (void)move_if_free(b->auction, b);
         return;
     }
     if (b->has_bid && !b->auction->has_remote_bid)
@@ -373,23 +457,24 @@ leave(struct auction *a)
     x->placement->claim.is_movable = x->body.is_needed = true;
     (void)snprintf(id, sizeof(id), "%u", x->placement->claim.id);
     a->count = 1;
-    a->bidders[0] = (struct bidder){ .auction = a, .endpoint = x->attempt.endpoint };
+    a->bidders[0] = bidder_of(a, x->attempt.endpoint);
     ask(&a->bidders[0], GS_SLICE_NONE, gs_slice_str(id));
 }
 
 /* Returns true if the request leaves its queue. The bidders of `a` have then been replaced. */
 static bool
-move_if_free(struct auction *a, const struct bid *b)
+move_if_free(struct auction *a, const struct bidder *b)
 {
     struct exchange *x = a->exchange;
-    uint32_t seen_blocks = prefix_blocks(b->seen);
+    uint32_t seen_blocks = prefix_blocks(b->bid.seen);
     uint64_t lost_blocks = a->seen_blocks > seen_blocks ? a->seen_blocks - seen_blocks : 0;
     uint64_t waited_ms = wait_us(x->placement, x->worker->loop->now_ns) / 1000;
     bool is_overdue =
         waited_ms >= lost_blocks * PATIENCE_MS_PER_BLOCK || waited_ms >= PATIENCE_MAX_MS;
 
-    if (!can_leave(x) || b->position > 0 || !is_overdue)
+    if (!can_leave(x) || b->bid.position > 0 || !is_overdue || !has_sat_out(b))
         return false;
+    b->evidence->auctions_to_skip = 0;
     leave(a);
     return true;
 }
@@ -407,14 +492,14 @@ ask_rivals(struct auction *a, const struct subset *s, const struct endpoint *cur
     /* The endpoints may be those of a snapshot that is not pinned, so they are used only now. */
     for (a->count = 0; count > 0; count--) {
         const struct endpoint *e = rivals[count - 1];
-        struct bid local;
+        struct bidder b = bidder_of(a, e);
 
         if (e->local) {
-            local = load_bid(x->worker, e, wait_line_of(x), p);
-            if (move_if_free(a, &local))
+            b.bid = load_bid(x->worker, e, wait_line_of(x), p);
+            if (move_if_free(a, &b))
                 return;
         } else if (a->count < a->room) {
-            a->bidders[a->count] = (struct bidder){ .auction = a, .endpoint = e };
+            a->bidders[a->count] = b;
             ask(&a->bidders[a->count++], hashes, GS_SLICE_NONE);
         }
     }
@@ -519,7 +604,7 @@ auction_start(struct exchange *x)
     }
     hashes = prefix_text(&x->placement->claim.prefix, text);
     for (uint32_t i = 0; i < count; i++) {
-        a->bidders[i] = (struct bidder){ .auction = a, .endpoint = all[i] };
+        a->bidders[i] = bidder_of(a, all[i]);
         if (!all[i]->local)
             ask(&a->bidders[i], hashes, GS_SLICE_NONE);
     }

@@ -29,7 +29,8 @@ struct load {
     struct seen *seen; /* SEEN_BLOCKS_MAX entries; NULL until the first prompt */
     uint64_t seen_since_ms;
     /* Counts the new blocks that the instance has got. An entry of `seen` expires after
-     * SEEN_BLOCKS_MAX of them, because those will have displaced it from the instance's cache. */
+     * SEEN_BLOCKS_MAX of them, because those will have displaced it from the instance's cache.
+     * Blocks that it has not read after all are subtracted, so an entry can be ahead of it. */
     uint32_t clock;
     uint32_t unread_blocks;
     uint64_t recent_blocks, recent_seen_blocks;
@@ -169,7 +170,7 @@ count_seen(const struct load *l, const struct prefix *p)
         const struct seen *s = entry_of(l, p, count - 1);
 
         if (s->hash == p->hashes[count - 1] && s->clock != 0 &&
-            l->clock - s->clock < SEEN_BLOCKS_MAX)
+            (int32_t)(l->clock - s->clock) < SEEN_BLOCKS_MAX)
             return count;
     }
     return 0;
@@ -183,7 +184,7 @@ load_add_prompt(struct stay *s, const struct prefix *p)
     uint32_t blocks = prefix_blocks(p->count), seen_blocks = prefix_blocks(count_seen(l, p));
 
     GS_ASSERT(s->unread_blocks == 0);
-    s->unread_blocks = blocks - seen_blocks;
+    s->new_blocks = s->unread_blocks = blocks - seen_blocks;
     l->unread_blocks += s->unread_blocks;
     l->clock += s->unread_blocks;
     if (p->count > 0 && !l->seen)
@@ -201,19 +202,31 @@ load_add_prompt(struct stay *s, const struct prefix *p)
     return seen_blocks;
 }
 
-void
-load_forget_prompt(struct stay *s, const struct prefix *p)
+static void
+forget_after(struct stay *s, const struct prefix *p, uint32_t kept_blocks)
 {
     struct loads *t = lock(s->worker->proxy);
-    uint32_t seen_blocks = prefix_blocks(p->count) - s->unread_blocks;
 
-    for (uint32_t count = p->count; s->load->seen && prefix_blocks(count) > seen_blocks; count--) {
+    s->load->clock -= s->new_blocks;
+    for (uint32_t count = p->count; s->load->seen && prefix_blocks(count) > kept_blocks; count--) {
         struct seen *entry = entry_of(s->load, p, count - 1);
 
         if (entry->hash == p->hashes[count - 1])
             entry->clock = 0;
     }
     unlock(t);
+}
+
+void
+load_forget_prompt(struct stay *s, const struct prefix *p)
+{
+    forget_after(s, p, prefix_blocks(p->count) - s->new_blocks);
+}
+
+void
+load_on_refusal(struct stay *s, const struct prefix *p)
+{
+    forget_after(s, p, 0);
 }
 
 static void

@@ -15,6 +15,7 @@ struct stay { /* one request at an instance. Zeroed at first; only load.c writes
     struct load *load; /* NULL: the request is at no instance */
     struct worker *worker;
     uint32_t unread_blocks; /* its share of bid.unread_blocks */
+    uint32_t new_blocks;    /* of its prompt, whether or not the instance has read them */
     uint64_t served_ns;     /* when it got its slot */
 };
 
@@ -34,6 +35,9 @@ void load_withdraw(struct worker *w, const struct gs_addr *instance, uint64_t ca
 uint32_t load_add_prompt(struct stay *s, const struct prefix *p);
 /* Forgets the blocks that were new in load_add_prompt(), for a request that was never sent. */
 void load_forget_prompt(struct stay *s, const struct prefix *p);
+/* Forgets the whole prompt, so that it does not draw the caller's retry to the same instance. Other
+ * conversations with the same beginning are still found, by their later hashes. */
+void load_on_refusal(struct stay *s, const struct prefix *p);
 /* Returns the next stay of this worker that no longer waits, or NULL. Its ticket has the result. */
 struct stay *load_take_ready(struct worker *w);
 void load_set_slots(struct stay *s, uint32_t slots); /* for an instance whose setting has changed */

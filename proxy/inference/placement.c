@@ -197,6 +197,8 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
 {
     struct placement *p = x->placement;
     bool is_good = x->result.status / 100 == 2 && (r == REASON_NONE || r == REASON_CLIENT_LEFT);
+    bool is_refused = x->result.status >= 400 || r == REASON_STREAM_ERROR ||
+                      r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET;
     bool has_managed = is_good && placement_manages_models(&x->head);
     const struct api_path *path = has_managed ? api_path_of(x->head.path) : NULL;
 
@@ -208,10 +210,14 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
      * And a caller that lists the models will expect to reach each of them. */
     if (has_managed || p->lacks_model || x->result.status == 404 || model_read_is_list(&x->head))
         loads_mark_stale(x->worker);
-    if (p->auction)
+    if (p->auction) {
         auction_cancel(p->auction);
+        auction_on_result(p->auction, is_good, is_refused);
+    }
     if (p->stay.load && wait_is_open(x))
         load_forget_prompt(&p->stay, &p->claim.prefix);
+    else if (p->stay.load && is_refused)
+        load_on_refusal(&p->stay, &p->claim.prefix);
     if (is_good && p->stay.load)
         load_on_success(&p->stay);
     load_leave(&p->stay);

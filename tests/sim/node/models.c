@@ -298,6 +298,119 @@ a_pulled_model_can_be_called_at_once(struct mesh *m)
     expect(m, only_reaches(m, "gemma", at->index) && only_reaches(m, "qwen3", !at->index));
 }
 
+/* ---- instances that refuse or hang ---- */
+
+static void
+serve_slowly(struct mesh *m, uint32_t slots)
+{
+    GS_EACH(struct instance, i, m->instances, m->instance_count) {
+        i->models = "[qwen3]";
+        i->slots = slots;
+        instance_mood(i, "late:5000");
+    }
+    whole_publish(m);
+}
+
+/* Makes a call, and returns the instance that has got it. */
+static struct instance *
+home_of(struct mesh *m, const char *text)
+{
+    return ask(m, &(struct ask){ CHAT, .text = text })->arrivals[0].at ?: &m->instances[0];
+}
+
+/* Given  three instances, of which the one that has just served a prompt begins to refuse at once
+ * When   calls with that prompt overlap, so that only the other two are ever busy
+ * Then   it gets no more of them than with round robin, and never two in a row */
+static void
+errors_attract_no_calls(struct mesh *m)
+{
+    static const char *const moods[] = { "429", "limited:1", "401", "400", "500" };
+
+    for (uint32_t row = 0; row < 2 * GS_COUNT(moods); row++) {
+        const char *text = row % 2 ? "{}" : prompt_of(row, 0);
+        const struct instance *last = NULL;
+        struct instance *bad;
+
+        serve_slowly(m, 4 * gs_rng_below(&m->rng, 2));
+        bad = home_of(m, text);
+        instance_mood(bad, moods[row / 2]);
+        bad->asked = 0;
+        for (uint32_t i = 0; i < 18; i++) {
+            const struct call *c = ask_start(m, &(struct ask){ CHAT, .text = text });
+
+            mesh_run(m, 2 * SECOND);
+            expect(m, last != bad || c->arrivals[0].at != bad);
+            last = c->arrivals[0].at;
+        }
+        mesh_until(m, m->calls_open == 0);
+        expect(m, bad->asked <= 6);
+        instance_mood(bad, "late:5000");
+        bad->asked = 0;
+        for (uint32_t i = 0; i < 24; i++)
+            ask_start(m, &(struct ask){ CHAT, .text = "{}" });
+        mesh_until(m, m->calls_open == 0);
+        expect(m, bad->asked > 0 || node_ejects(&m->nodes[0], bad)); /* its repair is detected */
+    }
+}
+
+/* An instance that refuses always has a free slot. */
+static void
+errors_attract_no_waiting_calls(struct mesh *m)
+{
+    struct instance *bad = &m->instances[gs_rng_below(&m->rng, m->instance_count)];
+
+    serve_slowly(m, 4);
+    instance_mood(bad, "429");
+    for (uint32_t i = 0; i < 30; i++) {
+        ask_start(m, &(struct ask){ CHAT, .text = "{}" });
+        mesh_run(m, 50 * MS);
+    }
+    mesh_until(m, m->calls_open == 0);
+    expect(m, bad->asked <= 10);
+}
+
+/* No new call arrives that could show that the instance works. */
+static void
+a_mistake_leaves_no_instance_idle(struct mesh *m)
+{
+    serve_slowly(m, 1);
+    ask_start(m, &(struct ask){ CHAT, "late:30000", .text = "{}" });
+    mesh_run(m, SECOND);
+    ask(m, &(struct ask){ CHAT, "400", .text = "{}" });
+    expect(m, ask(m, &(struct ask){ CHAT, .text = "{}", .leaves_ms = 10000 })->status == 200);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+mistakes_move_no_other_conversation(struct mesh *m)
+{
+    static const uint32_t mistakes[] = { 1, 2, 7, 400 };
+    const struct instance *homes[3];
+
+    serve_slowly(m, 4);
+    for (uint32_t k = 0; k < GS_COUNT(homes); k++)
+        homes[k] = home_of(m, prompt_of(k, 0));
+    for (uint32_t turn = 0; turn < GS_COUNT(mistakes); turn++) {
+        for (uint32_t i = 0; i < mistakes[turn]; i++)
+            ask(m, &(struct ask){ CHAT, turn % 2 ? "401" : "400", .text = prompt_of(9, 0) });
+        for (uint32_t k = 0; k < GS_COUNT(homes); k++)
+            expect(m, home_of(m, prompt_of(k, turn + 1)) == homes[k]);
+    }
+}
+
+static void
+a_caller_leaves_a_warm_instance_that_hangs(struct mesh *m)
+{
+    const struct ask a = { CHAT, .text = prompt_of(0, 0), .leaves_ms = 30000 };
+
+    serve_slowly(m, 4);
+    instance_mood(home_of(m, a.text), "hang");
+    for (uint32_t i = 0; i < 6; i++) {
+        expect(m, (ask(m, &a)->status == 200) == (i > 0));
+        mesh_run(m, SECOND);
+    }
+}
+
 const struct scenario_of_path model_scenarios[] = {
     { "models.a_call_reaches_its_model", a_call_reaches_its_model, .setup = { WHOLE } },
     { "models.a_model_that_is_down_is_not_unknown", a_model_that_is_down_is_not_unknown,
@@ -315,5 +428,16 @@ const struct scenario_of_path model_scenarios[] = {
     { "models.a_loaded_model_stays", a_loaded_model_stays, .setup = { WHOLE } },
     { "models.a_pulled_model_can_be_called_at_once", a_pulled_model_can_be_called_at_once,
       .setup = { WHOLE } },
+    { "models.errors_attract_no_calls", errors_attract_no_calls,
+      .setup = { WHOLE, .instances = 3, .workers = 4 } },
+    { "models.errors_attract_no_waiting_calls", errors_attract_no_waiting_calls,
+      .setup = { WHOLE, .instances = 3, .workers = 4 } },
+    { "models.a_mistake_leaves_no_instance_idle", a_mistake_leaves_no_instance_idle,
+      .setup = { WHOLE, .workers = 4 } },
+    { "models.mistakes_move_no_other_conversation", mistakes_move_no_other_conversation,
+      .setup = { WHOLE, .instances = 3, .workers = 4 } },
+    { "models.a_caller_leaves_a_warm_instance_that_hangs",
+      a_caller_leaves_a_warm_instance_that_hangs,
+      .setup = { WHOLE, .instances = 3, .workers = 4 } },
     { NULL },
 };
