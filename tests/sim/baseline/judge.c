@@ -10,6 +10,7 @@
 #define EXTRA_TRIPS 4     /* a first call to a node also opens TLS, HTTP/2 and a stream */
 #define LONGER_PERCENT 10 /* a call that takes less than this much longer counts as equal */
 #define DEVIATIONS 4
+#define EJECTION_NS (60 * SECOND) /* baseEjectionTime of RULE_BREAKER */
 
 /* ---- harm that a written rule demands; examples/concepts/balancing.md has the same list ---- */
 
@@ -24,7 +25,8 @@ is_excepted(const struct plan *p, const struct outcome *o)
 }
 
 /* These calls must keep the rules below, but may wait longer at their server. perTryTimeout makes
- * servers do work twice. And while a machine is silent, new calls go to the other ones. */
+ * servers do work twice. While a machine is silent, new calls go to the other ones. And
+ * baseEjectionTime keeps a server out for its whole time, even after an outage of seconds. */
 static bool
 may_queue_longer(const struct run *mesh, const struct outcome *o)
 {
@@ -35,6 +37,8 @@ may_queue_longer(const struct run *mesh, const struct outcome *o)
         if (at_ns >= s->at_ns && at_ns < s->at_ns + s->length_ns)
             return true;
     }
+    if (p->kind.rule == RULE_BREAKER && p->kind.trouble == RECOVERING)
+        return at_ns >= p->trouble_until_ns && at_ns < p->trouble_until_ns + EJECTION_NS;
     return p->kind.rule == RULE_RETRIES && o->met_repeats;
 }
 
