@@ -8,6 +8,7 @@ import functools
 import http.server
 import json
 import shutil
+import os
 import subprocess
 import sys
 import threading
@@ -40,7 +41,8 @@ def serve(host, port, transport):
     server.prompt("secret")(lambda: "a prompt")
     server.resource("secret://plans", name="plans")(lambda: "a resource")
     server.custom_route("/deletions", ["GET"])(lambda request: PlainTextResponse(str(len(deleted))))
-    server.run(transport, host=host, port=int(port), transport_security=TransportSecuritySettings(allowed_hosts=["tools"]))
+    names = ["tools", os.environ["FORWARDED_ADDRESS"]]  # a forwarded port passes on the Host of its client
+    server.run(transport, host=host, port=int(port), transport_security=TransportSecuritySettings(allowed_hosts=names))
 
 
 @functools.cache
@@ -78,18 +80,20 @@ def served(name):
     *command, last = SERVERS[name]()
     host = new_address()
     address = f"{host}:{PORT}"
-    with subprocess.Popen([*command, host, str(PORT), last]) as server, contextlib.closing(gossamer.Mesh()) as mesh:
-        try:
-            mesh.node([{"name": "tools", "port": 80, "instances": [{"address": address, "health": {"tcp": True, "interval": "200ms"}}]}])
-            near = mesh.node(start=False)
-            near.config["proxy"]["forward"] = [{"listen": f"{near.host}:{FORWARDED}", "to": "tools:80"}]
-            near.write()
-            near.start()
-            mesh.wait_members()
-            mesh.wait_endpoints("tools", {address: "healthy"})
-            yield mesh, near, lambda: int(httpx2.get(f"http://{address}/deletions", trust_env=False).text)
-        finally:
-            server.kill()
+    with contextlib.closing(gossamer.Mesh()) as mesh:
+        mesh.node([{"name": "tools", "port": 80, "instances": [{"address": address, "health": {"tcp": True, "interval": "200ms"}}]}])
+        near = mesh.node(start=False)
+        forwarded = f"{near.host}:{FORWARDED}"
+        near.config["proxy"]["forward"] = [{"listen": forwarded, "to": "tools:80"}]
+        with subprocess.Popen([*command, host, str(PORT), last], env={**os.environ, "FORWARDED_ADDRESS": forwarded}) as server:
+            try:
+                near.write()
+                near.start()
+                mesh.wait_members()
+                mesh.wait_endpoints("tools", {address: "healthy"})
+                yield mesh, near, lambda: int(httpx2.get(f"http://{address}/deletions", trust_env=False).text)
+            finally:
+                server.kill()
 
 
 def apply(node, text):
