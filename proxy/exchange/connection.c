@@ -7,6 +7,7 @@
 
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/upgrade.h"
+#include "proxy/inference/placement.h"
 #include "proxy/upstream/fair.h"
 
 /* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in
@@ -55,14 +56,16 @@ void
 connection_describe(struct exchange *x, struct upstream_options *o)
 {
     const struct subset *s = x->route.subset;
+    const struct endpoint *e = x->attempt.endpoint;
 
     o->protocol = protocol_for(x);
     limit_sharing(x, o);
     o->policy = s->connections;
-    o->dial = x->attempt.endpoint->origin || s->tls ? origin_target(x) : NULL;
+    o->dial = e->origin || s->tls ? origin_target(x) : NULL;
     o->usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
                    ? &x->worker->proxy->usages[s->stat_out]
                    : NULL;
+    o->has_slot = x->placement && e->local && e->serving.slots > 0 && wait_needs_slot(x, e);
 }
 
 /* Chooses which connections of the pool the request may use. We cannot know when a server outside

@@ -411,12 +411,17 @@ may_exceed(const struct pool_queue *q, const struct upstream_options *l)
     return streams_of_new(q, l) > 1 && q->open == q->retired + q->idle_count;
 }
 
-/* Counts one more connection as in use, if maxConnections allows it. */
+/* Counts one more connection as in use, if maxConnections allows it.
+ *
+ * A request that has a slot of a local instance always gets one. Suppose that it had to wait for a
+ * request to another node, which waits for a slot there. If the same happened on that node, both
+ * instances would stay idle until those waits time out. The slots limit the excess. */
 static bool
 take_connection(struct pool_queue *q, const struct upstream_options *l)
 {
     return !l->usage ||
-           usage_take(&l->usage->connections, may_exceed(q, l) ? 0 : l->policy->max_connections);
+           usage_take(&l->usage->connections,
+                      l->has_slot || may_exceed(q, l) ? 0 : l->policy->max_connections);
 }
 
 static void

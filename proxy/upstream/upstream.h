@@ -80,6 +80,7 @@ struct upstream_options {
     /* For HTTP/2: the request authenticates its whole connection, as NTLM does. So that connection
      * carries only one request at a time. */
     bool is_exclusive;
+    bool has_slot; /* the request has one of the `slots` of an instance on this node */
 };
 
 struct upstream {

@@ -724,7 +724,27 @@ a_queue_survives_its_instance(struct mesh *m)
         expect(m, has_succeeded(calls[i]));
 }
 
+/* Given  two nodes that each have an instance with one slot, and may use one connection
+ * When   the clients of both nodes send bursts
+ * Then   no request that has a slot waits for one that needs a slot, so all end within seconds */
+static void
+slots_and_max_connections_do_not_block_each_other(struct mesh *m)
+{
+    struct call *calls[40];
+
+    use_slots(m, 1);
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 1 } }");
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = ask_start(m, &(struct ask){ POST, .how = "late:200", .node = &m->nodes[i % 2] });
+    mesh_run(m, 20 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        expect(m, has_succeeded(calls[i]));
+}
+
 const struct scenario_of_path slot_scenarios[] = {
+    { "slots.slots_and_max_connections_do_not_block_each_other",
+      slots_and_max_connections_do_not_block_each_other, .where = ONLY_EVERYWHERE, .seeds = 4,
+      .setup = { WHOLE, .nodes = 2, .instances = 2 } },
     { "slots.chaos", chaos, .where = ONLY_EVERYWHERE, .seeds = 4,
       .setup = { WHOLE, .nodes = 4, .instances = 4, .clients = MIXED_CLIENTS } },
     { "slots.a_take_over_keeps_the_limit", a_take_over_keeps_the_limit,
