@@ -19,7 +19,7 @@
 static bool
 is_from_kubernetes(const struct gossip_record *r)
 {
-    struct gs_buf unused = { .max = 0 };
+    GS_BUF_LOCAL(unused, 0);
 
     return codec_read_copy(r->value, &unused) != 0;
 }
