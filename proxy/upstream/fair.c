@@ -25,6 +25,8 @@ struct share {
     _Atomic uint32_t held[FAIR_COUNTS];
     _Atomic uint32_t turn; /* the value of fair.turns when the caller was last served */
     _Atomic uint32_t peak; /* the most requests that the caller recently had or wanted at once */
+    /* How many of its requests the share has refused since the caller last had none in flight. */
+    _Atomic uint32_t refused;
     _Atomic uint64_t asked_ms, peak_ms;
 };
 
@@ -66,6 +68,8 @@ fair_arrive(struct subset_usage *u, uint32_t caller, uint64_t now_ms)
         u->fair->known |= bit;
     own = share_of(u, caller);
     wanted = own->held[FAIR_PENDING] + own->held[FAIR_REQUESTS] + 1;
+    if (wanted == 1 && own->refused > 0)
+        own->refused = 0;
     if (wanted >= own->peak || own->peak_ms + FAIR_ACTIVE_MS <= now_ms) {
         atomic_store_explicit(&own->peak, wanted, memory_order_relaxed);
         atomic_store_explicit(&own->peak_ms, now_ms, memory_order_relaxed);
@@ -127,12 +131,20 @@ take(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller
     return true;
 }
 
+/* A refusal shows that places are scarce only if the refused requests would have exceeded the limit
+ * itself. Otherwise the shares would prolong themselves with their own refusals, and one overflow
+ * would make every later burst lose calls. */
 static bool
 take_of_share(struct subset_usage *u, enum fair_count what, uint32_t max, uint32_t caller)
 {
+    struct share *own = share_of(u, caller);
+
     if (take(u, what, limit_for(u, what, max, caller), caller))
         return true;
-    u->fair->scarce_until_ms = share_of(u, caller)->asked_ms + FAIR_ACTIVE_MS;
+    if (*total_of(u, what) + ++own->refused > max) {
+        own->refused = 0;
+        u->fair->scarce_until_ms = own->asked_ms + FAIR_ACTIVE_MS;
+    }
     return false;
 }
 
@@ -147,6 +159,12 @@ bool
 fair_take(struct subset_usage *u, uint32_t max, uint32_t caller)
 {
     return take_of_share(u, FAIR_REQUESTS, max, caller);
+}
+
+bool
+fair_take_any(struct subset_usage *u, uint32_t max, uint32_t caller)
+{
+    return take(u, FAIR_REQUESTS, max, caller);
 }
 
 void

@@ -22,8 +22,10 @@ struct worker;
  * caller.id. */
 void fair_arrive(struct subset_usage *u, uint32_t caller, uint64_t now_ms);
 /* fair_take() counts one more of u->requests for the caller. It returns false if the limit `max` or
- * the caller's share of it is reached; 0 means no limit. fair_release() undoes that. */
+ * the caller's share of it is reached; 0 means no limit. fair_take_any() ignores the shares.
+ * fair_release() undoes either. */
 bool fair_take(struct subset_usage *u, uint32_t max, uint32_t caller);
+bool fair_take_any(struct subset_usage *u, uint32_t max, uint32_t caller);
 void fair_release(struct subset_usage *u, uint32_t caller);
 bool fair_others_wait(const struct subset_usage *u, uint32_t caller);
 /* Of the callers that wait, the one with the lowest rank gets the next connection. */

@@ -381,15 +381,30 @@ pool_close(struct pool *p)
 
 /* ---- the limits of the subset ---- */
 
+/* Does maxConnections make requests wait before the limit on active requests can refuse any? The
+ * line is fair by itself. So no place need be kept free then, which would only refuse requests that
+ * could have waited. */
+static bool
+waits_before_refusal(const struct upstream_options *l)
+{
+    return l->protocol->streams == 1 && l->tunnel_key == 0 && l->policy->max_connections > 0 &&
+           l->policy->max_connections <= l->policy->max_requests;
+}
+
 /* Counts the request against the subset's limit on active requests. Returns false if the limit does
  * not let it be sent now. */
 static bool
 take_request(struct pool_waiter *w)
 {
+    const struct upstream_options *l = &w->options;
+
     GS_ASSERT(!w->active);
-    w->active =
-        w->options.usage && fair_take(w->options.usage, w->options.policy->max_requests, w->caller);
-    return w->active || !w->options.usage;
+    if (!l->usage)
+        return true;
+    w->active = waits_before_refusal(l)
+                    ? fair_take_any(l->usage, l->policy->max_requests, w->caller)
+                    : fair_take(l->usage, l->policy->max_requests, w->caller);
+    return w->active;
 }
 
 static void

@@ -258,6 +258,38 @@ a_share_expires(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).upstream_connects <= 11); /* none for a refused request */
 }
 
+/* Starts the calls together, and returns how many of them have failed. */
+static uint32_t
+failed_of_burst(struct mesh *m, uint32_t count, uint32_t caller)
+{
+    struct call *calls[MANY];
+    uint32_t failed = 0;
+
+    for (uint32_t i = 0; i < count; i++)
+        calls[i] = ask_start(m, &(struct ask){ .how = "late:500", .caller = caller });
+    mesh_run(m, 2 * SECOND);
+    for (uint32_t i = 0; i < count; i++)
+        failed += calls[i]->status != 200;
+    return failed;
+}
+
+/* Given  one burst that has exceeded the limits, so that the callers now have shares
+ * When   two callers take turns with bursts that each fit into the limits
+ * Then   the calls that a share refuses do not prolong the shares, so soon none fails */
+static void
+one_overflow_does_not_last(struct mesh *m)
+{
+    const struct connection_policy *p = m->setup.connections;
+    uint32_t fitting = p->max_requests + p->max_pending - 1;
+
+    expect(m, failed_of_burst(m, MANY, 0) == MANY - fitting - 1);
+    for (uint64_t ms = 0; ms < 3 * FAIR_ACTIVE_MS; ms += 4000) {
+        uint32_t failed = failed_of_burst(m, 4, 1) + failed_of_burst(m, fitting, 0);
+
+        expect(m, failed == 0 || ms < FAIR_ACTIVE_MS);
+    }
+}
+
 static const struct rate_limit ten_a_second = {
     .text = GS_SLICE("ten"), .interval_ns = 100 * MS, .burst = 5, .per_caller = true
 };
@@ -401,6 +433,14 @@ const struct scenario_of_path connection_scenarios[] = {
       .setup = { TWO_CALLERS, LIMITS(.max_requests = 8) } },
     { "fair.a_share_expires", a_share_expires,
       .setup = { TWO_CALLERS, LIMITS(.max_requests = 5) } },
+    { "fair.one_overflow_does_not_last", one_overflow_does_not_last,
+      .setup = { TWO_CALLERS, LIMITS(.max_requests = 10) } },
+    { "fair.one_overflow_of_the_line_does_not_last", one_overflow_does_not_last,
+      .setup = { TWO_CALLERS,
+                 LIMITS(.max_connections = 10, .max_pending = 5, .max_requests = 10) } },
+    { "fair.all_three_limits", a_greedy_caller_harms_only_itself,
+      .setup = { TWO_CALLERS,
+                 LIMITS(.max_connections = 8, .max_pending = 16, .max_requests = 8) } },
     { "rate.per_caller", rates_are_limited, .setup = { TWO_CALLERS, .rate = &ten_a_second } },
     { "pool.retries_are_limited", retries_are_limited, .setup = { LIMITS(.max_retries = 1) } },
     { "pool.connections_are_replaced", connections_are_replaced,
