@@ -558,8 +558,9 @@ retry(struct exchange *x, const struct failure *why)
         if (x->cell)
             stat_add(&x->cell->retries[retries_cause(r)], 1);
         /* The endpoint of the session may be gone, so the retry may use any endpoint. One that has
-         * only taken too long still has the session's state, which no other one has. */
-        if (r != REASON_NONE && r != REASON_RESPONSE_TIMEOUT)
+         * only taken too long, or has closed an idle connection, still has the session's state,
+         * which no other one has. */
+        if (r != REASON_NONE && r != REASON_RESPONSE_TIMEOUT && !why->stale)
             x->affinity.session = 0;
         if (x->failover)
             failover_on_retry(x, r);

@@ -86,17 +86,18 @@ attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence, uin
 }
 
 /* For TCP, the other node first connects to its instance. So a timeout may be the fault of that
- * instance, unless there is an alarm about the node. */
+ * instance, unless there is an alarm about the node. Such an alarm becomes a certainty by itself
+ * (reach.c), so the attempt's age, which includes its waits on this node, does not count then. */
 bool
 attempt_may_be_false_alarm(const struct exchange *x)
 {
     const struct attempt *a = &x->attempt;
     bool is_remote = !a->endpoint->local && !a->endpoint->origin;
 
-    if (x->worker->loop->now_ns - a->started_ns >= REACH_CERTAIN_MS * UINT64_C(1000000))
-        return false;
     if (slot_is_unreachable(a->slot))
         return slot_reach(a->slot) == SLOT_SUSPECT;
+    if (x->worker->loop->now_ns - a->started_ns >= REACH_CERTAIN_MS * UINT64_C(1000000))
+        return false;
     return is_remote && gs_fsm_is(&x->fsm, X_WAITING) && !x->head.is_connect;
 }
 

@@ -315,18 +315,60 @@ a_false_alarm_moves_no_hash_key(struct mesh *m)
     }
 }
 
-static void
-a_false_alarm_moves_no_call_of_a_session(struct mesh *m)
+/* Starts a session of MCP, writes its header to `field`, and returns its instance. */
+static const struct instance *
+begin_session(struct mesh *m, char field[static 128])
 {
     const struct instance *home;
-    char field[128];
 
     begin(m);
     m->response_headers = "mcp-session-id: a\r\n";
     home = served_by(get(m));
-    (void)snprintf(field, sizeof(field), "mcp-session-id: %.*s\r\n",
+    (void)snprintf(field, 128, "mcp-session-id: %.*s\r\n",
                    GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
+    return home;
+}
+
+static void
+a_false_alarm_moves_no_call_of_a_session(struct mesh *m)
+{
+    char field[128];
+    const struct instance *home = begin_session(m, field);
+
     expect_to_stay(m, &(struct ask){ .method = "POST", .fields = field }, home);
+}
+
+/* The instance closes a reused connection just as a call of its session arrives. */
+static void
+a_stale_connection_moves_no_session(struct mesh *m)
+{
+    char field[128];
+    const struct instance *home = begin_session(m, field);
+    const struct call *c = ask(m, &(struct ask){ .how = "close", .then = "ok", .fields = field });
+
+    expect(m, c->status == 200 && c->arrived == 2 && served_by(c) == home);
+}
+
+/* The second call waits for maxConnections for longer than REACH_CERTAIN_MS. Then it needs a new
+ * stream, just when its node pauses. */
+static void
+a_wait_for_the_pool_is_no_silence(struct mesh *m)
+{
+    char field[128];
+    const struct instance *home = begin_session(m, field);
+    const struct call *c;
+
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 1 }, "
+                        "http: { maxRequestsPerConnection: 1 } }");
+    (void)ask_start(m, &(struct ask){ .how = "hang", .leaves_ms = 5000, .fields = field });
+    mesh_run(m, 100 * MS);
+    c = ask_start(m, &(struct ask){ .method = "POST", .fields = field });
+    mesh_run(m, 4800 * MS);
+    trouble_hang(m, home->machine->index, true);
+    mesh_run(m, 1500 * MS);
+    trouble_hang(m, home->machine->index, false);
+    mesh_until(m, m->calls_open == 0);
+    expect(m, went_straight_to(c, home));
 }
 
 static void
@@ -351,18 +393,11 @@ a_false_alarm_moves_no_conversation(struct mesh *m)
 static const struct instance *
 begin_session_of(struct mesh *m, uint32_t uid, char field[static 128])
 {
-    const struct instance *home;
-
     converge_within(m, 20 * SECOND);
     m->more_config = "services: [{ name: agent, identity: { uid: 1000, service_account: a } }]\n";
     node_publish(&m->nodes[0]);
     machines.at[0].client_uid = uid;
-    begin(m);
-    m->response_headers = "mcp-session-id: a\r\n";
-    home = served_by(get(m));
-    (void)snprintf(field, 128, "mcp-session-id: %.*s\r\n",
-                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
-    return home;
+    return begin_session(m, field);
 }
 
 /* A firewall forgets the link of one account, and the probe's link has another. The first call
@@ -737,6 +772,8 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_false_alarm_ends_no_session, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_hash_key, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_call_of_a_session, .instances = 2),
+    SCENARIO(a_stale_connection_moves_no_session, .instances = 2),
+    SCENARIO(a_wait_for_the_pool_is_no_silence, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
     SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = "mode: mesh"),
     SCENARIO(a_refused_extra_link_moves_no_session, .instances = 2, .identity = "mode: mesh"),
