@@ -424,19 +424,19 @@ find_policy(struct exchange *x, struct mcp_policy *out)
 /* The policy has allowed the request under the name of the port's service. But it may keep this
  * caller from another Host, such as admin.example, and then the instance must not get that one. An
  * address only stands for the forwarded port, so no ALLOW rule has to list it. But a rule may
- * exclude it with notHosts. */
+ * exclude it with notHosts, and a limited node could claim such a port for any request. */
 static void
 review_client_host(struct exchange *x, const struct authz_guard *g, const struct authz_source *from,
                    struct head h)
 {
     struct authz_verdict v;
+    bool is_port = !x->route.source.is_untrusted && request_host_is_address(x->route.client_host);
 
     h.authority = x->route.client_host;
     h.mcp = is_read(x, g) ? h.mcp : NULL;
     v = authz_decide(g, from, secure_trust_domain(x->worker), &h).enforced;
     if (v.result != AUTHZ_ALLOWED &&
-        (v.by != &g->fallback || !request_host_is_address(h.authority) ||
-         authz_excludes_host(g, h.authority)))
+        (v.by != &g->fallback || !is_port || authz_excludes_host(g, h.authority)))
         x->route.client_host = GS_SLICE_NONE;
 }
 

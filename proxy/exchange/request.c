@@ -194,8 +194,10 @@ is_shared_server(const struct exchange *x)
 }
 
 /* One server may be an instance of two services, and tell them apart by the Host. The client of one
- * must not reach the other in that way, past its policies. We cannot list the names that the server
- * takes for the other service, so it gets only an address, or a name of the port's service. */
+ * must not reach the other in that way, past its policies. A server may listen on several addresses,
+ * so no instance gets the name of another service. If we know that the server is shared, we cannot
+ * list the further names that it takes for the other service. So it then gets only an address, or a
+ * name of the port's service. */
 static bool
 may_get_client_host(const struct exchange *x)
 {
@@ -206,11 +208,11 @@ may_get_client_host(const struct exchange *x)
 
     if (!head_split_authority(x->route.client_host, host, &len, &port))
         return false;
-    if (!is_shared_server(x))
-        return true;
     named = snapshot_find(x->root, gs_slice(host, len), port, own->ns).service
                 ?: snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service;
-    return named ? same_service(named, own) : request_host_is_address(x->route.client_host);
+    if (named)
+        return same_service(named, own);
+    return request_host_is_address(x->route.client_host) || !is_shared_server(x);
 }
 
 /* Gives an instance the Host that its client has sent to a forwarded port, unless a rule or

@@ -8,7 +8,9 @@ import ssl
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
-from lib.gossamer import cli, note, service, subsets
+from lib.addresses import new_address
+from lib.gossamer import cli, manifest, note, service, subsets
+from lib.http1 import Client
 from lib.issuer import Issuer, secure
 from lib.wait import DEADLINE_S, wait_for
 
@@ -102,6 +104,17 @@ def test_an_alert_of_another_tls_server_is_no_ban(mesh):
         wait_for("a visit of the key door", lambda: send_an_alert(stranger))
     wait_for("its start", a.is_ready)
     assert "cannot reach n2" in findings(a) and not a.logged("keys.refused")
+
+
+def test_a_limited_node_chooses_no_host_past_a_policy(mesh):
+    app, ip = mesh.app("db"), new_address()
+    a = mesh.node([service("db", v1=app)])
+    mesh.apply(a, manifest("AuthorizationPolicy", "hosts", {"rules": [{"to": [{"operation": {"hosts": ["db"]}}]}]}))
+    b, _ = invited(mesh, a.cli("invite", "a4")[0], proxy={"forward": [{"listen": f"{ip}:5181", "to": "db:80"}]})
+    b.start()
+    wait_for("the service", lambda: b.ask(host="db").status == 200)
+    with Client((ip, 5181)) as c:
+        assert c.ask(host="localhost").status == 200 and app.requests[-1].get("host") == "db"
 
 
 def test_a_limited_node_cannot_lock_a_full_one_out(mesh):
