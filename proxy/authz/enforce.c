@@ -585,6 +585,12 @@ read_call_late(struct exchange *x, const struct authz_guard *g)
     return &ignored_call;
 }
 
+bool
+enforce_before_send(struct exchange *x)
+{
+    return !pace_run_now(x, decide_in_turn) || gs_list_linked(&x->attempt.admitted);
+}
+
 static void
 decide_again(struct exchange *x, const struct endpoint *e)
 {

@@ -13,6 +13,9 @@ struct step_result enforce_admit(struct exchange *x);
 /* Call it for each attempt whose caller is a local pod. It refuses the request if
  * the endpoint needs the pod's identity, and the pod has no certificate. */
 struct step_result enforce_admit_pod(struct exchange *x);
+/* A new policy may still be waiting for its turn to read the request (pace.h). This applies it now,
+ * because the request is about to be sent. Returns false if that has ended the attempt. */
+bool enforce_before_send(struct exchange *x);
 /* Requires x->user. Drops the trailers that an instance could take for a token or a claim. */
 void enforce_on_trailers(struct exchange *x, struct head *t);
 /* After a change of the snapshot: end the requests and tunnels that are forbidden now. */

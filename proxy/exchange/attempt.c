@@ -189,6 +189,11 @@ attempt_send(struct exchange *x)
         fail_exchange(x, REASON_OWN_FAULT);
         return step_then(THEN_ENDED);
     }
+    if (x->paced && !enforce_before_send(x)) {
+        if (conn)
+            upstream_stream_ended(conn);
+        return step_then(THEN_ENDED);
+    }
     if (a->endpoint->origin && conn && !admit_origin(x, conn))
         return step_then(THEN_ENDED);
     /* Other callers would inherit a login that holds for the whole connection. */

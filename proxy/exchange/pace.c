@@ -46,15 +46,33 @@ pace_is_spent(const struct exchange *x, size_t bytes)
     return bytes > BUDGET_SMALL_BYTES && x->worker->exchanges.pace.used_bytes > TURN_HELD_BYTES;
 }
 
-void
-pace_later(struct exchange *x, size_t bytes, pace_cb run)
+static struct pace_job *
+find_job(const struct exchange *x, pace_cb run)
 {
     struct pace_job *job = x->paced;
 
-    if (gs_fsm_is(&x->fsm, X_DONE))
-        return;
     while (job && job->run != run)
         job = job->next;
+    return job;
+}
+
+static void
+run_job(struct worker_pace *p, struct pace_job *job)
+{
+    const struct exchange *outer = p->running;
+
+    p->running = job->exchange;
+    job->run(job->exchange);
+    p->running = outer;
+}
+
+void
+pace_later(struct exchange *x, size_t bytes, pace_cb run)
+{
+    struct pace_job *job = find_job(x, run);
+
+    if (gs_fsm_is(&x->fsm, X_DONE))
+        return;
     if (!job) {
         job = gs_arena_alloc(&x->arena, sizeof(*job));
         *job = (struct pace_job){ .exchange = x, .next = x->paced, .run = run };
@@ -66,6 +84,19 @@ pace_later(struct exchange *x, size_t bytes, pace_cb run)
         return;
     gs_list_push_back(&x->worker->exchanges.pace.jobs, &job->link);
     worker_wake(x->worker);
+}
+
+bool
+pace_run_now(struct exchange *x, pace_cb run)
+{
+    struct pace_job *job = find_job(x, run);
+
+    if (!job || !gs_list_linked(&job->link))
+        return false;
+    gs_list_remove(&job->link);
+    pace_charge(x, job->bytes);
+    run_job(&x->worker->exchanges.pace, job);
+    return true;
 }
 
 void
@@ -87,9 +118,7 @@ run_jobs(struct worker_pace *p)
             return;
         }
         bytes += GS_MAX(job->bytes, (size_t)BUDGET_SMALL_BYTES);
-        p->running = job->exchange;
-        job->run(job->exchange);
-        p->running = NULL;
+        run_job(p, job);
     }
 }
 

@@ -20,6 +20,8 @@ bool pace_take(struct exchange *x, size_t bytes);
 /* Calls `run` in a later turn, unless the exchange has ended by then. If that call is queued
  * already, it keeps its place. `run` must check that its work is still needed. */
 void pace_later(struct exchange *x, size_t bytes, pace_cb run);
+/* If that call is queued, makes it at once, whatever this turn has done, and returns true. */
+bool pace_run_now(struct exchange *x, pace_cb run);
 void pace_cancel(struct exchange *x); /* call it when an exchange with x->paced ends */
 
 /* These two are for work that cannot wait once its event has come, such as that at the end of a

@@ -449,6 +449,38 @@ a_new_policy_reads_bodies_in_turns(struct mesh *m)
     gs_free(text);
 }
 
+#define POOL(limit)                                                                                \
+    OBJECT("networking.istio.io", "DestinationRule",                                               \
+           "host: tools, subsets: [{ name: v1, labels: { version: v1 } }, "                        \
+           "{ name: v2, labels: { version: v2 } }], trafficPolicy: { connectionPool: { "           \
+           "tcp: { maxConnections: " limit " }, http: { idleTimeout: 60s } } }")
+
+/* The calls wait for a connection when the policy arrives, and get one before they have had their
+ * turn to be read. */
+static void
+a_call_is_read_before_it_is_sent(struct mesh *m)
+{
+    char *text = large_call("delete_all", REPLAY_BYTES_MAX / 2);
+    struct call *calls[CROWD];
+
+    use_node(m, 0);
+    put(m, POOL("100"));
+    for (int i = 0; i <= CROWD; i++)
+        (void)start(m, (struct ask){ .text = CALL("search"), .how = "late:100" });
+    mesh_until(m, m->calls_open == 0); /* these leave idle connections */
+    put(m, POOL("1"));
+    (void)start(m, (struct ask){ .text = CALL("search"), .how = "late:4000" });
+    mesh_run(m, 100 * MS);
+    for (int i = 0; i < CROWD; i++)
+        calls[i] = start(m, (struct ask){ .text = text });
+    mesh_run(m, SECOND);
+    put(m, POOL("100") DENY_DELETE);
+    for (int i = 0; i < CROWD; i++)
+        expect(m, finish(m, calls[i])->arrived == 0);
+    mesh_until(m, m->calls_open == 0);
+    gs_free(text);
+}
+
 #define TWO                                                                                        \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = 2, .instances = 2, .identity = "mode: mesh" }
@@ -466,6 +498,7 @@ const struct scenario_of_path tool_rule_scenarios[] = {
     { "tools.a_new_policy_spares_other_tools", a_new_policy_spares_other_tools, TWO },
     { "tools.bodies_that_end_together_take_turns", bodies_that_end_together_take_turns, TWO },
     { "tools.a_new_policy_reads_bodies_in_turns", a_new_policy_reads_bodies_in_turns, TWO },
+    { "tools.a_call_is_read_before_it_is_sent", a_call_is_read_before_it_is_sent, TWO },
     { "tools.a_retry_is_held", a_retry_is_held, TWO },
     { "tools.a_held_request_fails_over", a_held_request_fails_over, TWO },
     { "tools.a_hold_ends_with_the_newest_snapshot", a_hold_ends_with_the_newest_snapshot,
