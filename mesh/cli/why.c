@@ -508,8 +508,8 @@ run(struct invocation *in)
     period = is_recent ? "the last 5 minutes" : has_period ? "this period" : "the last day";
     if (list->count == 0 && id && !given.open)
         return cli_fail(CLI_REFUSED,
-                        "nodes keep the last 256 failures, and examples of older ones and of the "
-                        "slowest requests",
+                        "for a service, use --service NAME. Nodes keep the last 256 failures, and "
+                        "examples of older ones and of the slowest requests",
                         "no node knows the request or trace %s", id);
     if (given.slow) {
         print_slowest(a, list, period);
