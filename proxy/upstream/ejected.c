@@ -8,8 +8,8 @@
  *      its time is over, once per OUTLIER_RETRY_MS.
  *   2. For a retry, an endpoint that the request has already tried, if that usually works. One 503
  *      or 429 there is no reason to prefer an endpoint that has failed five times in a row.
- *   3. The endpoint whose cool-down, the pause that it has asked for with Retry-After, ends
- *      next (cooling.h).
+ *   3. An endpoint in a cool-down, the pause that it has asked for with Retry-After (cooling.h).
+ *      A first attempt takes the least busy one, and a retry the one whose pause ends next.
  *   4. The endpoint whose ejection ends next, because a bad endpoint is better than none. */
 #include <math.h>
 
@@ -34,8 +34,8 @@ struct candidates { /* the endpoints of a subset that were not tried yet */
     struct best_two unreachable;
     const struct endpoint *next_ejected; /* the ejected one whose time ends first */
     uint64_t next_until_ms;
-    /* Of the endpoints that have a cool-down (Retry-After) but are not ejected, the one whose
-     * cool-down ends first. */
+    /* The best of the endpoints that have a cool-down (Retry-After) but are not ejected, and the
+     * end of that cool-down. */
     const struct endpoint *next_cooling;
     uint64_t cooling_until_ms;
     /* The number of endpoints that are neither ejected nor unreachable, including those that were
@@ -72,6 +72,20 @@ has_model(const struct tried *request, const struct endpoint *e)
     return !request->model || endpoint_serves(e, request->model);
 }
 
+/* Instances that share a provider's quota all send Retry-After together, and may well recover
+ * sooner. If the one whose pause ends first got all calls meanwhile, a burst would overload it. But
+ * a retry has just been refused, and has waited for that very endpoint. */
+static bool
+is_best_cooling(struct worker *w, const struct endpoint *e, uint64_t until_ms,
+                const struct tried *tried, const struct candidates *c)
+{
+    if (!c->next_cooling)
+        return true;
+    if (tried->count == 0 && worker_active(w, e) != worker_active(w, c->next_cooling))
+        return worker_active(w, e) < worker_active(w, c->next_cooling);
+    return until_ms < c->cooling_until_ms;
+}
+
 static void
 classify(struct worker *w, const struct subset *s, const struct endpoint *e,
          const struct tried *tried, struct candidates *c)
@@ -91,7 +105,7 @@ classify(struct worker *w, const struct subset *s, const struct endpoint *e,
         return;
     }
     if (is_only_cooling) {
-        if (!c->next_cooling || cooling_ms < c->cooling_until_ms) {
+        if (is_best_cooling(w, e, cooling_ms, tried, c)) {
             c->next_cooling = e;
             c->cooling_until_ms = cooling_ms;
         }

@@ -34,6 +34,7 @@ enum trouble {
     HANGING,
     DYING, /* a server first fails, and then hangs */
     LIMITED,
+    THROTTLED, /* all servers share a quota, which is used up for a few seconds */
     STALLS,
     SLOW_LINKS,
     TROUBLES
@@ -109,6 +110,7 @@ struct outcome {
     bool met_overload;   /* its machine had just exceeded the circuit breaker's limit */
     bool exceeded_a_try; /* a server that was going to answer has had it for PER_TRY_NS */
     bool met_repeats;    /* it has queued behind the repeated work of such calls */
+    bool met_cool_down;  /* other servers had asked for a long pause, but its own had not */
 };
 
 struct run {

@@ -25,8 +25,8 @@ is_excepted(const struct plan *p, const struct outcome *o)
 }
 
 /* These calls must keep the rules below, but may wait longer at their server. perTryTimeout makes
- * servers do work twice. While a machine is silent, new calls go to the other ones. And
- * baseEjectionTime keeps a server out for its whole time, even after an outage of seconds. */
+ * servers do work twice. While a machine is silent, new calls go to the other ones. And Retry-After
+ * and baseEjectionTime keep a server out for their whole time, even after an outage of seconds. */
 static bool
 may_queue_longer(const struct run *mesh, const struct outcome *o)
 {
@@ -39,7 +39,21 @@ may_queue_longer(const struct run *mesh, const struct outcome *o)
     }
     if (p->kind.rule == RULE_BREAKER && p->kind.trouble == RECOVERING)
         return at_ns >= p->trouble_until_ns && at_ns < p->trouble_until_ns + EJECTION_NS;
-    return p->kind.rule == RULE_RETRIES && o->met_repeats;
+    return o->met_cool_down || (p->kind.rule == RULE_RETRIES && o->met_repeats);
+}
+
+/* Suppose that perTryTimeout ends a long poll while the quota is used up. The next poll then begins
+ * at once and is refused, whereas the control's begins after the outage. */
+static bool
+follows_cut_call(const struct run *mesh, uint32_t call)
+{
+    const struct plan *p = mesh->plan;
+
+    for (uint32_t i = p->calls[call].chain; p->kind.trouble == THROTTLED && i < call; i++) {
+        if (mesh->outcomes[i].exceeded_a_try && is_excepted(p, &mesh->outcomes[i]))
+            return true;
+    }
+    return false;
 }
 
 /* ---- rules for each call ---- */
@@ -59,7 +73,7 @@ find_broken_rule(const struct plan *p, const struct outcome *o)
         return "has moved its session, although all servers are healthy";
     if (has_good_links && (o->arrivals == 0 || o->arrived_ns - o->began_ns > HOP_NS))
         return "was held back, although its limit had room";
-    if (p->kind.rule == RULE_RETRIES && o->status == 429 && o->arrivals <= RETRIES)
+    if (p->kind.rule == RULE_RETRIES && t == LIMITED && o->status == 429 && o->arrivals <= RETRIES)
         return "has got a 429 with a short Retry-After, although retries were left";
     return NULL;
 }
@@ -131,7 +145,8 @@ judge_add(struct tally *t, const struct run *mesh, const struct run *control)
         uint64_t mesh_ns = duration_of(&mesh->outcomes[i]);
         uint64_t control_ns = duration_of(&control->outcomes[i]);
 
-        if (is_excepted(p, &mesh->outcomes[i]) || may_queue_longer(mesh, &mesh->outcomes[i])) {
+        if (is_excepted(p, &mesh->outcomes[i]) || may_queue_longer(mesh, &mesh->outcomes[i]) ||
+            follows_cut_call(mesh, i)) {
             t->excepted++;
             continue;
         }

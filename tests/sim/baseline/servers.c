@@ -15,6 +15,7 @@ struct server {
     uint32_t busy;
     bool has_repeats; /* it has been full ever since it got a call that perTryTimeout had ended */
     uint64_t second, accepted; /* the window of the rate limit, and the calls in it */
+    uint64_t pause_until_ns;   /* by the last long Retry-After that it has sent */
 };
 
 struct connection {
@@ -175,6 +176,12 @@ exceeds_rate(struct server *s)
     return ++s->accepted > run->plan->per_second;
 }
 
+static bool
+has_asked_for_pause(const struct server *s)
+{
+    return machines.now_ns < s->pause_until_ns;
+}
+
 static void
 on_request(struct connection *c)
 {
@@ -187,12 +194,19 @@ on_request(struct connection *c)
     if (o->arrivals++ == 0)
         o->arrived_ns = machines.now_ns;
     o->server = (uint32_t)(s - servers);
+    o->met_cool_down = !has_asked_for_pause(s) &&
+                       GS_ANY(i, run->plan->server_count, has_asked_for_pause(&servers[i]));
     if (is_down || (has_trouble(s, FAILING) && call_of(c)->is_unlucky)) {
         respond(c, 503, "", "{}");
         return;
     }
     if (has_trouble(s, LIMITED) && exceeds_rate(s)) {
         respond(c, 429, "retry-after: 1\r\n", "{}");
+        return;
+    }
+    if (has_trouble(s, THROTTLED)) {
+        s->pause_until_ns = machines.now_ns + 30 * SECOND;
+        respond(c, 429, "retry-after: 30\r\n", "{}");
         return;
     }
     /* A framework sends the headers of a stream before the application does anything. */

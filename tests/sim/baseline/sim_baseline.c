@@ -15,9 +15,9 @@ static const char usage[] =
 
 static const char *const paces[PACES] = { "rare",  "loops",   "steady",  "bursts",
                                           "polls", "streams", "sessions" };
-static const char *const troubles[TROUBLES] = { "healthy",    "slow",    "failing",
-                                                "recovering", "hanging", "dying",
-                                                "limited",    "stalls",  "slow_links" };
+static const char *const troubles[TROUBLES] = { "healthy", "slow",      "failing", "recovering",
+                                                "hanging", "dying",     "limited", "throttled",
+                                                "stalls",  "slow_links" };
 static const char *const rules[RULES] = { "none", "retries", "breaker" };
 
 struct options {

@@ -224,7 +224,8 @@ draw_trouble(struct drawing *d)
 {
     struct plan *p = d->plan;
     uint32_t unlucky = one_in(d, 3) ? between(d, 2, 10) : 1;
-    bool are_all_troubled = p->kind.trouble == LIMITED && one_in(d, 2);
+    bool are_all_troubled =
+        p->kind.trouble == THROTTLED || (p->kind.trouble == LIMITED && one_in(d, 2));
 
     for (uint32_t i = 0; i < p->server_count; i++)
         p->servers[i].is_troubled = are_all_troubled;
@@ -234,7 +235,7 @@ draw_trouble(struct drawing *d)
         c->is_unlucky = one_in(d, unlucky);
     p->trouble_from_ns = part_of_length(d, 0, 0.2);
     p->trouble_until_ns = one_in(d, 3) ? part_of_length(d, 0.3, 0.7) : UINT64_MAX;
-    if (p->kind.trouble == RECOVERING)
+    if (p->kind.trouble == RECOVERING || p->kind.trouble == THROTTLED)
         p->trouble_until_ns = p->trouble_from_ns + magnitude(d, 2 * SECOND, MINUTE);
     p->hang_from_ns = p->trouble_from_ns + part_of_length(d, 0.1, 0.3);
     p->slowdown = between(d, 3, 10);

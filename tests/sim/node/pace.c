@@ -440,6 +440,16 @@ a_burst_awaits_the_first_endpoint(struct mesh *m)
     expect(m, finish(m) == 0 && m->instances[1].asked == 0);
 }
 
+/* The instances share a provider's quota, so they all send Retry-After, and all recover. */
+static void
+a_burst_is_spread_if_all_cool_down(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "limited:30", "limited:30");
+    trickle(m, m->instance_count, 100 * MS, POST());
+    expect_even_burst(m, 8, POST(.how = "late:3000"));
+}
+
 static void
 a_wait_for_the_pool_shortens_no_attempt(struct mesh *m)
 {
@@ -552,6 +562,7 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_retry_prefers_what_works, ANYWHERE),
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
+    SCENARIO(a_burst_is_spread_if_all_cool_down, ANYWHERE, .instances = 3),
     SCENARIO(a_wait_for_the_pool_shortens_no_attempt, ANYWHERE),
     SCENARIO(a_wait_for_retry_after_blocks_no_retry, ONLY_THERE, .instances = 1),
     SCENARIO(timeouts_at_a_busy_instance_eject_nothing, ONLY_THERE),
