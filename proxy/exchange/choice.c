@@ -23,7 +23,7 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
     e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
                    : balance_pick(x->worker, s, tried, &x->attempt.trial);
     if (s->count > 1 && tried->count == 0 && x->affinity.key == 0 && !s->is_sticky && !x->failover)
-        e = balance_share_burst(x->worker, s, e, tried, &x->attempt.trial);
+        e = balance_share_burst(x->worker, s, e, tried, retries, &x->attempt.trial);
     return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
 }
 

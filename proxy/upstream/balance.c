@@ -536,7 +536,7 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
     return e;
 }
 
-/* ---- a burst after an ejection ---- */
+/* ---- a burst after errors ---- */
 
 #define BURST_CALLS 4 /* so many requests in flight at an endpoint may be a part of a burst */
 #define BURST_MS 2000 /* about how long a client takes to start all calls of one */
@@ -574,9 +574,27 @@ takes_burst(struct worker *w, const struct endpoint *e, const struct tried *trie
            cooling_until_ms(w, e, tried->head) == 0;
 }
 
+/* Errors lower an endpoint's share, which in a burst means that calls queue at the others. That is
+ * not worth it if the errors are older than an ejection would have lasted: should they return, the
+ * first one ends this exception. Nor is it if the endpoint mostly works, and a retry would make up
+ * for its error. */
+static bool
+is_worth_the_risk(struct worker *w, const struct endpoint *e, const struct tried *tried,
+                  const struct retry_policy *retries)
+{
+    const struct endpoint_state *at = worker_endpoint(w, e);
+    bool is_retried = retries && retries->count > 0 && retry_on_has(&retries->on, 500);
+
+    if (!at->has_errors || !balance_may_use(w, e, tried))
+        return false;
+    return w->loop->now_ms >= at->counted_ms + OUTLIER_BASE_MS ||
+           (is_retried && at->error_rate == at->failure_rate && at->error_rate < 0.5);
+}
+
 const struct endpoint *
 balance_share_burst(struct worker *w, const struct subset *s, const struct endpoint *picked,
-                    const struct tried *tried, struct outlier_trial *trial)
+                    const struct tried *tried, const struct retry_policy *retries,
+                    struct outlier_trial *trial)
 {
     uint64_t active = worker_active(w, picked);
     const struct endpoint *const *group;
@@ -594,7 +612,8 @@ balance_share_burst(struct worker *w, const struct subset *s, const struct endpo
             continue;
         if (is_overdue(w, worker_slot(w, e)->ejection) && start_trial(w, s, e, tried, trial))
             on_trial(w, e, trial);
-        if (trial->token != 0 || takes_burst(w, e, tried))
+        if (trial->token != 0 || takes_burst(w, e, tried) ||
+            is_worth_the_risk(w, e, tried, retries))
             return e;
     }
     return picked;

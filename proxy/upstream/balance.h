@@ -96,11 +96,13 @@ const struct endpoint *balance_pick(struct worker *w, const struct subset *s,
                                     const struct tried *tried, struct outlier_trial *trial);
 /* Suppose that an ejection has expired minutes ago, and the next calls are a burst. Its trial takes
  * as long as any call, so the other endpoints would get all the rest. This returns such an endpoint
- * instead of `picked` if it has fewer requests in flight, and may start its trial. Call it for a
- * first attempt that could go anywhere. A large subset does not miss one endpoint, and is
+ * instead of `picked` if it has fewer requests in flight, and may start its trial. It does the same
+ * for an endpoint that only has old errors, or errors that `retries` covers; that may be NULL. Call
+ * it for a first attempt that could go anywhere. A large subset does not miss one endpoint, and is
  * skipped. */
 const struct endpoint *balance_share_burst(struct worker *w, const struct subset *s,
                                            const struct endpoint *picked, const struct tried *tried,
+                                           const struct retry_policy *retries,
                                            struct outlier_trial *trial);
 /* Returns the better one of two endpoints. Pass them in the order in which they were drawn. */
 const struct endpoint *balance_better(struct worker *w, const struct subset *s,

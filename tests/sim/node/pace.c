@@ -451,6 +451,31 @@ a_burst_is_spread_if_all_cool_down(struct mesh *m)
 }
 
 static void
+old_errors_do_not_skew_a_burst(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "429", "ok");
+    trickle(m, 100, 10 * MS, POST());
+    mesh_run(m, OUTLIER_BASE_MS * MS);
+    burst(m, 60, POST(.how = "late:3000"));
+    expect(m, m->instances[0].asked >= 29);
+    (void)finish(m);
+}
+
+static void
+retried_errors_do_not_skew_a_burst(struct mesh *m)
+{
+    use_retries(m, "");
+    for (int i = 0; i < 200; i++) {
+        set_moods(m, i % 5 == 0 ? "503" : "ok", "ok");
+        (void)ask(m, POST());
+    }
+    mesh_run(m, SECOND);
+    burst(m, 60, POST(.how = "late:400"));
+    expect(m, m->instances[0].asked >= 29 && finish(m) == 0);
+}
+
+static void
 a_wait_for_the_pool_shortens_no_attempt(struct mesh *m)
 {
     whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 10 } }");
@@ -563,6 +588,8 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
     SCENARIO(a_burst_is_spread_if_all_cool_down, ANYWHERE, .instances = 3),
+    SCENARIO(old_errors_do_not_skew_a_burst, ONLY_THERE),
+    SCENARIO(retried_errors_do_not_skew_a_burst, ONLY_THERE),
     SCENARIO(a_wait_for_the_pool_shortens_no_attempt, ANYWHERE),
     SCENARIO(a_wait_for_retry_after_blocks_no_retry, ONLY_THERE, .instances = 1),
     SCENARIO(timeouts_at_a_busy_instance_eject_nothing, ONLY_THERE),
