@@ -146,9 +146,12 @@ struct tally { /* of any number of workloads; initially all zero */
     uint64_t failed_with_mesh, failed_without;
     /* The calls to which a measure applies only with the mesh, and only without it. */
     uint64_t worse[MEASURES], better[MEASURES];
+    /* The failures of the workloads in which the mesh must do better than the control. */
+    uint64_t avoidable_with_mesh, avoidable_without;
 };
 
 /* Returns the first rule that a single call has broken, and sets *call, or returns NULL. */
 const char *judge_calls(const struct run *mesh, uint32_t *call);
 void judge_add(struct tally *t, const struct run *mesh, const struct run *control);
 bool judge_is_worse(const struct tally *t, enum measure m);
+bool judge_misses_hangs(const struct tally *t); /* it has over half of the avoidable failures */

@@ -134,6 +134,15 @@ compare_call(const struct plan *p, uint64_t mesh_ns, uint64_t control_ns, uint64
     return mesh_ns == NEVER || (mesh_ns > limit_ns && mesh_ns - limit_ns > margin_ns);
 }
 
+/* An agent that makes one call after the other learns from each timeout. So if another server
+ * works, it is not enough that the mesh loses as many calls as round robin. */
+static bool
+must_avoid_hangs(const struct plan *p)
+{
+    return p->kind.pace == LOOPS && (p->kind.trouble == HANGING || p->kind.trouble == DYING) &&
+           p->server_count > 1;
+}
+
 void
 judge_add(struct tally *t, const struct run *mesh, const struct run *control)
 {
@@ -153,6 +162,11 @@ judge_add(struct tally *t, const struct run *mesh, const struct run *control)
         t->calls++;
         t->failed_with_mesh += mesh_ns == NEVER;
         t->failed_without += control_ns == NEVER;
+        /* If the call would have taken its agent too long anywhere, no balancer can save it. */
+        if (must_avoid_hangs(p) && p->calls[i].work_ns < p->calls[i].patience_ns) {
+            t->avoidable_with_mesh += mesh_ns == NEVER;
+            t->avoidable_without += control_ns == NEVER;
+        }
         for (enum measure m = 0; m < MEASURES; m++) {
             int sign = compare_call(p, mesh_ns, control_ns, limits[m]);
 
@@ -170,4 +184,12 @@ judge_is_worse(const struct tally *t, enum measure m)
     double worse = (double)t->worse[m], better = (double)t->better[m];
 
     return worse - better > DEVIATIONS * sqrt(worse + better);
+}
+
+bool
+judge_misses_hangs(const struct tally *t)
+{
+    double mesh = (double)t->avoidable_with_mesh, control = (double)t->avoidable_without;
+
+    return mesh - control / 2 > DEVIATIONS * sqrt(mesh + control / 4);
 }

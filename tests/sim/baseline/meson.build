@@ -20,6 +20,6 @@ test('sim_baseline',
 test('sim_baseline_bites',
     executable('sim_baseline_bites', 'sim_baseline_bites.c',
         dependencies: baseline_dep,
-        link_args: '-Wl,--wrap=latency_ratio,--wrap=retries_plan_wait'),
+        link_args: '-Wl,--wrap=latency_ratio,--wrap=retries_plan_wait,--wrap=hang_on_timeout'),
     suite: ['sim', 'oracles'],
     timeout: 600)

@@ -87,7 +87,9 @@ run_kind(const struct options *o, struct kind kind, const char *name)
     (void)printf("\n");
     if (is_worse)
         (void)printf("FAILED: %s is worse with the mesh\n", name);
-    return holds && !is_worse;
+    if (judge_misses_hangs(&t))
+        (void)printf("FAILED: %s avoids too few calls to a server that hangs\n", name);
+    return holds && !is_worse && !judge_misses_hangs(&t);
 }
 
 static int

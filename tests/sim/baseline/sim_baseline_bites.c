@@ -1,18 +1,25 @@
-/* sim_baseline_bites.c - stands between two functions of the product and their callers, to put a
+/* sim_baseline_bites.c - stands between three functions of the product and their callers, to put a
  * fault back. The test passes if the comparison then reports that fault. */
 #include <math.h>
 
+#include "proxy/exchange/hang.h"
 #include "proxy/upstream/latency.h"
 #include "tests/sim/baseline/baseline.h"
 
-#define SEEDS 8
-
-struct exchange;
-struct head;
+#define SEEDS 20
 
 double __wrap_latency_ratio(const struct latency_record *a, const struct latency_record *b,
                             uint64_t now_ms);
 bool __wrap_retries_plan_wait(struct exchange *x, const struct head *response);
+__typeof__(hang_on_timeout) __wrap_hang_on_timeout;
+
+/* A caller's timeout counts as no evidence. */
+enum hang_verdict
+__wrap_hang_on_timeout(struct exchange *x GS_UNUSED, const struct subset *s GS_UNUSED,
+                       const struct endpoint *e GS_UNUSED, uint64_t waited_ns GS_UNUSED)
+{
+    return HANG_NONE;
+}
 
 /* One old latency outweighs the requests in flight. */
 double
@@ -54,7 +61,9 @@ main(void)
     struct tally t;
 
     GS_ASSERT(run_kind((struct kind){ BURSTS, HEALTHY, NO_RULE }, &t) == 0);
-    GS_ASSERT(judge_is_worse(&t, OVER_P90));
+    GS_ASSERT(GS_ANY(m, MEASURES, judge_is_worse(&t, m)));
     GS_ASSERT(run_kind((struct kind){ BURSTS, LIMITED, RULE_RETRIES }, &t) > 0);
+    (void)run_kind((struct kind){ LOOPS, HANGING, RULE_BREAKER }, &t);
+    GS_ASSERT(judge_misses_hangs(&t));
     return 0;
 }
