@@ -267,12 +267,21 @@ the_server_proves_its_key_too(void **state)
 
 static struct relay { /* it chooses what the second handshake shares with the first */
     uint8_t client_random, server_random, client_leaf, server_leaf;
+    bool has_own_key_shares; /* otherwise the hello messages count as equal */
 } relay;
 static enum { SIGNS, RECORDS, REPLAYS } signer;
 static unsigned char signature[CRYPTO_SIGNATURE_BYTES];
 
 __typeof__(SSL_get_client_random) __wrap_SSL_get_client_random, __wrap_SSL_get_server_random;
 __typeof__(EVP_DigestSign) __real_EVP_DigestSign, __wrap_EVP_DigestSign;
+__typeof__(SSL_set_msg_callback) __real_SSL_set_msg_callback, __wrap_SSL_set_msg_callback;
+
+void
+__wrap_SSL_set_msg_callback(SSL *ssl,
+                            void (*on_message)(int, int, int, const void *, size_t, SSL *, void *))
+{
+    __real_SSL_set_msg_callback(ssl, relay.has_own_key_shares ? on_message : NULL);
+}
 
 size_t
 __wrap_SSL_get_client_random(const SSL *ssl, unsigned char *out, size_t len)
@@ -332,6 +341,10 @@ a_proof_counts_only_in_its_own_handshake(void **state)
     }
     signer = REPLAYS;
     assert_int_equal(prove(CLIENT, first), FULL); /* so the recorded proof does arrive */
+    signer = RECORDS;
+    assert_int_equal(prove(CLIENT, (struct relay){ 1, 2, 3, 4, true }), FULL);
+    signer = REPLAYS; /* all is the same, apart from the key shares */
+    assert_int_equal(prove(CLIENT, (struct relay){ 1, 2, 3, 4, true }), REFUSED);
     signer = RECORDS;
     assert_int_equal(prove(SIBLING, first), STRANGER);
     signer = REPLAYS; /* the key of a member, with the signature of another node */

@@ -2,7 +2,7 @@
  *
  *     client ── ClientHello: ALPN, and perhaps SNI_MESH ──▶ server
  *            ◀── the node's certificate ───────────────────
- *            ── the calling service's certificate ────────▶
+ *            ── that of the caller, or else of its node ──▶
  *
  * ALPN selects the purpose: "h2" for requests, or the key door (door.c), where a certificate proves
  * only the node's id. SNI_MESH asks for certificates from the mesh key, also if the server has
@@ -239,6 +239,7 @@ mutual_new(struct stream *lower, struct trust *trust)
     t = tls_new(lower, context);
     t->mutual = true;
     t->trust = trust_ref(trust);
+    node_proof_begin(t);
     return t;
 }
 

@@ -11,9 +11,11 @@
  *            ◀── Certificate, with SERVER_PROOF ─────────────
  *            ── Certificate, with CLIENT_PROOF ─────────────▶
  *
- * A proof is the node's public key, and the node's signature of this handshake's random values and
- * of the leaf certificates sent so far. If the client did not sign the server's leaf, that server
- * could relay the proof to another server. */
+ * A proof is the node's public key, and the node's signature of this handshake's random values, of
+ * its hello messages, and of the leaf certificates sent so far. If the client did not sign the
+ * server's leaf, that server could relay the proof to another server. The hellos contain the key
+ * shares. Without those, a machine that has the keys of both certificates could repeat the random
+ * values in a handshake of its own, relay the proofs, and read the connection. */
 #include "mesh/base/tls/parts.h"
 
 /* The types of the two TLS extensions, from the range for private use. */
@@ -25,8 +27,37 @@
 struct signed_part {
     char label[32];
     unsigned char client_random[SSL3_RANDOM_SIZE], server_random[SSL3_RANDOM_SIZE];
+    unsigned char hellos[SHA256_DIGEST_LENGTH];
     struct gs_digest client_leaf, server_leaf;
 };
+
+/* Adds each ClientHello and ServerHello to t->hellos, because a HelloRetryRequest causes two of
+ * each. OpenSSL would call this for every record too, so it removes itself after the hellos. */
+static void
+on_message(int is_sent GS_UNUSED, int version GS_UNUSED, int content, const void *bytes, size_t len,
+           SSL *ssl, void *arg GS_UNUSED)
+{
+    const unsigned char *type = bytes;
+    struct tls *t = tls_of_ssl(ssl);
+    unsigned char both[2][SHA256_DIGEST_LENGTH];
+
+    if (content != SSL3_RT_HANDSHAKE || len == 0)
+        return;
+    if (*type != SSL3_MT_CLIENT_HELLO && *type != SSL3_MT_SERVER_HELLO) {
+        SSL_set_msg_callback(ssl, NULL);
+        return;
+    }
+    memcpy(both[0], t->hellos, sizeof(t->hellos));
+    GS_ASSERT(EVP_Digest(bytes, len, both[1], NULL, EVP_sha256(), NULL) == 1);
+    GS_ASSERT(EVP_Digest(both, sizeof(both), t->hellos, NULL, EVP_sha256(), NULL) == 1);
+}
+
+void
+node_proof_begin(struct tls *t)
+{
+    if (t->trust->level == TRUST_ISSUED)
+        SSL_set_msg_callback(t->ssl, on_message);
+}
 
 /* Returns the bytes that a proof signs. `leaf` is the certificate of the side that signs. */
 static struct signed_part
@@ -34,12 +65,13 @@ signed_part_of(const SSL *ssl, unsigned type, const X509 *leaf)
 {
     const X509 *server =
         SSL_is_server(ssl) ? SSL_get_certificate(ssl) : SSL_get0_peer_certificate(ssl);
-    struct signed_part p = { "gossamer node proof 1", .client_leaf = svid_fingerprint(leaf) };
+    struct signed_part p = { "gossamer node proof 2", .client_leaf = svid_fingerprint(leaf) };
 
     if (type == SERVER_PROOF)
-        p = (struct signed_part){ "gossamer server proof 1", .server_leaf = p.client_leaf };
+        p = (struct signed_part){ "gossamer server proof 2", .server_leaf = p.client_leaf };
     else if (server)
         p.server_leaf = svid_fingerprint(server);
+    memcpy(p.hellos, tls_of_ssl(ssl)->hellos, sizeof(p.hellos));
     (void)SSL_get_client_random(ssl, p.client_random, sizeof(p.client_random));
     (void)SSL_get_server_random(ssl, p.server_random, sizeof(p.server_random));
     return p;

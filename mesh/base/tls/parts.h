@@ -26,6 +26,7 @@ struct tls {
     struct gs_slice arriving; /* input that is borrowed during on_data() */
     struct gs_blocks unread;  /* encrypted input that had to wait, because the sink had no room */
     struct tls_batch *batch;  /* collects records during a large write; else NULL */
+    unsigned char hellos[SHA256_DIGEST_LENGTH]; /* node_proof.c's hash of the hello messages */
     struct gs_defer pump_soon;
     enum { INPUT_HANDSHAKE, INPUT_OPEN, INPUT_EOF, INPUT_FAILED } input;
     enum { OUTPUT_OPEN, OUTPUT_ENDING, OUTPUT_ENDED } output;
@@ -115,6 +116,7 @@ enum reason credentials_check_grant(const struct credentials *c, const struct sv
 /* Adds the TLS extensions by which nodes prove their ids. If a peer's proof is valid, its id is
  * stored in the member `proven` of struct tls. */
 void node_proof_install(SSL_CTX *context);
+void node_proof_begin(struct tls *t); /* call it before the handshake, once t->trust is set */
 
 /* ---- ca.c: the caller frees the results ---- */
 

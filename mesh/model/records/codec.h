@@ -60,10 +60,12 @@ enum meta_identity {
 enum meta_feature {
     META_KEEPS = 1 << 0, /* it takes reports as a keeper (mesh/budgets/keepers.h) */
     META_POSTS = 1 << 1, /* it uses POST for the counts of rollouts and for resets of budgets */
+    /* Its streams name their service account, and its proof of its id signs the key shares. */
+    META_ACCOUNTS = 1 << 2,
 };
 /* A member that lacks one of these features is reported as incompatible. If you change what nodes
  * send each other, and do not support the former way, add a bit here. */
-#define META_REQUIRED META_POSTS
+#define META_REQUIRED (META_POSTS | META_ACCOUNTS)
 
 struct codec_meta {
     struct gs_slice version, commit, zone, inbound, cluster, site; /* empty: not published */
