@@ -102,8 +102,7 @@ struct h2_refusal {
     bool may_reopen;             /* the connection drains; another one may accept the stream */
 };
 struct h2_refusal h2_stream_refusal(const struct stream *s);
-/* Returns the TCP or TLS stream that carries the session of s, like h2_below(). */
-struct stream *h2_stream_below(struct stream *s);
+struct h2 *h2_session_of(struct stream *s); /* s is a stream of that session */
 
 /* ---- servers, inside events.request ---- */
 

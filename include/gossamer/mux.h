@@ -30,6 +30,10 @@ struct mux_request {
     struct gs_slice authority; /* the endpoint's address:port, as its owner published it */
     struct gs_slice service;   /* NS/NAME:PORT */
     struct gs_slice caller; /* NS/NAME or node/NAME, as the sender claims; grants no permissions */
+    /* The caller's service account, NS/NAME, if the connection carries the calls of several. It
+     * replaces the principal of the connection's certificate, so only some peers may send it
+     * (trust_account_principal()). Empty: the stream has the certificate's principal. */
+    struct gs_slice account;
     /* The stream carries one TCP connection, instead of HTTP requests. The response to the CONNECT
      * then comes once the instance has accepted that connection. This flag is only the sender's
      * claim, and grants no permissions. */
@@ -85,6 +89,7 @@ void mux_free(struct h2 *m);
 struct stream *mux_open(struct h2 *m, const struct mux_request *r,
                         const struct stream_sink_ops *ops, void *sink);
 struct mux_refusal mux_stream_refusal(const struct stream *s);
+void *mux_arg_of(struct stream *s); /* returns the mux_options.arg of the stream's session */
 /* A server calls one of these two functions from its `opened` callback. If it accepts the stream,
  * it must also attach a sink before the callback returns. */
 void mux_accept(struct stream *s);

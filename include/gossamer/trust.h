@@ -148,6 +148,12 @@ bool trust_has_full_address(const struct trust *t, const struct gs_addr *a);
 bool trust_is_node(const struct trust *t, const struct trust_peer *p);
 /* Is the peer a full node? A plaintext peer counts as one. */
 bool trust_is_full(const struct trust *t, const struct trust_peer *p);
+/* A full node shares one connection among its service accounts, and names the account, NS/NAME, in
+ * each stream. That gives it no new power, because the mesh key can issue a certificate for any
+ * account. Returns the SPIFFE ID of such a stream, in the trust domain of the connection. The
+ * result is empty if the name is invalid, or if the handshake has not proved the mesh key. */
+struct gs_slice trust_account_principal(const struct trust *t, const struct trust_peer *p,
+                                        struct gs_slice account, char out[SPIFFE_ID_MAX + 1]);
 /* Is the peer a node of another site or cluster? The invite decides that for a limited node, and
  * gossip for a full one. A full node that gossip has not reported yet counts as near, so that its
  * first calls do not fail, but one with unreadable metadata is far. With TRUST_ISSUED, a peer that

@@ -11,6 +11,9 @@
  * instance that is not exported. It is refused with 503 if this node is not ready. Both responses
  * report to the other node that the request was not processed.
  *
+ * A connection from a full node carries the streams of all its service accounts. So whatever
+ * depends on the caller must come from the stream (in_stream.source), and never from in_link.peer.
+ *
  * The stream names a service and an address. All requests in the stream go to that instance only,
  * and are counted, limited and authorized for that service. Their Host header has no effect,
  * because the sending node has already applied the routing rules, and a route may send one host's
@@ -59,7 +62,6 @@ struct in_link { /* one connection from another node */
     struct h2 *mux;
     struct trust_peer peer;
     struct http_handler calls;
-    struct authz_source source;
     bool member;  /* the peer is a node: by its certificate, or by its address if it has none */
     bool limited; /* the peer is a limited node, which is trusted only about itself */
     bool is_far;  /* the peer is a node of another site or cluster (site.h) */
@@ -94,6 +96,9 @@ struct in_stream {
     struct gs_addr addr;
     const char *caller;
     struct exchange_source source;
+    /* For source.node: the peer's address, and the principal that the stream has named, or else the
+     * one of the connection. */
+    struct authz_source sender;
     /* The stream carries a client's own bytes, so a gossamer-client header in it is not trusted. */
     bool is_tcp;
     /* The bytes that this stream has charged to the memory budget. It is 0 if the peer is a full
@@ -342,11 +347,13 @@ stream_closed(struct http_handler *handler)
     worker_part_closed(is->in->worker);
 }
 
+/* named: the principal that the stream has named, or empty. It is copied. */
 static struct in_stream *
-in_stream_new(struct inbound *in, const struct mux_request *r)
+in_stream_new(struct in_link *l, const struct mux_request *r, struct gs_slice named)
 {
+    struct inbound *in = l->in;
     struct worker *w = in->worker;
-    struct in_stream *is = gs_zalloc(sizeof(*is) + r->service.len);
+    struct in_stream *is = gs_zalloc(sizeof(*is) + r->service.len + named.len);
     struct gs_slice text = gs_slice(is->text, r->service.len);
     const struct snapshot_settings *t = &w->root->settings;
 
@@ -357,6 +364,10 @@ in_stream_new(struct inbound *in, const struct mux_request *r)
         return NULL;
     }
     is->in = in;
+    is->sender = (struct authz_source){ l->peer.principal, l->peer.address };
+    if (named.len > 0)
+        is->sender.principal =
+            gs_slice(memcpy(is->text + text.len, named.ptr, named.len), named.len);
     is->handler = (struct http_handler){ request_begin, request_refused, stream_closed };
     is->opts = (struct http_server_options){
         .handler = &is->handler,
@@ -421,6 +432,8 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
 {
     struct inbound *in = l->in;
     struct worker *w = in->worker;
+    struct gs_slice named = GS_SLICE_NONE;
+    char text[SPIFFE_ID_MAX + 1];
     struct in_stream *is;
 
     if (in->state == IN_DRAINING || !proxy_is_ready(w->proxy) || is_expired(l)) {
@@ -435,7 +448,15 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
         mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
         return NULL;
     }
-    is = in_stream_new(in, r);
+    if (r->account.len > 0 &&
+        (named = trust_account_principal(w->secure.trust, &l->peer, r->account, text)).len == 0) {
+        secure_refused(w, &l->peer.address, REASON_TLS_NOT_GRANTED,
+                       "a stream names a service account that is invalid, or that needs a "
+                       "certificate from the mesh key, without an invite");
+        mux_refuse(s, 403, OUTCOME_NOT_PROCESSED);
+        return NULL;
+    }
+    is = in_stream_new(l, r, named);
     if (!is || !resolve(is) || !is_offered_to(l, is)) {
         gs_free(is);
         counter_add(&w->counters.mesh_misdirected, 1);
@@ -450,7 +471,7 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
         return NULL;
     }
     is->link = l;
-    is->source.node = &l->source;
+    is->source.node = &is->sender;
     is->source.is_untrusted = !is_full(l);
     if (!is_full(l) || l->is_far || !gs_addr_parse_ip(&is->source.client, r->source))
         is->source.client = (struct gs_addr){ 0 };
@@ -763,7 +784,7 @@ call_begin(struct http_handler *handler, struct side *downstream, struct head *h
     l->places.origin =
         (uint32_t)(l->places.invite != 0
                        ? gs_hash(&l->places.invite, sizeof(l->places.invite), w->opts->seed)
-                       : gs_hash(l->source.addr.ip, sizeof(l->source.addr.ip), w->opts->seed));
+                       : gs_hash(l->peer.address.ip, sizeof(l->peer.address.ip), w->opts->seed));
     return api_relay_begin(w->peers.api_relay, &l->places, downstream, h);
 }
 
@@ -778,7 +799,6 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     l->peer = *peer;
     if (peer->principal.len > 0)
         l->peer.principal.ptr = memcpy(l->principal, peer->principal.ptr, peer->principal.len);
-    l->source = (struct authz_source){ l->peer.principal, peer->address };
     l->member = !w->opts->trust;
     update_role(l);
     l->calls.begin = call_begin;

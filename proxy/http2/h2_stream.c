@@ -579,8 +579,8 @@ h2_stream_refusal(const struct stream *s)
     return GS_CONTAINER((struct stream *)(uintptr_t)s, struct h2_stream, base)->refusal;
 }
 
-struct stream *
-h2_stream_below(struct stream *s)
+struct h2 *
+h2_session_of(struct stream *s)
 {
-    return GS_CONTAINER(s, struct h2_stream, base)->h2->below;
+    return h2_stream_of(s)->h2;
 }

@@ -6,12 +6,14 @@
  *       gossamer-stream: 1
  *       gossamer-service: NS/NAME:PORT
  *       gossamer-caller: NS/NAME
+ *       gossamer-account: NS/ACCOUNT
  *     ◀───────────────────────────────────────────── 200, or an error with gossamer-outcome
  *     ◀══════ HTTP requests and responses, or the bytes of one TCP connection ══════▶
  *
  * gossamer-stream is the version of this protocol, and any other value gets 400. A stream for a TCP
- * connection adds `gossamer-content: tcp`. gossamer-client and gossamer-source are optional (struct
- * mux_request). A GET on the same session is a request to the other node's admin API.
+ * connection adds `gossamer-content: tcp`. gossamer-account, gossamer-client and gossamer-source
+ * are optional (struct mux_request). A GET on the same session is a request to the other node's
+ * admin API.
  * `POST /bid` has the fields of a CONNECT, and asks for a bid instead of opening a stream. */
 #include <gossamer/mux.h>
 
@@ -21,6 +23,7 @@
 #define FIELD_VERSION "gossamer-stream"
 #define FIELD_SERVICE "gossamer-service"
 #define FIELD_CALLER "gossamer-caller"
+#define FIELD_ACCOUNT "gossamer-account"
 #define FIELD_CONTENT "gossamer-content"
 #define FIELD_CLIENT "gossamer-client"
 #define FIELD_SOURCE "gossamer-source"
@@ -49,7 +52,7 @@ mux_outcome_parse(struct gs_slice text)
 
 /* ---- clients ---- */
 
-#define FIELDS_MAX 8
+#define FIELDS_MAX 9
 
 /* Returns the head that names an instance and its caller. `hashes` may be empty. */
 static struct head
@@ -59,6 +62,7 @@ head_of(const struct mux_request *r, struct gs_slice hashes, struct field out[st
         { .name = GS_SLICE(FIELD_SERVICE), .value = r->service },
         { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
         { .name = GS_SLICE(FIELD_CALLER), .value = r->caller },
+        { .name = GS_SLICE(FIELD_ACCOUNT), .value = r->account, .dropped = r->account.len == 0 },
         { .name = GS_SLICE(FIELD_CONTENT), .value = GS_SLICE("tcp"), .dropped = !r->is_tcp },
         { .name = GS_SLICE(FIELD_CLIENT), .value = r->client, .dropped = r->client.len == 0 },
         { .name = GS_SLICE(FIELD_SOURCE), .value = r->source, .dropped = r->source.len == 0 },
@@ -119,6 +123,12 @@ mux_call(struct h2 *m, struct gs_slice method, struct gs_slice authority, struct
     return h2_request(m, &h, reply);
 }
 
+void *
+mux_arg_of(struct stream *s)
+{
+    return ((const struct mux_options *)h2_arg(h2_session_of(s)))->arg;
+}
+
 /* ---- servers ---- */
 
 void
@@ -172,6 +182,7 @@ on_instance(struct mux_options *o, struct stream *s, const struct head *h)
     struct mux_request r = { .authority = h->authority,
                              .service = head_value(h, GS_SLICE(FIELD_SERVICE)),
                              .caller = head_value(h, GS_SLICE(FIELD_CALLER)),
+                             .account = head_value(h, GS_SLICE(FIELD_ACCOUNT)),
                              .is_tcp = gs_slice_eq(head_value(h, GS_SLICE(FIELD_CONTENT)),
                                                    GS_SLICE("tcp")),
                              .client = head_value(h, GS_SLICE(FIELD_CLIENT)),

@@ -1,6 +1,10 @@
 /* mesh_out.c - a worker's connections to other nodes, which are called links. Each link belongs to
- * one service account, node and address of that node. A second link to the same node is opened only
- * if the first one is full or congested.
+ * one node and address of that node. A second link to the same node is opened only if the first one
+ * is full or congested.
+ *
+ * A node that has the mesh key presents its own certificate, and names the service account in each
+ * stream. A node that cannot issue certificates must prove each account, so it needs a link for
+ * each one.
  *
  *   mesh_out_open ─▶ peer ─▶ a link of (account, address) with room ─▶ mux_open
  *                         └▶ a new link: TCP, TLS, mux
@@ -603,6 +607,18 @@ reserve_connection(struct mesh_out *o)
     return false;
 }
 
+/* Returns the caller whose certificate a link for this target presents. Caller 0 is the node. */
+static uint32_t
+identity_for(const struct mesh_out *o, const struct mesh_target *to)
+{
+    const struct trust *t = o->worker->secure.trust;
+    bool can_name_accounts = t->level == TRUST_MESH && !t->limited;
+
+    if (can_name_accounts || trust_level_to(t, &to->node) == TRUST_PLAINTEXT)
+        return 0;
+    return worker_caller(o->worker, to->caller)->identity;
+}
+
 static struct link *
 link_new(struct mesh_out *o, const struct mesh_target *to)
 {
@@ -618,7 +634,7 @@ link_new(struct mesh_out *o, const struct mesh_target *to)
     l = gs_zalloc(sizeof(*l));
     l->is_limited = invite != 0;
     l->out = o;
-    l->caller = worker_caller(w, to->caller)->identity;
+    l->caller = identity_for(o, to);
     l->mesh = to->mesh;
     l->mux = mux_new(&(struct mux_options){
         .loop = w->loop, .role = H2_CLIENT, .events = &link_events, .arg = l });
@@ -654,8 +670,7 @@ link_new(struct mesh_out *o, const struct mesh_target *to)
 static bool
 suits(const struct link *l, const struct mesh_target *to)
 {
-    return l->caller == worker_caller(l->out->worker, to->caller)->identity &&
-           gs_addr_eq(&l->mesh, &to->mesh);
+    return gs_addr_eq(&l->mesh, &to->mesh) && l->caller == identity_for(l->out, to);
 }
 
 /* Returns a link for one more stream. It prefers a link that has room and is not congested, and
@@ -694,15 +709,14 @@ link_to(struct mesh_out *o, const struct mesh_target *to)
     return usable > 1 ? least_loaded : link_new(o, to) ?: least_loaded ?: lost;
 }
 
-static struct h2 *
-mux_to(struct mesh_out *o, const struct mesh_target *to)
+static struct link *
+use_link(struct mesh_out *o, const struct mesh_target *to)
 {
     struct link *l = link_to(o, to);
 
-    if (!l)
-        return NULL;
-    l->is_probe = false;
-    return l->mux;
+    if (l)
+        l->is_probe = false;
+    return l;
 }
 
 bool
@@ -778,11 +792,15 @@ mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t since_
 }
 
 static struct mux_request
-request_to(const struct mesh_out *o, const struct mesh_target *to)
+request_on(const struct link *l, const struct mesh_target *to)
 {
+    const struct caller_name *caller = worker_caller(l->out->worker, to->caller);
+    bool names_account = l->level != TRUST_PLAINTEXT && l->caller != caller->identity;
+
     return (struct mux_request){ .authority = to->authority,
                                  .service = to->service,
-                                 .caller = gs_slice_str(worker_caller(o->worker, to->caller)->name),
+                                 .caller = gs_slice_str(caller->name),
+                                 .account = gs_slice_str(names_account ? caller->account : NULL),
                                  .is_tcp = to->is_tcp,
                                  .client = to->client,
                                  .source = to->source,
@@ -793,28 +811,34 @@ struct stream *
 mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct stream_sink_ops *ops,
               void *sink)
 {
-    struct h2 *m = mux_to(o, to);
-    struct mux_request r = request_to(o, to);
+    const struct link *l = use_link(o, to);
+    struct mux_request r;
 
-    return m ? mux_open(m, &r, ops, sink) : NULL;
+    if (!l)
+        return NULL;
+    r = request_on(l, to);
+    return mux_open(l->mux, &r, ops, sink);
 }
 
 struct side *
 mesh_out_ask_bid(struct mesh_out *o, const struct mesh_target *to, struct gs_slice hashes,
                  struct side *reply)
 {
-    struct h2 *m = mux_to(o, to);
-    struct mux_request r = request_to(o, to);
+    const struct link *l = use_link(o, to);
+    struct mux_request r;
 
-    return m ? mux_ask_bid(m, &r, hashes, reply) : NULL;
+    if (!l)
+        return NULL;
+    r = request_on(l, to);
+    return mux_ask_bid(l->mux, &r, hashes, reply);
 }
 
 struct side *
 mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct head *h,
               struct side *reply)
 {
-    struct h2 *m = mux_to(o, to);
+    const struct link *l = use_link(o, to);
 
-    return m ? mux_call(m, h->method, gs_slice_str(GS_ID_TEXT_OF(&to->node)), h->path, reply)
+    return l ? mux_call(l->mux, h->method, gs_slice_str(GS_ID_TEXT_OF(&to->node)), h->path, reply)
              : NULL;
 }

@@ -106,7 +106,7 @@ upstream_peer(const struct upstream *u)
 bool
 upstream_is_encrypted(const struct upstream *u)
 {
-    return tls_is_used(u->mesh ? h2_stream_below(u->stream) : u->stream);
+    return tls_is_used(u->mesh ? h2_below(h2_session_of(u->stream)) : u->stream);
 }
 
 /* ---- connecting ---- */

@@ -326,6 +326,18 @@ def test_only_instances_of_the_node_can_be_reached(nodes, shared):
     assert connect(other.address, "default/tools:80") != OK
 
 
+def test_only_a_full_node_may_name_the_account_of_a_stream(nodes, shared):
+    def connect(account, terms=None):
+        fields = {":method": "CONNECT", ":authority": shared.apps[0].address, "gossamer-service": "default/tools:80",
+                  "gossamer-stream": "1", "gossamer-caller": "node/stranger", "gossamer-account": account}
+        return answer(nodes[0], terms, **fields)
+
+    assert connect("shop/web")[:1] == connect("", "stranger 1 ")[:1] == OK
+    assert b"403" in connect("shop/web", "stranger 1 ")
+    for account in "web", "shop/", "/web", "shop/web/x", "../web", "shop/..", "shop/a;URI=x", "shop/a%2fb":
+        assert b"403" in connect(account), account
+
+
 def test_other_nodes_may_not_use_the_admin_api(nodes):
     """But for the two questions that nodes ask each other."""
 

@@ -69,6 +69,10 @@ struct gs_slice svid_domain(const char *id); /* of an id that svid_check() retur
 const char *svid_path(const char *id);
 /* Is the path of the SPIFFE ID /node/NAME or /ns/NS/sa/NAME? */
 bool svid_has_mesh_path(const char *id);
+/* Returns the SPIFFE ID of the service account NS/NAME, in the trust domain of the valid ID
+ * `sibling`. The result is empty if a certificate could not have that ID. */
+struct gs_slice svid_id_of_account(struct gs_slice sibling, struct gs_slice account,
+                                   char out[SPIFFE_ID_MAX + 1]);
 /* Verifies the SVID's chain against the roots of c, at the time wall_ms. If wall_ms is 0, dates are
  * ignored. On success, *root is the fingerprint of the root that the chain ends in. */
 enum reason svid_verify(const struct credentials *c, const struct svid *s, uint64_t wall_ms,

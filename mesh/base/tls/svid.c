@@ -71,6 +71,20 @@ svid_has_mesh_path(const char *id)
            gs_slice_eq(part[2], GS_SLICE("sa"));
 }
 
+struct gs_slice
+svid_id_of_account(struct gs_slice sibling, struct gs_slice account, char out[SPIFFE_ID_MAX + 1])
+{
+    struct gs_slice domain = gs_slice_before(gs_slice_from(sibling, strlen(SCHEME)), '/');
+    ptrdiff_t slash = gs_slice_find(account, '/');
+    size_t len = strlen(SCHEME "/ns//sa") + domain.len + account.len;
+
+    if (slash < 0 || slash != gs_slice_rfind(account, '/') || len > SPIFFE_ID_MAX)
+        return GS_SLICE_NONE;
+    (void)snprintf(out, SPIFFE_ID_MAX + 1, SCHEME "%.*s/ns/%.*s/sa%.*s", GS_SLICE_FMT(domain),
+                   (int)slash, account.ptr, GS_SLICE_FMT(gs_slice_from(account, (size_t)slash)));
+    return strlen(out) == len && is_spiffe_id(out) ? gs_slice(out, len) : GS_SLICE_NONE;
+}
+
 /* ---- leaves ---- */
 
 static enum reason

@@ -10,6 +10,8 @@
 
 #include <openssl/evp.h>
 
+#include "mesh/base/tls/parts.h"
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>
 
@@ -215,6 +217,15 @@ trust_is_full(const struct trust *t, const struct trust_peer *p)
     if (p->level == TRUST_ISSUED)
         return m && !m->limited && m->listing == TRUST_LISTED;
     return !p->limited && !is_bound_by_record(t, p, m);
+}
+
+struct gs_slice
+trust_account_principal(const struct trust *t, const struct trust_peer *p, struct gs_slice account,
+                        char out[SPIFFE_ID_MAX + 1])
+{
+    if (p->level != TRUST_MESH || !trust_is_full(t, p))
+        return GS_SLICE_NONE;
+    return svid_id_of_account(p->principal, account, out);
 }
 
 /* ---- invites ---- */

@@ -126,7 +126,7 @@ another_user_listens(struct mesh *m)
     expect(m, check_reports(m, "pay at 10.0.0.1:9000 (user 31337, not 2000)"));
 }
 
-/* At a local and a remote instance. A reload replaces the connections with the old certificate. */
+/* At a local and a remote instance. After a reload, no stream of the old account is reused. */
 static void
 the_principal_has_the_service_account(struct mesh *m)
 {
@@ -220,6 +220,45 @@ a_new_policy_closes_what_it_forbids(struct mesh *m)
     }
 }
 
+static bool
+is_seen_as(struct mesh *m, uint32_t uid, const char *path)
+{
+    return status_of_user(m, uid) == 200 &&
+           gs_slice_ends(message_field(&m->last_request, "x-forwarded-client-cert"),
+                         gs_slice_str(path));
+}
+
+/* Given  two accounts and the node itself, which call an instance on another node in turns
+ * Then   they share one connection, the instance sees each one's own principal, and a new policy
+ *        ends the open call of only the account that it denies */
+static void
+accounts_share_a_connection(struct mesh *m)
+{
+    struct call *open[2];
+    uint64_t connects;
+
+    converge_within(m, 10 * SECOND);
+    put(m, whole_split(0, 100));
+    add_services(m, "- { name: ann, identity: { uid: 1000 } }\n"
+                    "- { name: bob, namespace: other, identity: { uid: 1001 } }\n");
+    expect(m, status_of_user(m, 1002) == 200);
+    connects = node_counters(&m->nodes[0]).mesh_connects;
+    for (int i = 0; i < 2; i++) {
+        expect(m, is_seen_as(m, 1000, ";URI=spiffe://cluster.local/ns/default/sa/ann"));
+        expect(m, is_seen_as(m, 1001, ";URI=spiffe://cluster.local/ns/other/sa/bob"));
+        expect(m, is_seen_as(m, 1002, ";URI=spiffe://cluster.local/node/n0"));
+    }
+    for (uint32_t i = 0; i < 2; i++) {
+        machines.at[0].client_uid = 1000 + i;
+        open[i] = ask_start(m, &(struct ask){ .how = "late:5000" });
+        mesh_until(m, open[i]->arrived == 1);
+    }
+    put(m, DENY("namespaces: [other]"));
+    mesh_until(m, m->calls_open == 0);
+    expect(m, open[0]->status == 200 && open[1]->status == 403);
+    expect(m, node_counters(&m->nodes[0]).mesh_connects == connects);
+}
+
 #define TWO                                                                                        \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = 2, .instances = 2, .identity = "mode: mesh" }
@@ -229,6 +268,7 @@ const struct scenario_of_path authorization_scenarios[] = {
     { "authz.an_unknown_user_may_be_anyone", an_unknown_user_may_be_anyone, TWO },
     { "authz.the_identity_follows_the_listener", the_identity_follows_the_listener, TWO },
     { "authz.the_principal_has_the_service_account", the_principal_has_the_service_account, TWO },
+    { "authz.accounts_share_a_connection", accounts_share_a_connection, TWO },
     { "authz.another_user_listens", another_user_listens, TWO },
     { "authz.no_rule_leads_around_it", no_rule_leads_around_it, TWO },
     { "authz.a_new_policy_closes_what_it_forbids", a_new_policy_closes_what_it_forbids, TWO },

@@ -388,11 +388,14 @@ a_false_alarm_moves_no_conversation(struct mesh *m)
     expect_to_stay(m, &turn, t.at);
 }
 
-/* The user 1000 has a service account, and so a link, of its own. Starts a session of `uid`, writes
+/* The user 1000 has a service account, and with certificates from files also a link, of its own. Starts a session of `uid`, writes
  * its header to `field`, and returns its instance. */
 static const struct instance *
 begin_session_of(struct mesh *m, uint32_t uid, char field[static 128])
 {
+    for (uint32_t i = 0; i < m->node_count; i++)
+        whole_issue(i, 2, 0);
+    mesh_run(m, 2 * SECOND); /* the nodes had refused to start without certificates */
     converge_within(m, 20 * SECOND);
     m->more_config = "services: [{ name: agent, identity: { uid: 1000, service_account: a } }]\n";
     node_publish(&m->nodes[0]);
@@ -775,8 +778,8 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_stale_connection_moves_no_session, .instances = 2),
     SCENARIO(a_wait_for_the_pool_is_no_silence, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
-    SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = "mode: mesh"),
-    SCENARIO(a_refused_extra_link_moves_no_session, .instances = 2, .identity = "mode: mesh"),
+    SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = WHOLE_FILES),
+    SCENARIO(a_refused_extra_link_moves_no_session, .instances = 2, .identity = WHOLE_FILES),
     SCENARIO(a_false_alarm_drains_no_link, .instances = 1),
     SCENARIO(a_slow_link_can_be_made, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
