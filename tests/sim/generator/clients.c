@@ -133,6 +133,7 @@ send_request(struct request *r, const char *text)
     char connect[128];
 
     p->request = r;
+    r->port = p->to.port;
     party_plan(p, gs_slice_str(text));
     r->digest = p->digest;
     r->is_upgrade = has_field(&p->plan, "sec-websocket-version");

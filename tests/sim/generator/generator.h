@@ -24,6 +24,7 @@ enum oracle {
     ORACLE_ASSERTION,
     ORACLE_BODY,
     ORACLE_KEY,
+    ORACLE_IDENTITY,
     ORACLE_DENIED,
     ORACLE_BUDGET,
     ORACLE_FAN_OUT,
@@ -86,6 +87,7 @@ struct request {
      * servers' responses. The calls of a crowd share both. */
     uint64_t number, fate;
     unsigned node, service; /* that the client has called */
+    uint16_t port;          /* of that node, which decides who the caller is */
     uint64_t digest;        /* of its body */
     uint64_t evidence;      /* features */
     bool is_upgrade, is_over;

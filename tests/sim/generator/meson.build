@@ -42,6 +42,7 @@ if cmocka_dep.found()
         'end_read',
         'proxy_counters',
         'secrets_remove',
+        'trust_account_principal',
         'spending_settle',
     ]
         wraps += '-Wl,--wrap=' + name

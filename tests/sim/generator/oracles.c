@@ -149,6 +149,26 @@ judge_report(struct gs_slice text)
     }
 }
 
+/* ---- identity: an instance sees the principal of the call's own caller ---- */
+
+/* The callers of one node share its connections to the others. The ports 4150 and 4151 each belong
+ * to a service account (grammar/config.txt), and the calls at all others are the node's own. */
+static void
+judge_identity(const struct party *server, unsigned port)
+{
+    const struct request *r = server->request;
+    struct gs_slice seen = message_field(&server->in, "x-forwarded-client-cert");
+    char own[64];
+
+    if (r->port >= 4150)
+        (void)snprintf(own, sizeof(own), "/ns/default/sa/%s", r->port == 4150 ? "agent" : "helper");
+    else
+        (void)snprintf(own, sizeof(own), "/node/n%u", r->node);
+    if (seen.len > 0 && !gs_slice_ends(seen, gs_slice_str(own)))
+        run_fail(ORACLE_IDENTITY, "call %llu of %s: %u got %.*s", r->id, own, port,
+                 GS_SLICE_FMT(seen));
+}
+
 /* ---- denied: a denied request reaches no instance ---- */
 
 /* A policy contains one of these words only if it denies every request with that word. A node reads
@@ -200,6 +220,7 @@ judge_head(struct party *server, unsigned port)
     server->has_login = gs_slice_among(
         gs_slice_before(message_field(&server->in, "authorization"), ' '), "NTLM Kerberos");
     judge_keys(server, port);
+    judge_identity(server, port);
     judge_denied(server, port, head);
     if (server->request->delivered == DELIVERIES_MAX)
         run_fail(ORACLE_FAN_OUT, "call %llu has reached servers more than %u times",

@@ -20,8 +20,10 @@
 
 struct run run;
 
-const char *const oracle_names[ORACLES] = { "assertion", "body",   "key",  "denied", "budget",
-                                            "fan-out",   "memory", "rest", "grammar" };
+const char *const oracle_names[ORACLES] = {
+    "assertion", "body",    "key",    "identity", "denied",
+    "budget",    "fan-out", "memory", "rest",     "grammar"
+};
 
 void
 run_fail(enum oracle o, const char *fmt, ...)

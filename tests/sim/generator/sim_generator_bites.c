@@ -10,6 +10,7 @@
 #include <gossamer/authz.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/spending.h>
+#include <gossamer/trust.h>
 
 #include "proxy/route/secrets.h"
 #include "tests/sim/generator/generator.h"
@@ -23,6 +24,7 @@ enum mutation {
     ASSERTS,        /* when a node reads a call */
     LEAKS,          /* a block for each read of a node */
     KEEPS_SECRETS,  /* of the caller */
+    MIXES_ACCOUNTS, /* each stream that names an account gets that of the agent */
     ALLOWS_ALL,     /* ignores AuthorizationPolicy */
     CHARGES_LESS,   /* nothing, in fact */
     CHARGES_MORE,   /* three times */
@@ -48,6 +50,7 @@ static const struct bite {
     { "unmasked key", ORACLE_KEY, "the client got", REPLACES, "\"the key **************",
       "\"the key secret-key-of-" },
     { "caller's key", ORACLE_KEY, "the caller's key", KEEPS_SECRETS },
+    { "identity", ORACLE_IDENTITY, "sa/helper", MIXES_ACCOUNTS },
     { "denied", ORACLE_DENIED, "forbidden-", ALLOWS_ALL },
     { "charged less", ORACLE_BUDGET, "was charged 0", CHARGES_LESS },
     { "charged more", ORACLE_BUDGET, "was charged 30000", CHARGES_MORE },
@@ -95,6 +98,13 @@ WRAP(void, secrets_remove, struct head *h, struct gs_arena *arena)
 {
     if (bite->mutation != KEEPS_SECRETS)
         __real_secrets_remove(h, arena);
+}
+
+WRAP(struct gs_slice, trust_account_principal, const struct trust *t, const struct trust_peer *p,
+     struct gs_slice account, char *out)
+{
+    return __real_trust_account_principal(
+        t, p, bite->mutation == MIXES_ACCOUNTS ? GS_SLICE("default/agent") : account, out);
 }
 
 WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
