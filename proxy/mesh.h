@@ -63,6 +63,9 @@ void mesh_out_timed_out(struct mesh_out *o, const struct gs_id *node, uint64_t s
 /* Closes or drains the connections to nodes that the worker's current trust settings no longer
  * allow. */
 void mesh_out_on_trust(struct mesh_out *o);
+/* Closes the least recently used connection that carries no request, to make room for another one.
+ * Returns false if there is none. */
+bool mesh_out_close_idle(struct mesh_out *o);
 /* Drains all connections to other nodes: each closes when it has no streams left. */
 void mesh_out_close(struct mesh_out *o);
 void mesh_out_abort(struct mesh_out *o);
@@ -110,6 +113,7 @@ void inbound_take(struct inbound *in); /* start the connections that were passed
 void inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer);
 /* Call this when a connection has ended at the gate, before it was authenticated. */
 void inbound_lost(struct inbound *in);
+bool inbound_close_idle(struct inbound *in); /* like mesh_out_close_idle() */
 /* Ends the connections that the worker's new trust forbids. */
 void inbound_on_trust(struct inbound *in);
 /* Refuses new streams, and lets the peers finish theirs. GOAWAY follows as soon as none of the

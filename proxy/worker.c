@@ -134,7 +134,7 @@ on_mesh_out_of_descriptors(void *arg)
 {
     struct worker *w = arg;
 
-    counter_add(&w->counters.mesh_refused, 1);
+    counter_add(&w->counters.connections_refused, 1);
     (void)conn_evict(&w->clients.conns, NULL);
 }
 
@@ -441,6 +441,17 @@ next_end(const struct worker *w)
     return w->end == PROXY_RUN ? w->proxy->first_end : atomic_load(&w->proxy->end);
 }
 
+/* Any worker may have taken the process above its limit of connections between nodes. */
+static void
+close_idle_links(struct worker *w)
+{
+    for (bool has_closed = true; has_closed && proxy_mesh_is_over(w->proxy);) {
+        has_closed = mesh_out_close_idle(w->upstream.mesh_out);
+        if (proxy_mesh_is_over(w->proxy) && inbound_close_idle(w->peers.inbound))
+            has_closed = true;
+    }
+}
+
 static void
 on_wake(void *arg)
 {
@@ -460,6 +471,7 @@ on_wake(void *arg)
     budget_update(w);
     if (atomic_exchange(&w->trim_requested, false))
         shed_spare(w);
+    close_idle_links(w);
     inbound_take(w->peers.inbound);
     take_adopted(w);
     pod_ports_update(w);

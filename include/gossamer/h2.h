@@ -160,6 +160,9 @@ enum reason h2_failure(const struct h2 *m);
 const char *h2_tls_failure(const struct h2 *m);
 struct stream *h2_below(const struct h2 *m); /* the stream that carries the session; NULL: closed */
 bool h2_idle(const struct h2 *m);            /* it has no stream and is not closing */
+/* May the connection be closed to make room for another one? That is so if it has no streams but so
+ * many idle tunnels, and the peer has sent nothing for MUX_JUST_USED_MS. */
+bool h2_is_resting(const struct h2 *m, uint32_t idle_tunnels);
 /* The peer has not read, or has kept the window of the connection closed, for H2_CONGESTED_MS. */
 bool h2_congested(const struct h2 *m);
 void h2_check(const struct h2 *m); /* checks invariants; aborts */

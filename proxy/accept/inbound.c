@@ -75,6 +75,8 @@ struct in_link { /* one connection from another node */
      * for all nodes that joined with the same invite (invited.h), and no longer against the general
      * limit for connections between nodes. */
     bool has_moved;
+    bool is_evicted;       /* it drains, and has already given its place to another connection */
+    uint32_t idle_streams; /* valid only during find_idle() */
     struct invited_link invited;
     /* When the peer stopped being trusted and the connection began to drain, or 0 if that has not
      * happened. */
@@ -91,7 +93,7 @@ struct in_stream {
     struct http_handler handler;
     struct http_server_options opts;
     struct inbound *in;
-    const struct in_link *link; /* outlives its streams */
+    struct in_link *link; /* outlives its streams */
     struct gs_defer deferred_free;
     struct gs_addr addr;
     const char *caller;
@@ -564,9 +566,9 @@ on_closed(void *arg, enum reason why GS_UNUSED)
     gs_list_remove(&l->link);
     gs_block_pool_charge(&in->worker->loop->blocks, &l->charged, 0);
     invited_remove(in->worker, &l->invited);
-    /* move_to_invites() has already subtracted this connection from the count of connections
-     * between nodes. inbound_lost() will subtract it again, so add it back first. */
-    if (l->has_moved)
+    /* move_to_invites() or evict() has already subtracted this connection from the count of
+     * connections between nodes. inbound_lost() will subtract it again, so add it back first. */
+    if (l->has_moved || l->is_evicted)
         proxy_mesh_add(in->worker->proxy);
     if (l->is_guest)
         guests_leave(&in->worker->proxy->guests, &l->peer);
@@ -625,9 +627,72 @@ inbound_list_holders(struct inbound *in, struct holders *to)
     }
 }
 
+/* Do both connections count against the same limit of limit_links()? */
+static bool
+shares_limit(const struct in_link *a, const struct in_link *b)
+{
+    if (a->member != b->member)
+        return false;
+    return !a->member ||
+           memcmp(a->peer.address.ip, b->peer.address.ip, sizeof(a->peer.address.ip)) == 0;
+}
+
+static bool
+has_place(const struct in_link *l)
+{
+    return !l->has_moved && !l->is_evicted && h2_failure(l->mux) == REASON_NONE;
+}
+
+/* Returns the least recently used connection that carries no request, or NULL. If `rival` is not
+ * NULL, it considers only those that share a limit with that one. */
+static struct in_link *
+find_idle(struct inbound *in, const struct in_link *rival)
+{
+    struct in_link *oldest = NULL;
+
+    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link)
+        l->idle_streams = 0;
+    GS_LIST_EACH(n, &in->worker->peers.stream_conns) {
+        struct in_stream *is = GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
+
+        is->link->idle_streams += !is->is_tcp && conn_usage(n).idle;
+    }
+    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
+        if (has_place(l) && (!rival || shares_limit(l, rival)) &&
+            h2_is_resting(l->mux, l->idle_streams) &&
+            (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
+            oldest = l;
+    }
+    return oldest;
+}
+
+/* A full node gets GOAWAY, so a request that it has just sent is still served. Any other peer might
+ * ignore that, and keep a connection that no longer counts. Returns false if l is NULL. */
+static bool
+evict(struct in_link *l)
+{
+    if (!l)
+        return false;
+    l->is_evicted = true;
+    if (is_full(l))
+        h2_drain(l->mux);
+    else
+        h2_abort(l->mux, REASON_LIMIT);
+    proxy_mesh_release(l->in->worker->proxy);
+    counter_add(&l->in->worker->counters.mesh_evicted, 1);
+    return true;
+}
+
+bool
+inbound_close_idle(struct inbound *in)
+{
+    return evict(find_idle(in, NULL));
+}
+
 /* Limits the number of connections from each address of a full node. All peers that are not members
- * of the mesh share one limit. Above a limit, this closes the connection with the fewest streams,
- * or the oldest of them if there is a tie. That can be the connection that was just added. */
+ * of the mesh share one limit. Above a limit, this closes an idle connection of a member. Otherwise
+ * it closes the connection with the fewest streams, or the oldest of them if there is a tie. That
+ * can be the connection that was just added. */
 static void
 limit_links(struct inbound *in, struct in_link *added)
 {
@@ -636,16 +701,13 @@ limit_links(struct inbound *in, struct in_link *added)
     struct in_link *victim = NULL;
 
     GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
-        if (l->member != added->member || l->has_moved || h2_failure(l->mux) != REASON_NONE)
-            continue;
-        if (l->member &&
-            memcmp(l->peer.address.ip, added->peer.address.ip, sizeof(l->peer.address.ip)) != 0)
+        if (!has_place(l) || !shares_limit(l, added))
             continue;
         count++;
         if (!victim || h2_streams(l->mux) < h2_streams(victim->mux))
             victim = l;
     }
-    if (count > max) {
+    if (count > max && !(added->member && evict(find_idle(in, added)))) {
         counter_add(&in->worker->counters.mesh_refused, 1);
         h2_abort(victim->mux, REASON_LIMIT);
     }
@@ -674,7 +736,7 @@ move_to_invites(struct in_link *l)
 {
     struct worker *w = l->in->worker;
 
-    if (!l->member || !l->limited || l->has_moved)
+    if (!l->member || !l->limited || l->has_moved || l->is_evicted)
         return;
     l->has_moved = true;
     proxy_mesh_release(w->proxy);
@@ -881,31 +943,17 @@ inbound_load(const struct inbound *in)
            atomic_load_explicit(&in->connections, memory_order_relaxed);
 }
 
-static bool
-evict_idle(struct inbound *in)
-{
-    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
-        if (!l->has_moved && h2_idle(l->mux)) {
-            h2_abort(l->mux, REASON_LIMIT);
-            return true;
-        }
-    }
-    return false;
-}
-
 void
 inbound_accepted(struct inbound *in, int fd)
 {
     struct worker *w = in->worker;
     struct inbound *best = in;
 
-    if (!proxy_mesh_reserve(w->proxy)) {
-        if (!evict_idle(in)) {
-            counter_add(&w->counters.mesh_refused, 1);
-            gs_fd_close(fd);
-            return;
-        }
-        proxy_mesh_add(w->proxy);
+    if (!proxy_mesh_reserve(w->proxy) &&
+        !(inbound_close_idle(in) && proxy_mesh_reserve(w->proxy))) {
+        counter_add(&w->counters.mesh_refused, 1);
+        gs_fd_close(fd);
+        return;
     }
     for (uint32_t i = 0; i < w->opts->workers; i++) {
         struct inbound *other = w->proxy->workers[i]->peers.inbound;

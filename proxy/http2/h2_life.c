@@ -437,6 +437,15 @@ h2_idle(const struct h2 *m)
 }
 
 bool
+h2_is_resting(const struct h2 *m, uint32_t idle_tunnels)
+{
+    uint64_t used_ms = m->heard_ms > 0 ? m->heard_ms : m->started_ms;
+
+    return m->stream_count <= idle_tunnels && !m->draining && h2_running(m) &&
+           m->loop->now_ms >= used_ms + MUX_JUST_USED_MS;
+}
+
+bool
 h2_congested(const struct h2 *m)
 {
     return m->blocked_ms != 0 && m->loop->now_ms - m->blocked_ms >= H2_CONGESTED_MS;

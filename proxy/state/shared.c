@@ -5,6 +5,8 @@
 #include <gossamer/trust.h>
 #include <gossamer/limits/http.h>
 
+#include "proxy/state/local.h"
+
 bool
 proxy_is_ready(const struct proxy *p)
 {
@@ -71,11 +73,20 @@ proxy_suspect_hints(struct proxy *p, struct gs_id out[static SUSPECT_HINTS_MAX])
 bool
 proxy_mesh_reserve(struct proxy *p)
 {
-    if (atomic_fetch_add_explicit(&p->mesh_connections, 1, memory_order_relaxed) <
-        MUX_CONNECTIONS_MAX)
-        return true;
-    proxy_mesh_release(p);
-    return false;
+    uint32_t before = atomic_fetch_add_explicit(&p->mesh_connections, 1, memory_order_relaxed);
+    bool has_room = before < MUX_CONNECTIONS_MAX + MUX_CONNECTIONS_SPARE;
+
+    if (!has_room)
+        proxy_mesh_release(p);
+    for (uint32_t i = 0; before >= MUX_CONNECTIONS_MAX && i < p->opts.workers; i++)
+        worker_wake(p->workers[i]);
+    return has_room;
+}
+
+bool
+proxy_mesh_is_over(const struct proxy *p)
+{
+    return atomic_load_explicit(&p->mesh_connections, memory_order_relaxed) > MUX_CONNECTIONS_MAX;
 }
 
 void

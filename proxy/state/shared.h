@@ -131,10 +131,11 @@ void proxy_ejections_changed(struct proxy *p); /* wakes the control thread */
 /* Make gossip probe this node. */
 void proxy_suspect_hint(struct proxy *p, const struct gs_id *node);
 
-/* Counts one more connection between nodes. Returns false if there are MUX_CONNECTIONS_MAX already.
- * Connections of nodes that joined with an invite are counted separately (invited.h). */
+/* Counts one more connection between nodes. Above MUX_CONNECTIONS_MAX, it wakes all workers, which
+ * then close idle ones. It returns false only if MUX_CONNECTIONS_SPARE are in use too. Connections
+ * of nodes that joined with an invite are counted separately (invited.h). */
 bool proxy_mesh_reserve(struct proxy *p);
-/* Counts one more connection between nodes, even if the limit is reached. Use it when another
- * connection is about to close and give up its place. */
+bool proxy_mesh_is_over(const struct proxy *p); /* are there more than MUX_CONNECTIONS_MAX? */
+/* Counts a connection again that has given up its place early, whatever the limit. */
 void proxy_mesh_add(struct proxy *p);
 void proxy_mesh_release(struct proxy *p);

@@ -46,6 +46,8 @@ struct link { /* one connection to another node */
      * connections of that invite. */
     bool is_limited;
     struct invited_link invited;
+    bool is_evicted;       /* it drains, and has already given its place to another connection */
+    uint32_t idle_streams; /* valid only during mesh_out_close_idle() */
     enum trust_level level;
     uint64_t principal;  /* hash of the SPIFFE ID that this node has presented on the link */
     uint64_t pinged_ms;  /* when the PING was sent that has no response yet; 0: there is none */
@@ -551,7 +553,7 @@ release_connection(struct link *l)
 {
     if (l->is_limited)
         invited_remove(l->out->worker, &l->invited);
-    else
+    else if (!l->is_evicted)
         proxy_mesh_release(l->out->worker->proxy);
     gs_free(l);
 }
@@ -590,19 +592,43 @@ on_closed(void *arg, enum reason why)
 
 static const struct mux_events link_events = { NULL, on_changed, on_refused, on_closed };
 
-/* Reserve one of the process's connections between nodes. At the limit, an idle one is closed. */
+static void
+count_idle_stream(struct stream *s)
+{
+    ((struct link *)mux_arg_of(s))->idle_streams++;
+}
+
+/* A link keeps its streams for later requests, so it is idle if all of those rest in the pool. */
+bool
+mesh_out_close_idle(struct mesh_out *o)
+{
+    struct link *oldest = NULL;
+
+    GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all)
+        l->idle_streams = 0;
+    pool_each_idle_stream(o->worker->upstream.pool, count_idle_stream);
+    GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all) {
+        if (!l->is_limited && !l->is_evicted && h2_is_resting(l->mux, l->idle_streams) &&
+            (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
+            oldest = l;
+    }
+    if (!oldest)
+        return false;
+    oldest->is_evicted = true;
+    h2_drain(oldest->mux); /* on_changed() then closes its streams */
+    proxy_mesh_release(o->worker->proxy);
+    counter_add(&o->worker->counters.mesh_evicted, 1);
+    return true;
+}
+
+/* Takes a place among the process's connections between nodes. */
 static bool
 reserve_connection(struct mesh_out *o)
 {
-    if (proxy_mesh_reserve(o->worker->proxy))
+    struct proxy *p = o->worker->proxy;
+
+    if (proxy_mesh_reserve(p) || (mesh_out_close_idle(o) && proxy_mesh_reserve(p)))
         return true;
-    GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all) {
-        if (!l->is_limited && h2_idle(l->mux)) {
-            h2_drain(l->mux);
-            proxy_mesh_add(o->worker->proxy);
-            return true;
-        }
-    }
     counter_add(&o->worker->counters.mesh_refused, 1);
     return false;
 }

@@ -285,6 +285,13 @@ pool_drop_stale_streams(struct pool *p)
     }
 }
 
+void
+pool_each_idle_stream(struct pool *p, void (*on_stream)(struct stream *s))
+{
+    GS_LIST_EACH_ENTRY(struct upstream, c, &p->by_age[POOL_MESH], by_age)
+        on_stream(c->stream);
+}
+
 size_t
 pool_shed_idle(struct pool *p, size_t bytes)
 {

@@ -40,6 +40,8 @@ void pool_check(struct pool *p); /* aborts if an invariant does not hold */
 /* Closes the pool's idle streams to other nodes if the connection that carries them accepts no more
  * requests. */
 void pool_drop_stale_streams(struct pool *p);
+/* Calls on_stream with each idle stream to another node. It must not change the pool. */
+void pool_each_idle_stream(struct pool *p, void (*on_stream)(struct stream *s));
 
 /* Reserves a stream to the endpoint for that caller. On REASON_NONE, *out is the stream's
  * connection, or it is NULL and waiter->ready() will be called later. Any other result means that a

@@ -74,7 +74,13 @@
 /* Like MUX_IDLE_MS, for the node that has accepted the connection. It takes effect only if the node
  * that opened the connection has not closed it first. */
 #define MUX_SERVER_IDLE_MS 90000
-#define MUX_CONNECTIONS_MAX 4096 /* connections with full nodes per process, both directions */
+/* Connections with full nodes per process, in both directions. Above this number, each worker
+ * closes its idle ones, beginning with the least recently used. */
+#define MUX_CONNECTIONS_MAX 4096
+/* Further connections that may be opened while the workers close idle ones. */
+#define MUX_CONNECTIONS_SPARE 512
+/* A connection between nodes is not closed to make room if it was used so recently. */
+#define MUX_JUST_USED_MS 100
 /* Connections with limited nodes (grant.h), in addition to MUX_CONNECTIONS_MAX. The limit is lower
  * if the memory budget is small. */
 #define INVITE_LINKS_MAX 4096

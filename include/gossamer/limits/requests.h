@@ -101,7 +101,8 @@
  * records. */
 #define BUDGET_TLS_BYTES (96 * 1024)
 /* Connections from one address of a member, per worker. A member needs many, because it opens one
- * for each of its workers and callers. */
+ * for each of its workers, and with certificates from an outside issuer also for each service
+ * account. */
 #define LINKS_PER_ADDRESS_MAX 512
 /* Connections per process that come from addresses at which no member of the mesh is known. */
 #define STRANGER_LINKS_MAX 256

@@ -461,19 +461,35 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
                       : "every service can be reached");
 }
 
+/* No setting raises this limit, and descriptors have nothing to do with it. */
+static void
+put_mesh_limit(struct check_lines *l, const struct proxy_counters *now,
+               const struct proxy_counters *then)
+{
+    if (now->mesh_refused > then->mesh_refused || now->mesh_evicted > then->mesh_evicted)
+        check_put(l, "data plane", "node-connections", CHECK_WARNING,
+                  "each worker needs a connection for each node that it calls, and with an invite, "
+                  "files or spiffe also for each service account; lower proxy.workers on the "
+                  "calling nodes",
+                  "a limit of connections between nodes was reached in the last minute: %" PRIu64
+                  " were refused, and %" PRIu64
+                  " idle ones were closed, which costs new handshakes",
+                  now->mesh_refused - then->mesh_refused, now->mesh_evicted - then->mesh_evicted);
+}
+
 static void
 put_limits(struct check_lines *l, const struct node *n)
 {
     struct proxy_counters now, then;
 
     stat_window_counters(n->window, STAT_MINUTE, &now, &then);
-    if (now.connections_refused + now.mesh_refused > then.connections_refused + then.mesh_refused)
+    put_mesh_limit(l, &now, &then);
+    if (now.connections_refused > then.connections_refused)
         check_put(l, "data plane", "connections", CHECK_WARNING,
                   "raise LimitNOFILE= of its unit, --ulimit nofile of its container, or ulimit -n",
                   "%" PRIu64 " connections were refused in the last minute, because a limit was "
                   "reached",
-                  now.connections_refused + now.mesh_refused - then.connections_refused -
-                      then.mesh_refused);
+                  now.connections_refused - then.connections_refused);
     if (now.pod_refused > then.pod_refused)
         check_put(l, "data plane", "pod-connections", CHECK_ERROR,
                   "the log names the pods as pod.connections_limited; make them reuse connections",

@@ -438,7 +438,7 @@ a_refused_extra_link_moves_no_session(struct mesh *m)
     /* An open call keeps the node from closing the first link to make room. */
     (void)ask_start(m, &(struct ask){ .how = "late:8000", .fields = field });
     mesh_run(m, 20 * MS);
-    full->proxy->mesh_connections += MUX_CONNECTIONS_MAX;
+    full->proxy->mesh_connections += MUX_CONNECTIONS_MAX + MUX_CONNECTIONS_SPARE;
     machines.at[0].client_uid = 1000;
     (void)ask_start(m, &call);
     for (int ms = 0; ms < 2 * REACH_CERTAIN_MS; ms++) {
@@ -448,8 +448,55 @@ a_refused_extra_link_moves_no_session(struct mesh *m)
     expect(m, node_counters(full).mesh_refused > 0);
     machines.at[0].client_uid = 1001;
     expect(m, went_straight_to(ask(m, &call), home));
-    full->proxy->mesh_connections -= MUX_CONNECTIONS_MAX;
+    full->proxy->mesh_connections -= MUX_CONNECTIONS_MAX + MUX_CONNECTIONS_SPARE;
     mesh_until(m, m->calls_open == 0);
+}
+
+static uint64_t
+connects_for(struct mesh *m, uint32_t uid)
+{
+    uint64_t before = connects(m);
+
+    machines.at[0].client_uid = uid;
+    expect(m, ask(m, &(struct ask){ .method = "POST" })->status == 200);
+    mesh_run(m, 2 * MUX_JUST_USED_MS * MS);
+    return connects(m) - before;
+}
+
+/* Given  three accounts with a link each: the oldest link has a call, and two have idle streams
+ * When   a fourth account calls while either node has all the connections that it may have
+ * Then   the link that has been idle for longest is closed, and no call fails */
+static void
+the_oldest_idle_link_makes_room(struct mesh *m)
+{
+    char field[128];
+    struct call *open;
+
+    (void)begin_session_of(m, 1000, field);
+    m->more_config =
+        "services: [{ name: a, identity: { uid: 1 } }, { name: b, identity: { uid: 2 } },"
+        " { name: c, identity: { uid: 3 } }, { name: d, identity: { uid: 4 } }]\n";
+    node_publish(&m->nodes[0]);
+    for (uint32_t i = 0; i < 4; i++) {
+        struct node *full = &m->nodes[i % 2];
+        uint64_t evicted = node_counters(full).mesh_evicted;
+        uint32_t others = MUX_CONNECTIONS_MAX + (i < 2 ? 0 : MUX_CONNECTIONS_SPARE);
+
+        mesh_run(m, 2 * MUX_SERVER_IDLE_MS * MS); /* all links close */
+        machines.at[0].client_uid = 1;
+        open = start_at_instance(m, "POST", "late:3000");
+        expect(m, connects_for(m, 2) == 1 && connects_for(m, 3) == 1);
+        others -= full->proxy->mesh_connections;
+        full->proxy->mesh_connections += others;
+        expect(m, connects_for(m, 4) == 1 && node_counters(full).mesh_refused == 0);
+        full->proxy->mesh_connections -= others;
+        expect(m, connects_for(m, 1) == 0 && connects_for(m, 4) == 0);
+        expect(m, i >= 2 || connects_for(m, 3) == 0); /* far above the limit, all idle ones close */
+        expect(m, node_counters(full).mesh_evicted > evicted);
+        expect(m, strstr(operator_get(full, "/api/v1/check"), "lower proxy.workers"));
+        mesh_until(m, open->over);
+        expect(m, open->status == 200);
+    }
 }
 
 /* No new link can be made, so the calls succeed only if the old one is kept. */
@@ -780,6 +827,7 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
     SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = WHOLE_FILES),
     SCENARIO(a_refused_extra_link_moves_no_session, .instances = 2, .identity = WHOLE_FILES),
+    SCENARIO(the_oldest_idle_link_makes_room, .instances = 1, .identity = WHOLE_FILES),
     SCENARIO(a_false_alarm_drains_no_link, .instances = 1),
     SCENARIO(a_slow_link_can_be_made, .instances = 1, .identity = "mode: mesh"),
     SCENARIO(false_alarms_raise_the_limit, .instances = 1),
