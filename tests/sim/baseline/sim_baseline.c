@@ -20,6 +20,10 @@ static const char *const troubles[TROUBLES] = { "healthy", "slow",      "failing
                                                 "stalls",  "slow_links" };
 static const char *const rules[RULES] = { "none", "retries", "breaker" };
 
+/* The calls of one workload share their queues, so one unlucky workload can outweigh two others. A
+ * kind that is worse with fewer seeds than these gets as many, and all of them decide together. */
+#define DECIDING_SEEDS 20
+
 struct options {
     const char *pattern;
     uint64_t seed, seeds;
@@ -74,9 +78,14 @@ run_kind(const struct options *o, struct kind kind, const char *name)
     struct tally t = { 0 };
     bool holds = true, is_worse = false;
 
-    for (uint64_t i = 0; i < o->seeds; i++) {
+    for (uint64_t i = 0, seeds = o->seeds; i < seeds; i++) {
         workload_draw(&plan, kind, o->seed + i);
         holds &= run_workload(&plan, name, o->trace, &t);
+        if (i + 1 == seeds && seeds < DECIDING_SEEDS && !o->trace &&
+            GS_ANY(m, MEASURES, judge_is_worse(&t, m))) {
+            (void)printf("note: %s is worse so far, so it gets %d seeds\n", name, DECIDING_SEEDS);
+            seeds = DECIDING_SEEDS;
+        }
     }
     (void)printf("%-27s %6" PRIu64 " %6" PRIu64 " %6" PRIu64 " %7" PRIu64, name, t.calls,
                  t.excepted, t.failed_with_mesh, t.failed_without);
