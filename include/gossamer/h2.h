@@ -143,8 +143,13 @@ void h2_sweep_dead(struct h2 *m);
  * been stalled. Waiting for the flow control window does not count as a stall of the connection,
  * because the applications that use its streams can cause such a wait. */
 struct conn_usage h2_own_usage(const struct h2 *m);
-/* Like h2_own_usage(), but includes the memory of all streams except open tunnels. */
+/* Like h2_own_usage(), but includes the memory of all streams except the tunnels that their sinks
+ * still use, and account for. */
 struct conn_usage h2_usage(const struct h2 *m);
+/* Frees the memory that h2_usage() reports. If most of it is bytes that wait in streams, it resets
+ * only those streams, because the other streams may be the calls of other accounts. Otherwise it
+ * aborts the connection with REASON_MEMORY. */
+void h2_shed(struct h2 *m);
 bool h2_running(const struct h2 *m); /* it has started, and has not begun to close */
 uint32_t h2_streams(const struct h2 *m);
 /* Marks the connection as suspect until the peer sends something. Meanwhile its streams count as

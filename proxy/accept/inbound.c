@@ -586,7 +586,7 @@ static const struct mux_events link_events = { on_opened, NULL, on_refused, on_c
 static void
 shed_link(struct gs_list *link)
 {
-    h2_abort(GS_LIST_ENTRY(link, struct in_link, link)->mux, REASON_MEMORY);
+    h2_shed(GS_LIST_ENTRY(link, struct in_link, link)->mux);
 }
 
 /* Returns the caller to which the connection's memory is attributed (holders.h). All limited nodes

@@ -360,6 +360,12 @@ h2_own_usage(const struct h2 *m)
     return u;
 }
 
+static bool
+is_used_tunnel(const struct h2_stream *hs)
+{
+    return !hs->request && (gs_fsm_is(&hs->fsm, HS_OPEN) || gs_fsm_is(&hs->fsm, HS_LOST));
+}
+
 struct conn_usage
 h2_usage(const struct h2 *m)
 {
@@ -368,10 +374,28 @@ h2_usage(const struct h2 *m)
     if (!h2_running(m))
         return u;
     GS_LIST_EACH_ENTRY(const struct h2_stream, hs, (struct gs_list *)(uintptr_t)&m->streams, link) {
-        if (hs->request || !gs_fsm_is(&hs->fsm, HS_OPEN))
+        if (!is_used_tunnel(hs))
             u.bytes += h2_stream_held(hs);
     }
     return u;
+}
+
+void
+h2_shed(struct h2 *m)
+{
+    size_t all = h2_usage(m).bytes, freed = 0;
+
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
+        /* A stream that is reset already counts for nothing. So a peer that does not read the
+         * RST_STREAM loses its connection in the next round. */
+        if (is_used_tunnel(hs) || !hs->in_session || hs->is_reset ||
+            hs->base.queue.bytes + hs->in.bytes == 0)
+            continue;
+        freed += h2_stream_held(hs);
+        h2_wire_reset(hs, H2_CODE_CANCEL);
+    }
+    if (freed <= all / 2 || !h2_running(m))
+        h2_abort(m, REASON_MEMORY);
 }
 
 uint32_t

@@ -464,7 +464,7 @@ mesh_out_abort(struct mesh_out *o)
 static void
 shed_link(struct gs_list *link)
 {
-    h2_abort(GS_LIST_ENTRY(link, struct link, in_all)->mux, REASON_MEMORY);
+    h2_shed(GS_LIST_ENTRY(link, struct link, in_all)->mux);
 }
 
 /* Lists only congested links, because the queue of any other link empties by itself. */

@@ -612,6 +612,42 @@ test_a_reset_does_not_wait_while_memory_is_tight(void **state)
     pair_free(p);
 }
 
+/* Given  an open stream, and one that was aborted while its last bytes wait for the peer's window
+ * When   the node sheds the connection's memory, and later does so again
+ * Then   the first time only the waiting stream ends, and the second time the connection does */
+static void
+test_streams_are_shed_before_their_connection(void **state)
+{
+    struct tap other, waiting;
+    struct pair *p = pair_opened(&other);
+    GS_BUF_LOCAL(unread, 4u << 20);
+
+    (void)state;
+    fill(&unread, 1u << 20);
+    p->room = 0;
+    pair_open(p, &waiting);
+    stream_write_slice(waiting.s, gs_buf_slice(&unread));
+    pair_run(p);
+    stream_end_on_exit(waiting.s, STREAM_RESET);
+    stream_abort(waiting.s);
+    pair_run(p);
+    assert_true(h2_usage(p->client.mux).bytes > 500000);
+
+    h2_shed(p->client.mux);
+    tap_write(&other, "still here");
+    pair_run(p);
+    assert_true(h2_usage(p->client.mux).bytes < 100000);
+    assert_string_equal(gs_buf_cstr(&p->taps[0].got), "still here");
+
+    h2_shed(p->client.mux);
+    assert_int_equal(h2_failure(p->client.mux), REASON_MEMORY);
+    pair_run(p);
+    tap_close(&other);
+    gs_buf_fini(&other.got);
+    gs_buf_fini(&waiting.got);
+    pair_free(p);
+}
+
 int
 main(void)
 {
@@ -634,6 +670,7 @@ main(void)
         cmocka_unit_test(test_half_closed),
         cmocka_unit_test(test_a_writer_does_not_prolong_a_reset),
         cmocka_unit_test(test_a_reset_does_not_wait_while_memory_is_tight),
+        cmocka_unit_test(test_streams_are_shed_before_their_connection),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
