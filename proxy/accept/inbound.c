@@ -666,15 +666,16 @@ find_idle(struct inbound *in, const struct in_link *rival)
     return oldest;
 }
 
-/* A full node gets GOAWAY, so a request that it has just sent is still served. Any other peer might
- * ignore that, and keep a connection that no longer counts. Returns false if l is NULL. */
+/* A peer that has proved to be a full node gets GOAWAY, so a request that it has just sent is still
+ * served. Any other peer might ignore that, and keep a connection that no longer counts. Without
+ * TLS, that can be any process at a member's address. Returns false if l is NULL. */
 static bool
 evict(struct in_link *l)
 {
     if (!l)
         return false;
     l->is_evicted = true;
-    if (is_full(l))
+    if (is_full(l) && l->peer.level != TRUST_PLAINTEXT)
         h2_drain(l->mux);
     else
         h2_abort(l->mux, REASON_LIMIT);

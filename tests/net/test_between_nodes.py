@@ -2,6 +2,7 @@
 
     n1 has tools v1, n2 has tools v2, n3 has none         clients call any of them
 """
+import contextlib
 import json
 import pathlib
 import re
@@ -336,6 +337,38 @@ def test_only_a_full_node_may_name_the_account_of_a_stream(nodes, shared):
     assert b"403" in connect("shop/web", "stranger 1 ")
     for account in "web", "shop/", "/web", "shop/web/x", "../web", "shop/..", "shop/a;URI=x", "shop/a%2fb":
         assert b"403" in connect(account), account
+
+
+def test_a_peer_without_tls_cannot_keep_an_evicted_connection(mesh):
+    """It has an idle stream on each connection, and ignores GOAWAY. An address may have 512."""
+    app = mesh.app("v1")
+    n = mesh.node([service("tools", v1=app)], identity={"mode": "off"}, proxy={"workers": 1})
+    mesh.node(identity={"mode": "off"})  # from now on, connections from this host count as a member's
+    fields = {":method": "CONNECT", ":authority": app.address, "gossamer-service": "default/tools:80", "gossamer-stream": "1"}
+    block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
+    with contextlib.ExitStack() as stack:
+        def connect():
+            c = stack.enter_context(Client(n.inbound))
+            c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(4, 1, 0) + frame(1, 4, 1, block)
+                   + frame(0, 0, 1, b"GET / HTTP/1.1\r\nHost: tools\r\n\r\n"))
+            header = None
+            while not header or header[3] != 0:  # DATA
+                header = c.take(9)
+                c.take(int.from_bytes(header[:3], "big"))
+
+        def descriptors():
+            return len(list(pathlib.Path(f"/proc/{n.process.pid}/fd").iterdir()))
+
+        def exceeds_the_limit():
+            with contextlib.suppress(Cut, OSError):  # if no other one has been idle for long enough
+                connect()
+            return n.counter("gossamer_mesh_connections_evicted_total") >= 20
+
+        before = descriptors()
+        for _ in range(511):
+            connect()
+        wait_for("evicted connections", exceeds_the_limit)
+        wait_for("that they are closed", lambda: descriptors() - before < 512 + 10)
 
 
 def test_other_nodes_may_not_use_the_admin_api(nodes):
