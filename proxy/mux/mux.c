@@ -3,14 +3,16 @@
  *
  *     calling node                                   node of the instance
  *     CONNECT ADDRESS:PORT of the instance ────────▶ events->opened()
- *       gossamer-stream: 1
+ *       gossamer-stream: 2
  *       gossamer-service: NS/NAME:PORT
  *       gossamer-caller: NS/NAME
  *       gossamer-account: NS/ACCOUNT
  *     ◀───────────────────────────────────────────── 200, or an error with gossamer-outcome
  *     ◀══════ HTTP requests and responses, or the bytes of one TCP connection ══════▶
  *
- * gossamer-stream is the version of this protocol, and any other value gets 400. A stream for a TCP
+ * gossamer-stream is the version of this protocol, and an unknown one gets 400. Version 2 has added
+ * gossamer-account, and only streams with that field use it. A node that knows only version 1 thus
+ * refuses them, instead of taking each account for the node and missing a DENY. A stream for a TCP
  * connection adds `gossamer-content: tcp`. gossamer-account, gossamer-client and gossamer-source
  * are optional (struct mux_request). A GET on the same session is a request to the other node's
  * admin API.
@@ -60,7 +62,8 @@ head_of(const struct mux_request *r, struct gs_slice hashes, struct field out[st
 {
     const struct field fields[FIELDS_MAX] = {
         { .name = GS_SLICE(FIELD_SERVICE), .value = r->service },
-        { .name = GS_SLICE(FIELD_VERSION), .value = GS_SLICE("1") },
+        { .name = GS_SLICE(FIELD_VERSION),
+          .value = r->account.len > 0 ? GS_SLICE("2") : GS_SLICE("1") },
         { .name = GS_SLICE(FIELD_CALLER), .value = r->caller },
         { .name = GS_SLICE(FIELD_ACCOUNT), .value = r->account, .dropped = r->account.len == 0 },
         { .name = GS_SLICE(FIELD_CONTENT), .value = GS_SLICE("tcp"), .dropped = !r->is_tcp },
@@ -189,7 +192,7 @@ on_instance(struct mux_options *o, struct stream *s, const struct head *h)
                              .source = head_value(h, GS_SLICE(FIELD_SOURCE)),
                              .withdraw = head_value(h, GS_SLICE(FIELD_WITHDRAW)) };
 
-    if (!gs_slice_eq(head_value(h, GS_SLICE(FIELD_VERSION)), GS_SLICE("1")) || r.service.len == 0 ||
+    if (!gs_slice_among(head_value(h, GS_SLICE(FIELD_VERSION)), "1 2") || r.service.len == 0 ||
         r.authority.len == 0) {
         on_refused(o, REASON_MUX_HEADERS);
         mux_refuse(s, 400, OUTCOME_NOT_PROCESSED);
