@@ -1,5 +1,7 @@
 /* fuzz_prompt.c - requests to models. After the node's change, a body is still readable, and asks
- * for the usage. */
+ * for the usage. If one is readable, jansson finds the same model. */
+#include <jansson.h>
+
 #include <gossamer/base/buf.h>
 #include <gossamer/base/check.h>
 #include <gossamer/limits/requests.h>
@@ -40,6 +42,28 @@ check_outline(struct gs_slice body, const struct prompt_facts *plain)
     GS_ASSERT(!f.is_readable || (f.model == plain->model && f.at == plain->at));
 }
 
+static void
+compare_with_jansson(struct gs_slice body, const struct prompt_facts *f)
+{
+    const size_t flags = JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY;
+    json_error_t e;
+    json_t *all = json_loadb(body.ptr, body.len, flags, &e), *ours;
+
+    if (!all) { /* RFC 8259 allows these, but jansson cannot store them */
+        GS_ASSERT(json_error_code(&e) == json_error_numeric_overflow ||
+                  json_error_code(&e) == json_error_null_byte_in_key ||
+                  json_error_code(&e) == json_error_stack_overflow ||
+                  gs_slice_starts(gs_slice_str(e.text), GS_SLICE("invalid Unicode")));
+        return;
+    }
+    ours = json_loadb(f->model_json.ptr ?: "", f->model_json.len, flags, &e);
+    GS_ASSERT(json_is_object(all));
+    GS_ASSERT(ours ? json_equal(ours, json_object_get(all, "model"))
+                   : !json_object_get(all, "model"));
+    json_decref(ours);
+    json_decref(all);
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -48,6 +72,8 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gs_buf changed;
 
     check_outline(body, &f);
+    if (f.is_readable)
+        compare_with_jansson(body, &f);
     check_model(GS_SLICE("/v1/responses"), &f);
     check_model(body, &(struct prompt_facts){ .is_readable = true });
     if (f.asked.len == 0)

@@ -609,7 +609,8 @@ static size_t
 read_some(struct exchange *x, struct gs_slice bytes)
 {
     struct llm_watch *l = x->llm;
-    const char *next = l->error_len > 0 ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
+    bool keeps_event = l->error_len > 0 && l->tokens.events;
+    const char *next = keeps_event ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
     struct tokens_step s;
 
     /* The start of an event is kept in l->error. Stop before the next event, so that the kept one

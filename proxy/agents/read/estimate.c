@@ -21,9 +21,16 @@ static const bool is_base64[UINT8_MAX + 1] = {
 static unsigned
 count_escapes(unsigned escapes, struct gs_slice sample)
 {
-    for (size_t i = 0; i < sample.len && escapes <= ESCAPES_MAX; i++) {
-        if (!is_base64[(uint8_t)sample.ptr[i]])
-            escapes = sample.ptr[i] == '\\' ? escapes + 1 : ESCAPES_MAX + 1;
+    const uint8_t *c = (const uint8_t *)sample.ptr;
+    size_t i = 0;
+
+    /* An image has megabytes of base64, so take four characters with one branch. */
+    while (i + 4 <= sample.len &&
+           (is_base64[c[i]] & is_base64[c[i + 1]] & is_base64[c[i + 2]] & is_base64[c[i + 3]]))
+        i += 4;
+    for (; i < sample.len && escapes <= ESCAPES_MAX; i++) {
+        if (!is_base64[c[i]])
+            escapes = c[i] == '\\' ? escapes + 1 : ESCAPES_MAX + 1;
     }
     return escapes;
 }

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include <gossamer/base/check.h>
 #include <gossamer/base/slice.h>
 
 #ifdef __SSE2__
@@ -26,6 +27,46 @@ json_scan_text(const char *p, const char *end)
 #endif
     while (p < end && *p != '"' && *p != '\\' && (unsigned char)*p >= ' ')
         p++;
+    return p;
+}
+
+/* Like json_scan_text(), but it also stops at a byte that is not ASCII. */
+static inline const char *
+json_scan_ascii(const char *p, const char *end)
+{
+#ifdef __SSE2__
+    for (; end - p >= 16; p += 16) {
+        __m128i v = _mm_loadu_si128((const void *)p);
+        /* The comparison is signed, so the bytes from 0x80 on are less than a blank, too. */
+        int found = _mm_movemask_epi8(_mm_cmpeq_epi8(v, _mm_set1_epi8('"')) |
+                                      _mm_cmpeq_epi8(v, _mm_set1_epi8('\\')) |
+                                      _mm_cmplt_epi8(v, _mm_set1_epi8(' ')));
+
+        if (found != 0)
+            return p + (unsigned)__builtin_ctz((unsigned)found);
+    }
+#endif
+    while (p < end && *p != '"' && *p != '\\' && (signed char)*p >= ' ')
+        p++;
+    return p;
+}
+
+/* Skips the inside of an array of numbers, such as an embedding. It takes blocks of 16 bytes that
+ * have only digits, commas, signs, points and white space, so it may stop before the last number. */
+static inline const char *
+json_scan_numbers(const char *p, const char *end GS_UNUSED)
+{
+#ifdef __SSE2__
+    for (; end - p >= 16; p += 16) {
+        __m128i v = _mm_loadu_si128((const void *)p);
+        __m128i number =
+            _mm_cmpgt_epi8(v, _mm_set1_epi8('+' - 1)) & _mm_cmplt_epi8(v, _mm_set1_epi8('9' + 1));
+
+        if (_mm_movemask_epi8(number | _mm_cmpeq_epi8(v, _mm_set1_epi8(' ')) |
+                              _mm_cmpeq_epi8(v, _mm_set1_epi8('\n'))) != 0xffff)
+            break;
+    }
+#endif
     return p;
 }
 

@@ -208,6 +208,41 @@ read_json(struct lexer *l, char c, struct lexer_token *out)
     return false;
 }
 
+/* The fast way through a container that leads to no field, such as a tool's result with thousands
+ * of rows. It does what read_json() would do, and returns the first byte that it must leave to the
+ * slow way: the container's closing bracket, a control character that may end a line, or an escape
+ * that is cut off or has hex digits. */
+static const char *
+skip_nested(struct lexer *l, const char *p, const char *end)
+{
+    static const bool matters[UINT8_MAX + 1] = {
+        ['"'] = true, ['{'] = true,  ['['] = true,  ['}'] = true,
+        [']'] = true, ['\r'] = true, ['\n'] = true,
+    };
+
+    for (l->field = 0; p < end; p++) {
+        if (l->state == IN_STRING) {
+            while (end - (p = json_scan_text(p, end)) >= 2 && *p == '\\' && (uint8_t)p[1] >= ' ' &&
+                   p[1] != 'u')
+                p += 2;
+            if (p == end || *p != '"')
+                break;
+            l->state = BETWEEN;
+        } else if (!matters[(uint8_t)*p]) {
+            continue;
+        } else if (*p == '"') {
+            l->state = IN_STRING;
+        } else if (*p == '{' || *p == '[') {
+            l->skipped++;
+        } else if ((*p == '}' || *p == ']') && l->skipped > 1) {
+            l->skipped--;
+        } else {
+            break;
+        }
+    }
+    return p;
+}
+
 /* ---- events ---- */
 
 /* A byte of UTF-8's byte order mark, with which a stream may begin. */
@@ -272,6 +307,9 @@ lexer_next(struct lexer *l, struct gs_slice *bytes, struct lexer_token *out)
     bool found = false;
 
     while (p != end && !found) {
+        if (l->skipped > 0 && l->state < IN_ESCAPE && l->column == IN_DATA &&
+            (p = skip_nested(l, p, end)) == end)
+            break;
         if (l->state == IN_STRING && l->field == 0 && l->column == IN_DATA &&
             (p = json_scan_text(p, end)) == end)
             break;

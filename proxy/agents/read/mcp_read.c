@@ -22,6 +22,7 @@
 
 #define SHOWN_BYTES 80     /* how much of a method or a name is shown */
 #define SPAN_BYTES_MIN 256 /* a shorter value is not in the outline, and so is read again */
+#define ESCAPE_BYTES_MAX 6 /* \uXXXX; no character of UTF-8 is longer */
 
 enum scope { IN_MESSAGE, IN_PARAMS, ELSEWHERE };
 enum member { MEMBER_METHOD, MEMBER_PARAMS, MEMBER_NAME, MEMBER_URI, MEMBER_ID, MEMBER_OTHER };
@@ -99,50 +100,68 @@ read_number(struct reader *r)
     return take_digits(r);
 }
 
-/* Reads an escape after its backslash. Half of a surrogate pair is accepted, because JavaScript
- * writes one for a text that was cut. */
-static bool
-read_escape(struct reader *r)
+/* Returns the length of the escape at c, or 0 if it is invalid or cut off. Half of a surrogate pair
+ * is accepted, because JavaScript writes one for a text that was cut. */
+static inline size_t
+escape_len(const unsigned char *c, size_t left)
 {
-    if (!take(r, 'u'))
-        return r->at < r->end && gs_slice_find(GS_SLICE("\"\\/bfnrt"), *r->at++) >= 0;
-    for (int i = 0; i < 4; i++) {
-        if (r->at == r->end || gs_hex_value(*r->at++) < 0)
-            return false;
-    }
-    return true;
+    static const bool is_hex[UINT8_MAX + 1] = {
+        ['0' ... '9'] = true,
+        ['A' ... 'F'] = true,
+        ['a' ... 'f'] = true,
+    };
+    static const bool is_short[UINT8_MAX + 1] = {
+        ['"'] = true, ['/'] = true, ['\\'] = true, ['b'] = true,
+        ['f'] = true, ['n'] = true, ['r'] = true,  ['t'] = true,
+    };
+
+    if (left >= 2 && is_short[c[1]])
+        return 2;
+    if (left < ESCAPE_BYTES_MAX || c[1] != 'u')
+        return 0;
+    return (is_hex[c[2]] & is_hex[c[3]] & is_hex[c[4]] & is_hex[c[5]]) ? ESCAPE_BYTES_MAX : 0;
 }
 
-static bool
-read_text(struct reader *r)
+/* Returns the length of the character at c, which is not ASCII, or 0 if it is invalid or cut off. */
+static inline size_t
+character_len(const unsigned char *c, size_t left)
 {
-    const char *end = json_scan_text(r->at, r->end);
+    /* Chinese, Japanese and most of Korean begin with these bytes, which have no special cases. */
+    if (*c >= 0xe1 && *c <= 0xec && left >= 3)
+        return c[1] >> 6 == 2 && c[2] >> 6 == 2 ? 3 : 0;
+    return json_utf8_len(c, left);
+}
 
-    for (uint64_t word; end - r->at >= 8;
-         r->at += 8) { /* most text is ASCII, and prompts are long */
-        memcpy(&word, r->at, 8);
-        if (word & UINT64_C(0x8080808080808080))
+/* Passes the characters and escapes of a string. Returns the address of the closing quote, of the
+ * first one that is invalid or that `end` cuts off, or else `end`. Nearly all bytes of a prompt are
+ * in strings, so this loop decides what a large one costs. */
+static const char *
+skip_text(const char *p, const char *end)
+{
+    while (p < end) {
+        const unsigned char *c = (const unsigned char *)p;
+        size_t len;
+
+        if (*c == '\\') {
+            len = escape_len(c, (size_t)(end - p));
+        } else if (*c >= 0x80) {
+            len = character_len(c, (size_t)(end - p));
+        } else {
+            len = (size_t)(json_scan_ascii(p, end) - p);
+        }
+        if (len == 0)
             break;
+        p += len;
     }
-    for (size_t len = 1; r->at < end && len > 0; r->at += len) {
-        const unsigned char *c = (const unsigned char *)r->at;
-
-        len = *c < 0x80 ? 1 : json_utf8_len(c, (size_t)(end - r->at));
-    }
-    return r->at == end;
+    return p;
 }
 
 /* Reads a string whose opening quote has already been read. */
 static bool
 read_string(struct reader *r)
 {
-    while (read_text(r)) {
-        if (!take(r, '\\'))
-            return take(r, '"');
-        if (!read_escape(r))
-            return false;
-    }
-    return false;
+    r->at = skip_text(r->at, r->end);
+    return take(r, '"');
 }
 
 /* Reads a key with its quotes. It fails for one that is longer than max_bytes. */
@@ -379,21 +398,15 @@ begin_value(struct mcp_outline *o, struct reader *r)
     return OUTLINE_ITEM;
 }
 
-/* Reads a key or a string up to its next escape, its end, or `stop`. */
+/* Reads a key or a string up to its end, or up to `stop`. */
 static enum outline_state
 continue_string(struct mcp_outline *o, struct reader *r, const char *stop)
 {
-    const char *end = r->end;
-    bool is_valid;
-
-    r->end = end - stop > 4 ? stop + 4 : end; /* a character that begins before `stop` is whole */
-    is_valid = read_text(r);
-    r->end = end;
+    /* Look a little further, so that a character or an escape that begins before `stop` is whole. */
+    r->at = skip_text(r->at, stop + GS_MIN(r->end - stop, (ptrdiff_t)ESCAPE_BYTES_MAX));
     if (r->at >= stop)
         return o->state;
-    if (is_valid && take(r, '\\'))
-        return read_escape(r) ? o->state : end_as_invalid(o);
-    if (!is_valid || !take(r, '"'))
+    if (!take(r, '"'))
         return end_as_invalid(o);
     if (o->state == OUTLINE_STRING)
         return end_value(o, r);

@@ -445,6 +445,8 @@ skim_values(struct tokens *t, const char *p, const char *end)
                 p--;
         } else if (is_filler[(uint8_t)*p] && d->key < KEY_CODE) {
             d->key = KEY_NONE;
+            if (!t->events) /* in a stream, the end of a line has a meaning */
+                p = json_scan_numbers(p + 1, end) - 1;
             while (++p < end && is_filler[(uint8_t)*p])
                 continue;
         } else if (*p == '{' || *p == '[' || *p == '}' || *p == ']') {
