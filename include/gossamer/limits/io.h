@@ -10,8 +10,10 @@
 #define BLOCK_SMALL_BYTES 512 /* the first block of a queue, if the first write fits */
 /* Freed small allocations that a loop keeps for reuse; enough for about 300 HTTP/2 requests. */
 #define CACHE_KEPT_BYTES (1u << 20)
-#define BLOCKS_KEPT_MAX 64         /* free blocks per loop: 1 MiB */
-#define SPARE_BYTES_MAX (1u << 20) /* the one large buffer that a loop keeps for reuse */
+#define BLOCKS_KEPT_MAX 64 /* free blocks per loop: 1 MiB */
+/* The one large buffer that a loop keeps for reuse. It is enough for a prompt with a few images. A
+ * worker frees one above BUDGET_BURST_BYTES within a second after the last such prompt. */
+#define SPARE_BYTES_MAX (16u << 20)
 
 /* ---- streams ---- */
 /* Once this much output is queued for a slow reader, the proxy stops reading from the source of

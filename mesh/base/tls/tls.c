@@ -423,6 +423,18 @@ encrypt_piece(struct tls *t, const struct iovec *plain)
         t->failure = tls_take_error("writing failed");
 }
 
+static void
+encrypt_queue(struct tls *t)
+{
+    struct stream *s = &t->base;
+    struct iovec first;
+
+    while (gs_blocks_iov(&s->queue, &first, 1) > 0 && can_encrypt(t)) {
+        encrypt_piece(t, &first);
+        gs_blocks_consume(&s->queue, &s->loop->blocks, first.iov_len);
+    }
+}
+
 /* Encrypts a large write, and sends all its records together. It is not inlined, so that small
  * writes do not pay for its large stack frame. */
 __attribute__((noinline)) static void
@@ -438,16 +450,20 @@ encrypt_batch(struct tls *t, const struct iovec *iov, int count)
     t->batch = NULL;
 }
 
-/* Writes are usually queued until the end of the event, so that they become one TLS record. On a
- * connection between nodes, the HTTP/2 layer above has already joined small writes, so we encrypt
- * at once if possible. */
+/* Writes are usually queued until the end of the event, so that they become one TLS record. There
+ * are two exceptions, which we encrypt at once if possible. On a connection between nodes, the
+ * HTTP/2 layer above has already joined small writes. And a piece of a large prompt fills records
+ * anyway, so the queue would only cost a copy, and a system call for each record. */
 static void
 tls_write(struct stream *s, const struct iovec *iov, int count)
 {
     struct tls *t = tls_of(s);
+    bool is_large = !t->mutual && GS_ANY(i, (size_t)count, iov[i].iov_len >= RECORD_BYTES);
 
     GS_ASSERT(t->output == OUTPUT_OPEN);
-    if (!t->mutual || s->queue.bytes > 0 || !can_encrypt(t)) {
+    if (is_large)
+        encrypt_queue(t); /* usually the head of the request */
+    if (!(t->mutual || is_large) || s->queue.bytes > 0 || !can_encrypt(t)) {
         for (int i = 0; i < count; i++)
             gs_blocks_put(&s->queue, &s->loop->blocks, iov[i].iov_base, iov[i].iov_len);
     } else if (count == 1 && iov->iov_len <= RECORD_BYTES) {
@@ -476,12 +492,8 @@ static void
 tls_flush(struct stream *s)
 {
     struct tls *t = tls_of(s);
-    struct iovec first;
 
-    while (gs_blocks_iov(&s->queue, &first, 1) > 0 && can_encrypt(t)) {
-        encrypt_piece(t, &first);
-        gs_blocks_consume(&s->queue, &s->loop->blocks, first.iov_len);
-    }
+    encrypt_queue(t);
     if (t->output == OUTPUT_ENDING)
         send_close_notify(t);
     stream_flush(t->lower);
