@@ -55,6 +55,28 @@ const struct price *prices_find(const struct price_table *t, struct gs_slice tar
 /* Returns what budgets charge for a model without a price: the highest prices of its family if that
  * has several, and otherwise the highest of all. The family of "claude-new-5" is "claude". */
 struct price prices_assume(const struct price_table *t, struct gs_slice model);
+
+/* A cache for the two functions above, which compare a name with each of hundreds of patterns. That
+ * costs several times as much as the rest of a small call, while a node sees only a few names. It
+ * starts zeroed, belongs to one thread, and holds no pointer, so the table may change at any time. */
+#define PRICE_CACHE_ENTRIES 32
+#define PRICE_CACHE_NAME_BYTES 152 /* for a target and a model together; longer ones are not kept */
+struct price_cache {
+    uint64_t table;       /* price_table.hash */
+    uint32_t count, next; /* `next` is replaced next */
+    struct price_cache_entry {
+        uint16_t target_len, model_len;
+        uint32_t row; /* price_table.count if the model has no price */
+        char names[PRICE_CACHE_NAME_BYTES];
+        struct price assumed; /* only for a model without a price */
+    } entries[PRICE_CACHE_ENTRIES];
+};
+
+/* Like prices_find(). If that returns NULL for a table, and `assumed` is not NULL, it gets the result
+ * of prices_assume(). */
+const struct price *prices_find_cached(struct price_cache *c, const struct price_table *t,
+                                       struct gs_slice target, struct gs_slice model,
+                                       struct price *assumed);
 void prices_raise(struct price *highest, const struct price *p); /* to at least those of p */
 uint64_t prices_nanos(const struct price *p, struct billed_tokens tokens);
 

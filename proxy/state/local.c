@@ -133,6 +133,7 @@ worker_tables_fini(struct worker *w)
         gs_free(w->tables.services[i]);
     for (uint32_t i = 0; i < VIRTUAL_HOSTS_MAX; i++)
         gs_free(w->tables.hosts[i]);
+    gs_free(w->tables.prices);
     gs_free(w->tables.hosts);
     gs_free(w->tables.endpoints);
     gs_free(w->tables.services);

@@ -264,6 +264,7 @@ struct worker_tables {
     uint32_t endpoints_end;          /* no slot from here on was used, except SLOT_EGRESS */
     struct service_state **services; /* By service id; SERVICES_MAX entries. */
     struct host_state **hosts;       /* By virtual host id; VIRTUAL_HOSTS_MAX entries. */
+    struct price_cache *prices;      /* NULL until the first call of a model needs a price */
 };
 
 /* One worker's state for the secure connections between nodes. The code is in secure.c. */

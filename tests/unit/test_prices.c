@@ -96,6 +96,40 @@ an_unknown_model_costs_the_most_of_its_family(void **state)
                          rows[i].input * MILLION);
 }
 
+/* The names are more than the cache holds, some are too long for it, and pairs such as "t1" with
+ * "a" and "t" with "1a" have the same bytes. */
+static void
+the_cache_gives_what_the_table_gives(void **state)
+{
+    static const char *const manifests[] = {
+        PRICING("a", "{ names: ['a-1*'], input: 1, output: 0 },"
+                     "{ names: ['a-2*'], input: 2, output: 0 },"
+                     "{ names: ['*'], target: t1, input: 9, output: 0 }"),
+        PRICING("a", "{ names: ['a-2*'], input: 3, output: 0 }"),
+    };
+    static struct price_cache cache;
+
+    for (size_t i = 0; i < 2 * GS_COUNT(manifests); i++) {
+        const struct price_table *t = apply(*state, manifests[i % 2]);
+
+        for (int k = 0; k < 400; k++) {
+            struct price assumed, wanted;
+            struct gs_slice target = k % 2 ? GS_SLICE("t1") : GS_SLICE("t"), model;
+            const struct price *p;
+            char text[200];
+
+            (void)snprintf(text, sizeof(text), "%sa-%-*d", k % 4 == 0 ? "1" : "", k % 7 ? 1 : 160,
+                           k % 100 / 4);
+            model = gs_slice_str(text);
+            p = prices_find_cached(&cache, t, target, model, &assumed);
+            assert_ptr_equal(p, prices_find(t, target, model));
+            wanted = prices_assume(t, model);
+            if (!p)
+                assert_memory_equal(&assumed, &wanted, sizeof(wanted));
+        }
+    }
+}
+
 static void
 a_tenant_sets_no_price(void **state)
 {
@@ -127,6 +161,8 @@ main(void)
         cmocka_unit_test_setup_teardown(the_first_match_applies_and_a_target_wins, world_setup,
                                         world_teardown),
         cmocka_unit_test_setup_teardown(each_kind_of_token_has_its_price, world_setup,
+                                        world_teardown),
+        cmocka_unit_test_setup_teardown(the_cache_gives_what_the_table_gives, world_setup,
                                         world_teardown),
         cmocka_unit_test_setup_teardown(a_tenant_sets_no_price, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(an_unknown_model_costs_the_most_of_its_family, world_setup,

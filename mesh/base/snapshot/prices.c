@@ -17,15 +17,14 @@ lower_case(struct gs_slice s, char out[static MODEL_NAME_MAX])
     return gs_slice_lower(s.len <= MODEL_NAME_MAX ? s : GS_SLICE(""), out);
 }
 
-const struct price *
-prices_find(const struct price_table *t, struct gs_slice target, struct gs_slice model)
+/* Returns the index of the first row that matches, or t->count. */
+static uint32_t
+find_row(const struct price_table *t, struct gs_slice target, struct gs_slice model)
 {
     char target_text[MODEL_NAME_MAX];
     struct gs_slice host;
     ptrdiff_t colon;
 
-    if (!t || t->count == 0)
-        return NULL;
     target = lower_case(target, target_text);
     colon = gs_slice_rfind(target, ':');
     host = colon > 0 ? gs_slice_head(target, (size_t)colon) : target;
@@ -33,9 +32,17 @@ prices_find(const struct price_table *t, struct gs_slice target, struct gs_slice
         if (serving_matches(model, r->model) &&
             (r->target.len == 0 || gs_slice_matches(target, r->target) ||
              gs_slice_matches(host, r->target)))
-            return r->price;
+            return (uint32_t)(r - t->rows);
     }
-    return NULL;
+    return t->count;
+}
+
+const struct price *
+prices_find(const struct price_table *t, struct gs_slice target, struct gs_slice model)
+{
+    uint32_t row = t ? find_row(t, target, model) : 0;
+
+    return t && row < t->count ? t->rows[row].price : NULL;
 }
 
 void
@@ -78,6 +85,58 @@ prices_assume(const struct price_table *t, struct gs_slice model)
         }
     }
     return has_several ? highest : t->highest;
+}
+
+static const struct price_cache_entry *
+find_entry(const struct price_cache *c, struct gs_slice target, struct gs_slice model)
+{
+    GS_EACH(const struct price_cache_entry, e, c->entries, c->count) {
+        if (gs_slice_eq(model, gs_slice(e->names + e->target_len, e->model_len)) &&
+            gs_slice_eq(target, gs_slice(e->names, e->target_len)))
+            return e;
+    }
+    return NULL;
+}
+
+static struct price_cache_entry *
+add_entry(struct price_cache *c, struct gs_slice target, struct gs_slice model)
+{
+    struct price_cache_entry *e = &c->entries[c->next];
+
+    c->next = (c->next + 1) % PRICE_CACHE_ENTRIES;
+    c->count += c->count < PRICE_CACHE_ENTRIES;
+    e->target_len = (uint16_t)target.len;
+    e->model_len = (uint16_t)model.len;
+    memcpy(mempcpy(e->names, target.ptr ?: "", target.len), model.ptr ?: "", model.len);
+    return e;
+}
+
+const struct price *
+prices_find_cached(struct price_cache *c, const struct price_table *t, struct gs_slice target,
+                   struct gs_slice model, struct price *assumed)
+{
+    const struct price_cache_entry *e;
+    struct price_cache_entry not_kept, *fresh;
+
+    if (!t)
+        return NULL;
+    if (c->table != t->hash) {
+        c->table = t->hash;
+        c->count = c->next = 0;
+    }
+    if (!(e = find_entry(c, target, model))) {
+        bool fits = target.len + model.len <= PRICE_CACHE_NAME_BYTES;
+
+        e = fresh = fits ? add_entry(c, target, model) : &not_kept;
+        fresh->row = find_row(t, target, model);
+        if (fresh->row == t->count)
+            fresh->assumed = prices_assume(t, model);
+    }
+    if (e->row < t->count)
+        return t->rows[e->row].price;
+    if (assumed)
+        *assumed = e->assumed;
+    return NULL;
 }
 
 uint64_t

@@ -2,6 +2,7 @@
  * The result goes to the access log, the metrics, the daily totals and the budgets. */
 #include "proxy/agents/budgets/cost.h"
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/providers/model_names.h"
@@ -58,13 +59,19 @@ target_of(const struct exchange *x)
                         : gs_slice_from(service, (size_t)(gs_slice_find(service, '/') + 1));
 }
 
+static const struct price *
+look_up(struct worker *w, struct gs_slice target, struct gs_slice model, struct price *assumed)
+{
+    if (!w->tables.prices)
+        w->tables.prices = gs_zalloc(sizeof(*w->tables.prices));
+    return prices_find_cached(w->tables.prices, w->root->prices, target, model, assumed);
+}
+
 /* Returns NULL if the model has no price. */
 static const struct price *
 find_price(struct exchange *x, const struct model_use *u)
 {
-    const struct price_table *t = x->worker->root->prices;
-
-    return t ? prices_find(t, target_of(x), model_of(x, u)) : NULL;
+    return x->worker->root->prices ? look_up(x->worker, target_of(x), model_of(x, u), NULL) : NULL;
 }
 
 /* The price of a token may depend on the size of the whole input. So the estimated tokens are not
@@ -202,11 +209,14 @@ struct spending_cost
 cost_for_budgets(struct exchange *x, const struct model_use *u)
 {
     const struct price_table *t = x->worker->root->prices;
-    const struct price *p = find_price(x, u);
-    /* Only the response's name counts for the family, because the caller chooses the other. */
-    struct price assumed = p || !t ? (struct price){ 0 } : prices_assume(t, gs_slice_str(u->model));
-    struct priced cost = price_of(p ?: &assumed, u);
+    struct price assumed = { .above = 0 };
+    const struct price *p = t ? look_up(x->worker, target_of(x), model_of(x, u), &assumed) : NULL;
+    struct priced cost;
 
+    /* Only the response's name counts for the family, because the caller chooses the other. */
+    if (t && !p && !u->model[0])
+        assumed = t->highest;
+    cost = price_of(p ?: &assumed, u);
     return (struct spending_cost){ .counted = { billed_sum(u->exact), cost.exact },
                                    .estimated = { billed_sum(u->estimated), cost.estimated } };
 }
@@ -221,10 +231,10 @@ likely_price(struct exchange *x, const char *model)
 
     if (!s || !x->model)
         return find_price(x, &(struct model_use){ model ?: "" });
-    return prices_find(x->worker->root->prices,
-                       e && e->origin && e->origin->is_target ? e->origin->name
-                                                              : x->route.service->name,
-                       name_at(e, x->model->name));
+    return look_up(x->worker,
+                   e && e->origin && e->origin->is_target ? e->origin->name
+                                                          : x->route.service->name,
+                   name_at(e, x->model->name), NULL);
 }
 
 struct spending_amount
