@@ -92,6 +92,14 @@ analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_
 }
 
 void
+analyze_add_copy(struct analyze_set *s, const struct analyze_object *a)
+{
+    *GS_VEC_PUSH(s) = *a;
+    for (size_t i = 0; i < a->own_count; i++)
+        index_last(s, a->hosts[i]);
+}
+
+void
 analyze_add_stored(struct analyze_set *s)
 {
     struct model_object o;

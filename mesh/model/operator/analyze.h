@@ -16,6 +16,9 @@ struct analyze_object {
     /* How many of `hosts` the object applies to. The rest are the destinations of a
      * VirtualService. */
     size_t own_count;
+    /* In the set after a change: 1 plus the index of the object's version in the set before it, or
+     * 0 if it has none there. */
+    size_t former;
     bool report; /* report findings about it */
 };
 
@@ -34,6 +37,9 @@ void analyze_init(struct analyze_set *s, const struct model *m);
 void analyze_fini(struct analyze_set *s);
 void analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_hlc,
                  bool report);
+/* Adds an object of another set, without computing its hosts again. They stay in that set, so it
+ * must live for as long as s is used. */
+void analyze_add_copy(struct analyze_set *s, const struct analyze_object *a);
 /* Adds all stored objects: the newest version, or the active one if the newest is rejected. */
 void analyze_add_stored(struct analyze_set *s);
 

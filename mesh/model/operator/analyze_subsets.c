@@ -27,11 +27,14 @@ bool
 analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
                  const struct vs_destination *d, struct gs_slice host)
 {
-    struct service_range range = catalog_host(&s->m->catalog, host, vs->ns);
+    struct service_range range;
     const struct dr_subset *subset;
     bool defined = false;
     size_t endpoints;
 
+    if (d->to.subset.text.len == 0)
+        return false;
+    range = catalog_host(&s->m->catalog, host, vs->ns);
     for (struct analyze_cursor at = { 0 }; (subset = analyze_next_subset(s, host, &at));) {
         if (!gs_slice_eq(subset->name.text, d->to.subset.text))
             continue;

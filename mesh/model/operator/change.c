@@ -34,25 +34,32 @@ is_deleted(const struct model_change *c, const struct model_object *o)
                   same(o, c->deletes[i].kind, c->deletes[i].ns, c->deletes[i].name));
 }
 
-/* All objects as they would be after the transaction. Changed ones keep their creation time. */
+/* Fills one set with all objects as they are, and one as they would be after the transaction.
+ * Changed ones keep their creation time. */
 static void
-fill_after(const struct model *m, const struct model_change *c, struct analyze_set *s)
+fill_sets(const struct model *m, const struct model_change *c, struct analyze_set *before,
+          struct analyze_set *after)
 {
     struct model_object o;
 
     for (size_t at = 0; model_next_object(m, &at, &o);) {
-        const struct policy_object *now = replacement(c, &o);
+        const struct policy_object *stored = o.object ?: o.active, *now = replacement(c, &o);
+        size_t old = before->count, new = after->count;
 
+        if (stored)
+            analyze_add(before, stored, o.born_hlc, false);
         if (is_deleted(c, &o))
             continue;
         if (now)
-            analyze_add(s, now, o.born_hlc, true);
-        else if (o.object || o.active)
-            analyze_add(s, o.object ? o.object : o.active, o.born_hlc, false);
+            analyze_add(after, now, o.born_hlc, true);
+        else if (before->count > old)
+            analyze_add_copy(after, &before->items[old]);
+        if (before->count > old && after->count > new) /* a set omits objects without effect */
+            after->items[new].former = old + 1;
     }
     for (size_t i = 0; i < c->object_count; i++) {
         if (!model_find_object(m, c->objects[i]->kind, c->objects[i]->ns, c->objects[i]->name, &o))
-            analyze_add(s, c->objects[i], UINT64_MAX, true);
+            analyze_add(after, c->objects[i], UINT64_MAX, true);
     }
 }
 
@@ -135,15 +142,9 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
 
 /* The version of the object before the transaction; NULL: it is new. */
 static const struct analyze_object *
-find_former(const struct analyze_set *before, const struct policy_object *o)
+find_former(const struct analyze_set *before, const struct analyze_object *a)
 {
-    for (size_t i = 0; i < before->count; i++) {
-        const struct policy_object *b = before->items[i].o;
-
-        if (b->kind == o->kind && gs_slice_eq(b->ns, o->ns) && gs_slice_eq(b->name, o->name))
-            return &before->items[i];
-    }
-    return NULL;
+    return a->former > 0 ? &before->items[a->former - 1] : NULL;
 }
 
 /* Returns a host that `a` has and `other` lacks, or an empty text. If is_known is true, only the
@@ -171,7 +172,7 @@ check_hosts(const struct model_change *c, const struct analyze_set *before,
 {
     for (size_t i = 0; !c->force && i < after->count; i++) {
         const struct analyze_object *a = &after->items[i];
-        const struct analyze_object *b = a->report ? find_former(before, a->o) : NULL;
+        const struct analyze_object *b = a->report ? find_former(before, a) : NULL;
         struct gs_slice new, old;
 
         if (!b || (a->o->kind != POLICY_VIRTUAL_SERVICE && !kind_only_host(a->o)))
@@ -239,9 +240,9 @@ failing_service(const struct analyze_set *s, const struct analyze_object *a)
 }
 
 static bool
-failed_before(const struct analyze_set *before, const struct policy_object *vs)
+failed_before(const struct analyze_set *before, const struct analyze_object *a)
 {
-    const struct analyze_object *b = find_former(before, vs);
+    const struct analyze_object *b = find_former(before, a);
 
     return b && failing_service(before, b);
 }
@@ -295,7 +296,7 @@ static const struct vs_destination *
 new_empty_share(const struct analyze_set *before, const struct analyze_set *after,
                 const struct analyze_object *a)
 {
-    const struct analyze_object *b = find_former(before, a->o);
+    const struct analyze_object *b = find_former(before, a);
     const struct vs_destination *d, *old = NULL;
 
     for (size_t at = 0; (d = next_empty_share(after, a, &at));) {
@@ -361,7 +362,7 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
         failing = failing_service(after, a);
         if (!failing)
             failing = new_empty_share(before, after, a);
-        if (failing && !failed_before(before, a->o)) {
+        if (failing && !failed_before(before, a)) {
             report_failing(c, a->o, failing, problems);
             continue;
         }
@@ -482,8 +483,7 @@ model_check_change(const struct model *m, const struct model_change *c,
     analyze_init(&before, m);
     analyze_init(&after, m);
     after.is_forced = c->force;
-    analyze_add_stored(&before);
-    fill_after(m, c, &after);
+    fill_sets(m, c, &before, &after);
     check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
