@@ -5,6 +5,7 @@
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/list.h>
+#include <gossamer/base/map.h>
 #include <gossamer/base/quarantine.h>
 #include <gossamer/base/vec.h>
 
@@ -556,12 +557,20 @@ struct objects {
     struct object **items; /* sorted by key; includes some deleted ones */
     size_t count, cap;
     GS_VEC(struct transaction) transactions;
+    struct { /* how much of each transaction has arrived; only while objects.c decides with it */
+        struct gs_arena arena;
+        struct gs_map by_id;
+    } tallies;
     uint64_t release_ms; /* the earliest of the objects' release_ms; UINT64_MAX: none waits */
     /* The active objects by host. VirtualServices with http rules are in virtual_services, and
      * those with tls or tcp rules in connection_routes. */
     struct object_index virtual_services, connection_routes, destination_rules;
     struct object_index http_routes, grpc_routes, rate_limits, rollouts;
     struct maint_set maintenances; /* active ones */
+    /* The only objects that can affect the guard of an endpoint, sorted by key: security policy,
+     * and objects that are quarantined. objects_activate() collects them, so that building the
+     * guards of many services does not visit all routes for each of them. */
+    GS_VEC(struct object *) guarding;
     /* The bytes that the versions which fit had at the last capacity_decide(), plus the bytes of
      * all versions that have arrived since. */
     size_t decoded_bytes;
@@ -634,6 +643,8 @@ struct object *objects_named(const struct objects *s, enum policy_kind kind, str
                              struct gs_slice name);
 /* Is the object not deleted, or is a version of it still active? */
 bool object_exists(const struct object *o);
+/* Has the newest version crashed the node, or the saved one that would be active in its place? */
+bool object_is_quarantined(const struct object *o);
 void object_view(const struct object *o, struct model_object *out);
 /* index.c */
 void objects_index(struct objects *s); /* after the active objects have changed */

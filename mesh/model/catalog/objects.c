@@ -127,6 +127,12 @@ object_exists(const struct object *o)
     return (o->latest && !o->latest->deleted) || o->active;
 }
 
+bool
+object_is_quarantined(const struct object *o)
+{
+    return o->lacks_former || (o->latest && o->latest->quarantined);
+}
+
 void
 object_view(const struct object *o, struct model_object *out)
 {
@@ -257,6 +263,7 @@ objects_fini(struct objects *s)
         gs_arena_fini(&s->transactions.items[i].arena);
     gs_free(s->items);
     gs_free(s->transactions.items);
+    gs_free(s->guarding.items);
     gs_free(s->virtual_services.items);
     gs_free(s->connection_routes.items);
     gs_free(s->http_routes.items);
@@ -335,28 +342,74 @@ count_arrived(const struct objects *s, const struct transaction *t)
     return n;
 }
 
-static size_t
-count_latest(const struct objects *s, uint64_t id)
-{
-    size_t n = 0;
+/* What has arrived of one transaction. Each of its objects asks for that, and a node that joins
+ * gets thousands of them, so it is counted once for all. */
+struct tally {
+    uint64_t id;
+    const struct transaction *list; /* NULL if the list of its objects is not known */
+    size_t carriers;                /* the objects whose newest version has this id */
+    size_t arrived;                 /* count_arrived() of the list; SIZE_MAX until it is needed */
+};
 
-    for (size_t i = 0; i < s->count; i++)
-        n += s->items[i]->latest && s->items[i]->latest->transaction == id;
-    return n;
+static struct tally *
+find_tally(const struct objects *s, uint64_t id)
+{
+    return gs_map_find(&s->tallies.by_id, gs_slice(&id, sizeof(id)));
+}
+
+static struct tally *
+get_tally(struct objects *s, uint64_t id)
+{
+    struct tally *t = find_tally(s, id);
+
+    if (!t) {
+        t = gs_arena_alloc(&s->tallies.arena, sizeof(*t));
+        *t = (struct tally){ .id = id, .arrived = SIZE_MAX };
+        (void)gs_map_put(&s->tallies.by_id, gs_slice(&t->id, sizeof(t->id)), t);
+    }
+    return t;
+}
+
+/* The tallies are valid until end_tallies(). No record may arrive in between. */
+static void
+begin_tallies(struct objects *s)
+{
+    struct tally *t = NULL;
+
+    gs_arena_init(&s->tallies.arena, NULL, 0, 4096);
+    gs_map_init(&s->tallies.by_id, 0); /* a fixed seed is safe: only operators write transactions */
+    GS_VEC_EACH(const struct transaction, list, &s->transactions)
+        get_tally(s, list->id)->list = list;
+    GS_VEC_EACH_POINTER(const struct object, o, s) {
+        if (!o->latest || o->latest->transaction == 0)
+            continue;
+        if (!t || t->id != o->latest->transaction)
+            t = get_tally(s, o->latest->transaction);
+        t->carriers++;
+    }
+}
+
+static void
+end_tallies(struct objects *s)
+{
+    gs_map_fini(&s->tallies.by_id);
+    gs_arena_fini(&s->tallies.arena);
 }
 
 /* Have all objects of v's transaction arrived? If not, *arrived is set to the number that have. */
 static bool
 is_complete(const struct objects *s, const struct object_version *v, size_t *arrived)
 {
-    const struct transaction *t;
+    struct tally *t;
 
     gs_pulse_beat();
     if (v->transaction == 0)
         return true;
-    t = find_transaction(s, v->transaction);
-    *arrived = t ? count_arrived(s, t) : count_latest(s, v->transaction);
-    return *arrived >= (t ? t->count : v->transaction_count);
+    t = find_tally(s, v->transaction);
+    if (t->list && t->arrived == SIZE_MAX)
+        t->arrived = count_arrived(s, t->list);
+    *arrived = t->list ? t->arrived : t->carriers;
+    return *arrived >= (t->list ? t->list->count : v->transaction_count);
 }
 
 static bool
@@ -389,11 +442,13 @@ model_on_caught_up(struct model *m)
 {
     size_t arrived;
 
+    begin_tallies(&m->objects);
     GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         /* model_on_ready() releases the objects without an active version. */
         if (o->active && awaits_transaction(&m->objects, o, &arrived))
             o->latest->is_released = true;
     }
+    end_tallies(&m->objects);
     m->objects.changed = true;
 }
 
@@ -415,7 +470,7 @@ forget_transactions(struct objects *s)
         const struct transaction *t = &s->transactions.items[i];
 
         gs_pulse_beat();
-        if (count_latest(s, t->id) == 0 && count_arrived(s, t) == t->count)
+        if (find_tally(s, t->id)->carriers == 0 && count_arrived(s, t) == t->count)
             forget_transaction(s, i);
     }
 }
@@ -605,6 +660,16 @@ prune_deleted(struct objects *s)
     s->count = kept;
 }
 
+static void
+collect_guarding(struct objects *s)
+{
+    s->guarding.count = 0;
+    GS_VEC_EACH_POINTER(struct object, o, s) {
+        if (policy_kind_guards(o->kind) || object_is_quarantined(o))
+            *GS_VEC_PUSH(&s->guarding) = o;
+    }
+}
+
 static uint32_t
 activate_stage(struct objects *s, enum kind_stage stage, uint64_t now_ms)
 {
@@ -623,6 +688,7 @@ objects_activate(struct objects *s, uint64_t now_ms)
     if (!s->changed && now_ms < s->release_ms)
         return 0;
     s->changed = false;
+    begin_tallies(s);
     end_holds(s, now_ms);
     subsets_mark_needed(s);
     changed = admit_latest(s);
@@ -638,7 +704,9 @@ objects_activate(struct objects *s, uint64_t now_ms)
     changed += activate_stage(s, STAGE_OVERRIDES, now_ms);
     changed += activate_stage(s, STAGE_STORED, now_ms);
     forget_transactions(s);
+    end_tallies(s);
     prune_deleted(s);
+    collect_guarding(s);
     return changed;
 }
 

@@ -139,22 +139,34 @@ count_uses(const struct object *route, const struct object_version *v)
     return count > 0 && policy_is_of_tenant(v->object, route->root_ns) ? count : 0;
 }
 
+static bool
+is_from_kubernetes(const struct object_version *v)
+{
+    return v && v->object && policy_source(v->object).len > 0;
+}
+
 /* A rule that is held back for one route can make another route wait, so the waiting routes are
  * examined last. */
 void
 subsets_mark_needed(struct objects *s)
 {
-    bool has_changes = false;
+    bool has_changes = false, may_wait = false;
 
-    for (size_t i = 0, uses = 0; i < s->count; i++) {
+    GS_VEC_EACH_POINTER(struct object, o, s) {
+        o->needed_by = NULL;
+        has_changes |= is_changing_rule(o);
+        /* A rejected version is not decoded, but may be admitted in this activation. */
+        may_wait |= o->latest && o->latest != o->active &&
+                    (o->latest->rejected || is_from_kubernetes(o->latest));
+    }
+    /* Only objects of Kubernetes wait, so other changes need not read thousands of routes. */
+    for (size_t i = 0, uses = 0; (has_changes || may_wait) && i < s->count; i++) {
         struct object *o = s->items[i];
         size_t newest = count_uses(o, o->latest), active = count_uses(o, o->active);
 
         uses = i > 0 && gs_slice_eq(o->ns, s->items[i - 1]->ns) ? uses : 0;
         uses += newest > active ? newest : active;
         o->may_hold = uses <= POLICY_HOLD_USES_MAX;
-        o->needed_by = NULL;
-        has_changes |= is_changing_rule(o);
     }
     for (size_t i = 0; has_changes && i < s->count; i++) {
         if (s->items[i]->may_hold)
@@ -177,6 +189,6 @@ subsets_hold_back(const struct objects *s, const struct object *o, struct gs_why
                        GS_SLICE_FMT(o->needed_by->ns), GS_SLICE_FMT(o->needed_by->name));
         return true;
     }
-    return o->may_hold && o->latest->object && policy_source(o->latest->object).len > 0 &&
+    return o->may_hold && is_from_kubernetes(o->latest) &&
            subsets_find_undefined(s, o->latest, o->active, why);
 }

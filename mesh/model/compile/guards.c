@@ -51,15 +51,9 @@ subject_of(const struct object *o)
 }
 
 static bool
-is_quarantined(const struct object *o)
-{
-    return o->lacks_former || (o->latest && o->latest->quarantined);
-}
-
-static bool
 is_lost_entry(const struct object *o)
 {
-    return o->kind == POLICY_SERVICE_ENTRY && !o->active && is_quarantined(o);
+    return o->kind == POLICY_SERVICE_ENTRY && !o->active && object_is_quarantined(o);
 }
 
 static bool
@@ -74,7 +68,7 @@ may_apply(const struct model *m, const struct object *o, struct gs_slice ns)
     if (policy_kind_guards(o->kind))
         return (o->active || is_unreadable(o)) && covers(m, o, ns);
     if (o->kind == POLICY_RATE_LIMIT || o->kind == POLICY_DESTINATION_RULE)
-        return is_quarantined(o);
+        return object_is_quarantined(o);
     return is_lost_entry(o);
 }
 
@@ -100,7 +94,7 @@ quarantine_closes(const struct building *b, const struct object *o, const struct
 bool
 guards_lack_entry(const struct model *m)
 {
-    return GS_ANY(i, m->objects.count, is_lost_entry(m->objects.items[i]));
+    return GS_ANY(i, m->objects.guarding.count, is_lost_entry(m->objects.guarding.items[i]));
 }
 
 /* Calls each() for the active RequestAuthentications that may apply in a namespace. Every node does
@@ -140,7 +134,7 @@ guards_input(const struct model *m, const struct catalog_service *s, struct gs_b
     each_authentication(m, s->ns, put_claim_input, out);
     if (!offers_find(s, m->catalog.self) && !external_offer(s))
         return;
-    GS_VEC_EACH_POINTER(const struct object, o, &m->objects) {
+    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.guarding) {
         const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
 
         if (!may_apply(m, o, s->ns))
@@ -156,7 +150,7 @@ guards_policy_hash(const struct model *m)
 {
     uint64_t hash = 0;
 
-    GS_VEC_EACH_POINTER(const struct object, o, &m->objects) {
+    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.guarding) {
         const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
 
         if (may_apply(m, o, o->ns))
@@ -605,9 +599,9 @@ add_port_modes(const struct building *b, const struct endpoint *e, struct authz_
 static void
 find_candidates(struct building *b)
 {
-    for (size_t i = 0; i < b->m->objects.count; i++) {
-        if (may_apply(b->m, b->m->objects.items[i], b->service->ns))
-            *GS_VEC_PUSH(&b->candidates) = (struct candidate){ b->m->objects.items[i], NULL };
+    GS_VEC_EACH_POINTER(const struct object, o, &b->m->objects.guarding) {
+        if (may_apply(b->m, o, b->service->ns))
+            *GS_VEC_PUSH(&b->candidates) = (struct candidate){ o, NULL };
     }
 }
 
