@@ -341,12 +341,15 @@ def mesh(ips, workers=1, **instance):
 
 
 class HAProxy(Process):
-    """`tls` is the side that uses mutual TLS: "bind" or "server". `alpn` is the protocol of that side."""
+    """`tls` is the side that uses mutual TLS: "bind" or "server". `alpn` is the protocol of that side.
+
+    Without `tls`, `server` adds options for the connections to the application."""
     options = ""
 
-    def __init__(self, address, to, prefix=(), workers=2, connections=9900, tls="", alpn="http/1.1", h2c=False):
+    def __init__(self, address, to, prefix=(), workers=2, connections=9900, tls="", alpn="http/1.1", h2c=False, server=""):
         self.address, name = address, f"haproxy-{address}"
         sides = dict.fromkeys(("bind", "server"), "proto h2" if h2c else "")
+        sides["server"] += server
         if tls:
             sides[tls] = "ssl crt {} ca-file {} verify required alpn {}".format(*certificate(), alpn)
         (folder / name).write_text(f"""global

@@ -18,7 +18,8 @@ PRIVATE = sys.executable, "-B", HERE.parent / "net" / "private.py", "--pids"  # 
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
 GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
 SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt").read_text().split()
-BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", "genai-prices==0.4.2"]
+PRICE_PACKAGES = ["genai-prices==0.4.2"]
+BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", *PRICE_PACKAGES]
 LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
 A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.58.0"]
 ROUTER_PACKAGES = ["sglang-router==0.3.2"]

@@ -1,0 +1,108 @@
+#!/usr/bin/env python3
+"""What a small model call costs with the list of prices that the manual makes, against one price, in instructions.
+
+The node has a rule by model and a budget of money, and calls a provider with TLS.
+With --litellm, it compares CPU time and memory with LiteLLM's proxy instead, on the same calls. LiteLLM gets the easier
+job: it has one worker and a master key, but no database, and so no budgets. The first run installs packages with pip."""
+import http.client
+import json
+import os
+import pathlib
+import statistics
+import subprocess
+import sys
+import time
+
+import bodies
+import harness
+import provider
+
+sys.path.insert(0, str(harness.HERE.parent / "outside"))
+
+import counterparts  # noqa: E402
+
+KEY = "sk-" + "0123456789abcdef" * 4
+
+
+def python(args):
+    return counterparts.python(counterparts.LITELLM_PACKAGES if args.litellm else counterparts.PRICE_PACKAGES)
+
+
+def small_call(model):
+    choice = {"index": 0, "message": {"role": "assistant", "content": "Done"}, "finish_reason": "stop"}
+    response = {"id": "c1", "object": "chat.completion", "created": 1, "model": model, "choices": [choice], "usage": bodies.USAGE}
+    return provider.Call("llm", provider.CHAT, bodies.compact({"model": model, "messages": [{"role": "user", "content": "Fix it."}]}),
+                         "application/json", bodies.compact(response))
+
+
+def instructions(node, call, count):
+    """What the node executes in the same time without calls is subtracted."""
+    connection = http.client.HTTPConnection(node.address, timeout=120)
+    for _ in range(20):
+        call.send(connection)
+    node.profile()
+    began = time.monotonic()
+    for _ in range(count):
+        call.send(connection)
+    seconds, busy = time.monotonic() - began, node.profile()
+    time.sleep(seconds)
+    return (busy.instructions - node.profile().instructions) / count
+
+
+def compare_prices(args):
+    script = harness.HERE.parents[1] / "examples" / "cost" / "prices.py"
+    listed = json.loads(subprocess.check_output([python(args), script, "openai", "anthropic", "google"], stderr=subprocess.DEVNULL))["spec"]["models"]
+    print(f"the list has {sum(len(item['names']) for item in listed)} names")
+    one = provider.start_node("127.0.1.1", harness.callgrind(), [{**provider.OWN_PRICE, "names": ["*"]}])
+    many, ratios = provider.start_node("127.0.1.2", harness.callgrind(), listed), []
+    for model in "gpt-4o-2024-08-06", "claude-sonnet-4-5", "gemini-2.5-pro", "without-a-price":
+        base, cost = (instructions(node, small_call(model), args.calls) for node in (one, many))
+        ratios.append(cost / base)
+        print(f"{model:20}{cost:8.0f} instructions, against {base:.0f} with one price")
+    print(f"the highest ratio: {max(ratios):.2f}")
+
+
+def start_litellm(args):
+    base = {"model": "openai/large-1", "api_key": "placeholder", "input_cost_per_token": 2.5e-6, "output_cost_per_token": 1e-5}
+    file = harness.folder / "litellm.yaml"
+    file.write_text(json.dumps({"model_list": [
+        {"model_name": "large-1", "litellm_params": {**base, "api_base": f"https://localhost:{port}/v1"}} for port in provider.PORTS]}))
+    os.environ.update(LITELLM_MASTER_KEY=KEY, LITELLM_LOCAL_MODEL_COST_MAP="True", SSL_CERT_FILE=str(harness.certificate()[1]))
+    proxy = harness.Process("litellm", [pathlib.Path(python(args)).with_name("litellm"), "--config", file, "--host", "127.0.2.1", "--port", "4000"])
+    proxy.address = "127.0.2.1:4000"
+    proxy.run()
+    harness.until("LiteLLM", lambda: not http.client.HTTPConnection(proxy.address).connect(), 180, 0.5)
+    return proxy
+
+
+def cpu_ms(proxy, call, count):
+    connection = http.client.HTTPConnection(proxy.address, timeout=120)
+    call.send(connection, Authorization=f"Bearer {KEY}")
+    time.sleep(0.1)  # LiteLLM does its accounting after the response
+    before = proxy.cpu_ms()
+    for _ in range(count):
+        call.send(connection, Authorization=f"Bearer {KEY}")
+    time.sleep(0.1)
+    return (proxy.cpu_ms() - before) / count
+
+
+def compare_litellm(args):
+    node, other = provider.start_node("127.0.1.1"), start_litellm(args)
+    bodies.rng.seed(1)
+    calls = {"a small call": small_call("large-1"), "a stream, 100 kB of prompt": bodies.prompt(100_000),
+             "a stream, 1 MB of prompt": bodies.prompt(1_000_000)}
+    for name, call in calls.items():
+        rounds = [[cpu_ms(proxy, call, 20) for proxy in (node, other)] for _ in range(5)]
+        ours, theirs = (statistics.median(column) for column in zip(*rounds))
+        print(f"{name:28}{ours:6.2f} ms of CPU, LiteLLM {theirs:6.2f} ({theirs / ours:.0f} times as much)")
+    print(f"peak memory: {node.mib('VmHWM')} MiB, LiteLLM {other.mib('VmHWM')} MiB")
+
+
+def main():
+    args = harness.start(__doc__, python, calls=(300, "measured calls for each model"), litellm=(False, "compare with LiteLLM's proxy"))
+    provider.serve()
+    (compare_litellm if args.litellm else compare_prices)(args)
+
+
+if __name__ == "__main__":
+    main()
