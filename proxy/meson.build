@@ -55,6 +55,7 @@ proxy_sources = files(
     'accept/gate.c',
     'accept/api_relay.c',
     'accept/inbound.c',
+    'accept/inbound_limits.c',
     'accept/outbound.c',
     'accept/peer.c',
     'accept/shed.c',

@@ -21,6 +21,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/accept/callers.h"
+#include "proxy/accept/inbound_parts.h"
 #include "proxy/accept/peer.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/inference/placement.h"
@@ -35,88 +36,6 @@
 #include <gossamer/cluster.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/requests.h>
-
-/* Accepted connections that are passed to another worker. One producer, one consumer. */
-struct handoff {
-    int fds[MESH_HANDOFF_MAX];
-    _Atomic uint32_t put, taken;
-};
-
-struct inbound {
-    struct worker *worker;
-    struct gate *gate;
-    struct gs_list links;
-    struct gs_timer sweep;
-    /* The number of connections from other nodes that this worker has. Both this worker and the
-     * worker that accepts the connections write it. */
-    _Atomic uint64_t connections;
-    _Atomic uint64_t streams; /* written only by this worker */
-    enum { IN_OPEN, IN_RETIRING, IN_DRAINING } state;
-    bool owes_goaway; /* see send_goaway() */
-    struct handoff handoff;
-};
-
-struct in_link { /* one connection from another node */
-    struct gs_list link;
-    struct inbound *in;
-    struct h2 *mux;
-    struct trust_peer peer;
-    struct http_handler calls;
-    bool member;  /* the peer is a node: by its certificate, or by its address if it has none */
-    bool limited; /* the peer is a limited node, which is trusted only about itself */
-    bool is_far;  /* the peer is a node of another site or cluster (site.h) */
-    /* The peer has used an invite, but is not in gossip, so guests_enter() has counted this
-     * connection. */
-    bool is_guest;
-    /* For a limited node, a key that identifies the invite with which it joined
-     * (trust_peer_share()). Otherwise 0. */
-    uint64_t invite;
-    /* The peer has turned out to be a limited node. So the connection now counts against the limit
-     * for all nodes that joined with the same invite (invited.h), and no longer against the general
-     * limit for connections between nodes. */
-    bool has_moved;
-    bool is_evicted;       /* it drains, and has already given its place to another connection */
-    uint32_t idle_streams; /* valid only during find_idle() */
-    struct invited_link invited;
-    /* When the peer stopped being trusted and the connection began to drain, or 0 if that has not
-     * happened. */
-    uint64_t distrusted_ms;
-    struct call_places places;
-    uint32_t charged; /* bytes charged to the memory budget */
-    /* A copy of the peer's SPIFFE ID, because the TLS stream may close before the streams inside
-     * it. */
-    char principal[];
-};
-
-/* One stream to a local instance. */
-struct in_stream {
-    struct http_handler handler;
-    struct http_server_options opts;
-    struct inbound *in;
-    struct in_link *link; /* outlives its streams */
-    struct gs_defer deferred_free;
-    struct gs_addr addr;
-    const char *caller;
-    struct exchange_source source;
-    /* For source.node: the peer's address, and the principal that the stream has named, or else the
-     * one of the connection. */
-    struct authz_source sender;
-    /* The stream carries a client's own bytes, so a gossamer-client header in it is not trusted. */
-    bool is_tcp;
-    /* The bytes that this stream has charged to the memory budget. It is 0 if the peer is a full
-     * node. */
-    uint32_t charged;
-    uint16_t port;
-    /* If the stream names the address of a pod, that pod's network namespace. Otherwise 0. */
-    uint64_t netns;
-    /* The next three members were looked up in the snapshot with this number. */
-    uint64_t seq;
-    const struct service *service;
-    const struct subset *subset;
-    const struct endpoint *endpoint;
-    struct gs_slice ns, name; /* of the service; they point into `text` */
-    char text[];
-};
 
 /* Added to this node's timeouts, so that the calling node, which has the client, times out
  * first. */
@@ -230,17 +149,11 @@ is_expired(const struct in_link *l)
            l->in->worker->loop->now_ms - l->distrusted_ms >= DISTRUST_GRACE_MS;
 }
 
-static bool
-is_full(const struct in_link *l)
-{
-    return l->member && !l->limited;
-}
-
 static void
 read_client(const struct in_link *l, struct gs_slice value, struct exchange_source *source)
 {
     callers_read_client(value, source);
-    if (!is_full(l)) {
+    if (!in_link_is_full(l)) {
         /* Only a full node may choose the client address that policies see. */
         source->client = (struct gs_addr){ 0 };
         source->unidentified = true;
@@ -424,7 +337,7 @@ serve_tcp(struct in_stream *is, struct stream *s, const struct mux_request *r)
 static uint32_t
 line_of(const struct in_link *l, const struct mux_request *r)
 {
-    return wait_line(l->in->worker, is_full(l) ? r->caller : l->peer.principal);
+    return wait_line(l->in->worker, in_link_is_full(l) ? r->caller : l->peer.principal);
 }
 
 /* Finds the instance that a stream or a request for a bid names, and the caller. Returns NULL after
@@ -465,7 +378,7 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
         return NULL;
     }
-    if (!is_full(l) && peer_uses_side_door(w, &l->peer, &is->addr)) {
+    if (!in_link_is_full(l) && peer_uses_side_door(w, &l->peer, &is->addr)) {
         gs_free(is);
         secure_refused(w, &l->peer.address, REASON_TLS_NOT_MEMBER,
                        "only nodes may reach pods, and this peer did not prove a member's key");
@@ -474,8 +387,8 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
     }
     is->link = l;
     is->source.node = &is->sender;
-    is->source.is_untrusted = !is_full(l);
-    if (!is_full(l) || l->is_far || !gs_addr_parse_ip(&is->source.client, r->source))
+    is->source.is_untrusted = !in_link_is_full(l);
+    if (!in_link_is_full(l) || l->is_far || !gs_addr_parse_ip(&is->source.client, r->source))
         is->source.client = (struct gs_addr){ 0 };
     is->source.line = line_of(l, r);
     return is;
@@ -490,7 +403,8 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
 
     if (!is)
         return;
-    gs_block_pool_charge(&w->loop->blocks, &is->charged, is_full(l) ? 0 : BUDGET_STRANGER_BYTES);
+    gs_block_pool_charge(&w->loop->blocks, &is->charged,
+                         in_link_is_full(l) ? 0 : BUDGET_STRANGER_BYTES);
     is->caller = callers_label(w, l->limited ? peer_caller(w->secure.trust, &l->peer, r->caller)
                                              : r->caller);
     streams_changed(l->in, 1);
@@ -581,139 +495,6 @@ on_closed(void *arg, enum reason why GS_UNUSED)
 
 static const struct mux_events link_events = { on_opened, NULL, on_refused, on_closed, on_asked };
 
-/* ---- budgets ---- */
-
-static void
-shed_link(struct gs_list *link)
-{
-    h2_shed(GS_LIST_ENTRY(link, struct in_link, link)->mux);
-}
-
-/* Returns the caller to which the connection's memory is attributed (holders.h). All limited nodes
- * that joined with the same invite count as one caller, whatever ids, names and addresses they
- * use. */
-static uint64_t
-holder_of(const struct in_link *l, uint64_t if_full)
-{
-    if (!l->member)
-        return HOLDER_STRANGER;
-    return l->limited ? l->invite : if_full;
-}
-
-static uint64_t
-caller_of(struct conn *c)
-{
-    const struct in_stream *is = GS_CONTAINER(c->handler, struct in_stream, handler);
-    const struct gs_addr *node = &is->link->peer.address;
-
-    return holder_of(is->link, gs_hash(node->ip, sizeof(node->ip), (uintptr_t)is->caller));
-}
-
-void
-inbound_list_holders(struct inbound *in, struct holders *to)
-{
-    GS_LIST_EACH(n, &in->worker->peers.stream_conns) {
-        const struct in_stream *is =
-            GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
-        struct conn_usage u = conn_usage(n);
-
-        u.bytes += is->charged;
-        holders_add_conn(to, conn_of_link(n), u, caller_of);
-    }
-    GS_LIST_EACH(n, &in->links) {
-        const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
-
-        holders_add(to, holder_of(l, HOLDER_NODE), h2_usage(l->mux), n, shed_link);
-    }
-}
-
-/* Do both connections count against the same limit of limit_links()? */
-static bool
-shares_limit(const struct in_link *a, const struct in_link *b)
-{
-    if (a->member != b->member)
-        return false;
-    return !a->member ||
-           memcmp(a->peer.address.ip, b->peer.address.ip, sizeof(a->peer.address.ip)) == 0;
-}
-
-static bool
-has_place(const struct in_link *l)
-{
-    return !l->has_moved && !l->is_evicted && h2_failure(l->mux) == REASON_NONE;
-}
-
-/* Returns the least recently used connection that carries no request, or NULL. If `rival` is not
- * NULL, it considers only those that share a limit with that one. */
-static struct in_link *
-find_idle(struct inbound *in, const struct in_link *rival)
-{
-    struct in_link *oldest = NULL;
-
-    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link)
-        l->idle_streams = 0;
-    GS_LIST_EACH(n, &in->worker->peers.stream_conns) {
-        struct in_stream *is = GS_CONTAINER(conn_of_link(n)->handler, struct in_stream, handler);
-
-        is->link->idle_streams += !is->is_tcp && conn_usage(n).idle;
-    }
-    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
-        if (has_place(l) && (!rival || shares_limit(l, rival)) &&
-            h2_is_resting(l->mux, l->idle_streams) &&
-            (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
-            oldest = l;
-    }
-    return oldest;
-}
-
-/* A peer that has proved to be a full node gets GOAWAY, so a request that it has just sent is still
- * served. Any other peer might ignore that, and keep a connection that no longer counts. Without
- * TLS, that can be any process at a member's address. Returns false if l is NULL. */
-static bool
-evict(struct in_link *l)
-{
-    if (!l)
-        return false;
-    l->is_evicted = true;
-    if (is_full(l) && l->peer.level != TRUST_PLAINTEXT)
-        h2_drain(l->mux);
-    else
-        h2_abort(l->mux, REASON_LIMIT);
-    proxy_mesh_release(l->in->worker->proxy);
-    counter_add(&l->in->worker->counters.mesh_evicted, 1);
-    return true;
-}
-
-bool
-inbound_close_idle(struct inbound *in)
-{
-    return evict(find_idle(in, NULL));
-}
-
-/* Limits the number of connections from each address of a full node. All peers that are not members
- * of the mesh share one limit. Above a limit, this closes an idle connection of a member. Otherwise
- * it closes the connection with the fewest streams, or the oldest of them if there is a tie. That
- * can be the connection that was just added. */
-static void
-limit_links(struct inbound *in, struct in_link *added)
-{
-    uint32_t count = 0, max = added->member ? LINKS_PER_ADDRESS_MAX
-                                            : STRANGER_LINKS_MAX / in->worker->opts->workers;
-    struct in_link *victim = NULL;
-
-    GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
-        if (!has_place(l) || !shares_limit(l, added))
-            continue;
-        count++;
-        if (!victim || h2_streams(l->mux) < h2_streams(victim->mux))
-            victim = l;
-    }
-    if (count > max && !(added->member && evict(find_idle(in, added)))) {
-        counter_add(&in->worker->counters.mesh_refused, 1);
-        h2_abort(victim->mux, REASON_LIMIT);
-    }
-}
-
 /* ---- connections ---- */
 
 static void
@@ -722,7 +503,7 @@ update_role(struct in_link *l)
     const struct trust *t = l->in->worker->secure.trust;
 
     l->is_far = t && trust_is_far(t, &l->peer);
-    if (is_full(l) && l->peer.level == TRUST_PLAINTEXT)
+    if (in_link_is_full(l) && l->peer.level == TRUST_PLAINTEXT)
         return;
     /* The peer may have joined since the last check. */
     l->member = l->member || peer_is_member(t, &l->peer);
@@ -872,11 +653,11 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     gs_list_push_back(&in->links, &l->link);
     counter_add(&w->counters.mesh_accepted, 1);
     counter_add(&w->counters.mesh_open, 1);
-    gs_block_pool_charge(&w->loop->blocks, &l->charged, is_full(l) ? 0 : BUDGET_LINK_BYTES);
+    gs_block_pool_charge(&w->loop->blocks, &l->charged, in_link_is_full(l) ? 0 : BUDGET_LINK_BYTES);
     check_guest(l);
     move_to_invites(l);
     if (!l->has_moved)
-        limit_links(in, l);
+        inbound_limit_links(in, l);
     if (in->state == IN_RETIRING)
         h2_retire(l->mux);
     gs_loop_arm_once(w->loop, &in->sweep, MESH_SWEEP_MS);
