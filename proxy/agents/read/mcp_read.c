@@ -122,7 +122,8 @@ escape_len(const unsigned char *c, size_t left)
     return (is_hex[c[2]] & is_hex[c[3]] & is_hex[c[4]] & is_hex[c[5]]) ? ESCAPE_BYTES_MAX : 0;
 }
 
-/* Returns the length of the character at c, which is not ASCII, or 0 if it is invalid or cut off. */
+/* Returns the length of the character at c, which is not ASCII, or 0 if it is invalid or cut
+ * off. */
 static inline size_t
 character_len(const unsigned char *c, size_t left)
 {
@@ -176,6 +177,8 @@ read_key(struct reader *r, size_t max_bytes)
     if ((size_t)(end - r->at) > max_bytes)
         r->end = r->at + max_bytes + 1;
     is_valid = read_string(r);
+    if (!is_valid && r->end != end && r->end - r->at < ESCAPE_BYTES_MAX)
+        note_flaw(r, "a key is too long");
     r->end = end;
     return is_valid;
 }
@@ -402,7 +405,8 @@ begin_value(struct mcp_outline *o, struct reader *r)
 static enum outline_state
 continue_string(struct mcp_outline *o, struct reader *r, const char *stop)
 {
-    /* Look a little further, so that a character or an escape that begins before `stop` is whole. */
+    /* Look a little further, so that a character or an escape that begins before `stop` is
+     * whole. */
     r->at = skip_text(r->at, stop + GS_MIN(r->end - stop, (ptrdiff_t)ESCAPE_BYTES_MAX));
     if (r->at >= stop)
         return o->state;
