@@ -58,7 +58,8 @@ struct price prices_assume(const struct price_table *t, struct gs_slice model);
 
 /* A cache for the two functions above, which compare a name with each of hundreds of patterns. That
  * costs several times as much as the rest of a small call, while a node sees only a few names. It
- * starts zeroed, belongs to one thread, and holds no pointer, so the table may change at any time. */
+ * starts zeroed, belongs to one thread, and holds no pointer, so the table may change at any
+ * time. */
 #define PRICE_CACHE_ENTRIES 32
 #define PRICE_CACHE_NAME_BYTES 152 /* for a target and a model together; longer ones are not kept */
 struct price_cache {
@@ -72,8 +73,8 @@ struct price_cache {
     } entries[PRICE_CACHE_ENTRIES];
 };
 
-/* Like prices_find(). If that returns NULL for a table, and `assumed` is not NULL, it gets the result
- * of prices_assume(). */
+/* Like prices_find(). If that returns NULL for a table, and `assumed` is not NULL, it gets the
+ * result of prices_assume(). */
 const struct price *prices_find_cached(struct price_cache *c, const struct price_table *t,
                                        struct gs_slice target, struct gs_slice model,
                                        struct price *assumed);

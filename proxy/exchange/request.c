@@ -194,10 +194,10 @@ is_shared_server(const struct exchange *x)
 }
 
 /* One server may be an instance of two services, and tell them apart by the Host. The client of one
- * must not reach the other in that way, past its policies. A server may listen on several addresses,
- * so no instance gets the name of another service. If we know that the server is shared, we cannot
- * list the further names that it takes for the other service. So it then gets only an address, or a
- * name of the port's service. */
+ * must not reach the other in that way, past its policies. A server may listen on several
+ * addresses, so no instance gets the name of another service. If we know that the server is shared,
+ * we cannot list the further names that it takes for the other service. So it then gets only an
+ * address, or a name of the port's service. */
 static bool
 may_get_client_host(const struct exchange *x)
 {

@@ -203,7 +203,7 @@ def test_why_explains_twenty_ways_to_fail(mesh):
     with caller.client() as c:
         c.send(request("GET", "/hold", "full", [("X-Request-Id", "a/b c")]))
         wait_for("the request", lambda: "/hold" in app.targets())
-        assert "pool of the subset is full" in why(request(host="full"))
+        assert "connectionPool of a DestinationRule is full" in why(request(host="full"))
     assert "DC: client disconnected" in explained("a/b c")
 
 

@@ -388,8 +388,8 @@ a_false_alarm_moves_no_conversation(struct mesh *m)
     expect_to_stay(m, &turn, t.at);
 }
 
-/* The user 1000 has a service account, and with certificates from files also a link, of its own. Starts a session of `uid`, writes
- * its header to `field`, and returns its instance. */
+/* The user 1000 has a service account, and with certificates from files also a link, of its own.
+ * Starts a session of `uid`, writes its header to `field`, and returns its instance. */
 static const struct instance *
 begin_session_of(struct mesh *m, uint32_t uid, char field[static 128])
 {
