@@ -23,7 +23,8 @@
 #define TICK_MS 1000
 /* How long after its start a node waits at most for the other nodes' tables of invites. */
 #define PARTIAL_MS 30000
-#define BUSY_TICK_MS 100 /* the shorter tick during a ban, and before a planned rotation */
+#define FRESH_TABLE_MS 10000 /* see has_current_table() in invites.c */
+#define BUSY_TICK_MS 100     /* the shorter tick during a ban, and before a planned rotation */
 #define HOUR_MS (3600 * 1000)
 /* After the node has become ready, wait this long before raising the lowest accepted trust level,
  * so that the records of all members have arrived. */
@@ -319,8 +320,10 @@ log_changes(struct identity *i)
     const struct keychain *k = &i->keychain;
     const struct holder *rival = identity_rival(i);
 
-    if (!gs_digest_eq(&i->logged_key, &k->keys[0].hash))
+    if (!gs_digest_eq(&i->logged_key, &k->keys[0].hash)) {
         log_new_key(i);
+        i->fresh_until_ms = i->o.peers->loop->now_ms + FRESH_TABLE_MS;
+    }
     if (rival && !gs_id_eq(&i->logged_rival, &k->rival))
         log_text(i, GS_LOG_ERROR, "keys.conflict", "with", rival->name);
     i->logged_key = k->keys[0].hash;

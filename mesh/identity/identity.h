@@ -66,6 +66,8 @@ struct identity { /* read-only outside this folder, except `watches` */
     /* When the node stops waiting for the other nodes' tables of invites: see invites_settle(). */
     uint64_t partial_ms;
     uint64_t rotate_ms; /* when this node rotates the key by itself; 0: not planned */
+    /* Until when the table of invites counts as current because it has come with a new key. */
+    uint64_t fresh_until_ms;
     struct gs_digest logged_key;
     struct gs_id logged_rival;
     /* The state of issued.c. */
@@ -206,8 +208,8 @@ bool invites_ban_hidden(const struct identity *i, const struct identity_rotation
                         const struct trust_member *m);
 /* Lists the names whose claims no longer count: all their invites are banned, and none of their
  * machines is a member. What follows from that cannot be undone, so use it only on a ready node,
- * which knows the members. key_of() gives the number under which the caller counts an invite.
- * Free the result's items. */
+ * which knows the members. The list is empty while this node may have missed a new invite. key_of()
+ * gives the number under which the caller counts an invite. Free the result's items. */
 struct invite_bans invites_banned(const struct identity *i,
                                   uint64_t (*key_of)(const struct terms *t));
 /* Returns true if the newest key or its invites have changed since the last call for this watch.

@@ -231,6 +231,30 @@ lift_ban(struct invite_bans *bans, uint64_t key)
         GS_VEC_REMOVE(bans, (size_t)(ban - bans->items));
 }
 
+/* Claims carry only the name of their invite, and an operator may invite a banned name again. A
+ * node that was off at that moment still has the ban, and would apply it to the new machines. So a
+ * node needs a reason to trust its table: it has just got the ban, or all full nodes that it can
+ * reach have the same table. If it reaches none of the others, it cannot know. */
+static bool
+has_current_table(const struct identity *i)
+{
+    const struct keychain *k = &i->keychain;
+    bool has_others = false, has_witness = false;
+
+    if (i->fresh_until_ms > 0 && i->o.peers->loop->now_ms < i->fresh_until_ms)
+        return true;
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
+        if (h->member.limited || h->removed || h->member.listing == TRUST_BANNED)
+            continue;
+        if (holder_is_up(h) && h->invites != 0 && h->invites != k->invites_digest &&
+            h->number >= keychain_number(k))
+            return false;
+        has_others = true;
+        has_witness |= holder_is_up(h);
+    }
+    return has_witness || !has_others;
+}
+
 struct invite_bans
 invites_banned(const struct identity *i, uint64_t (*key_of)(const struct terms *t))
 {
@@ -238,6 +262,8 @@ invites_banned(const struct identity *i, uint64_t (*key_of)(const struct terms *
     const struct invite_entry *entries = k->invites.entries.items;
     struct invite_bans bans = { NULL };
 
+    if (!has_current_table(i))
+        return bans;
     for (size_t n = 0; n < k->invites.entries.count; n++) {
         struct invite_ban ban = { key_of(&entries[n].terms) };
         size_t at = GS_VEC_LOWER_BOUND(&bans, item, item->key < ban.key);

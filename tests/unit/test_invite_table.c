@@ -8,10 +8,12 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/cursor.h>
+#include <gossamer/gossip.h>
 #include <gossamer/limits/gossip.h>
 
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
+#include "mesh/peers/peers.h"
 
 #define HOUR UINT64_C(3600000)
 #define DAY (24 * HOUR)
@@ -398,6 +400,37 @@ announcing_a_banned_invite_restores_no_claims(void **state)
     invite_table_clear(&i.keychain.invites);
 }
 
+static size_t
+count_bans(const struct identity *i)
+{
+    struct invite_bans bans = invites_banned(i, terms_share);
+
+    gs_free(bans.items);
+    return bans.count;
+}
+
+/* The other full node may know that the name was invited again. */
+static void
+a_node_that_may_be_behind_voids_no_claims(void **state)
+{
+    struct holder h = { .member.listing = TRUST_LISTED, .in_gossip = true, .state = GOSSIP_DEAD };
+    struct peers peers = { .loop = &(struct gs_loop){ .now_ms = 5000 } };
+    struct identity i = { .o = { &peers, &(struct config){ 0 } }, .keychain.holders = { &h, 1 } };
+
+    (void)state;
+    make(&i.keychain.invites, 1, 1, "a4 1 a/b", 0);
+    i.keychain.invites.entries.items[0].is_banned = true;
+    i.keychain.invites_digest = h.invites = 7;
+    assert_int_equal(count_bans(&i), 0); /* it cannot be reached */
+    h.state = GOSSIP_ALIVE;
+    assert_int_equal(count_bans(&i), 1);
+    h.invites = 8;
+    assert_int_equal(count_bans(&i), 0);
+    i.fresh_until_ms = 5001; /* this node has just got the ban */
+    assert_int_equal(count_bans(&i), 1);
+    invite_table_clear(&i.keychain.invites);
+}
+
 /* Otherwise an invite for one node would serve two machines: one that has left, and a guest. */
 static void
 a_member_has_a_place_or_leaves_it_free(void **state)
@@ -457,6 +490,7 @@ main(void)
         cmocka_unit_test(a_rotation_makes_room_in_a_full_table),
         cmocka_unit_test(a_ban_finds_a_member_that_hides_its_invite),
         cmocka_unit_test(announcing_a_banned_invite_restores_no_claims),
+        cmocka_unit_test(a_node_that_may_be_behind_voids_no_claims),
         cmocka_unit_test(a_member_has_a_place_or_leaves_it_free),
         cmocka_unit_test(only_a_listed_key_makes_an_issued_certificate_full),
     };
