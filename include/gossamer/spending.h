@@ -65,7 +65,12 @@ struct spending_clock {
     int64_t offset_ms;
     bool is_confirmed;
 };
+/* If the clock jumps, either time may be the wrong one. So the accounts that are current by one of
+ * the last few clocks are kept too, and count again if that time returns. */
 void spending_set_clock(struct spending *s, struct spending_clock c);
+/* Until this monotonic time, a clock that is not confirmed ends no account. Call before workers
+ * start. */
+void spending_doubt_clock(struct spending *s, uint64_t until_ms);
 uint64_t spending_wall_ms(const struct spending *s, uint64_t now_ms);
 
 /* ---- requests ---- */

@@ -1,5 +1,5 @@
 /* mesh_clock.c - asks up to ASKED_MAX full nodes for their time, and corrects this node's clock by
- * the median. It asks only while a budget is in use.
+ * the median. It asks only while a budget is in use, or there is cost.
  *
  *     this node ── GET /api/v1/usage ──▶ a full node
  *               ◀── time_ms: its own wall clock
@@ -24,6 +24,10 @@
 #define WAIT_MS 1000
 #define RETRY_MS 200
 #define REFRESH_MS 60000
+#define CORRECTED_REFRESH_MS 5000 /* less than the interval of the ledger, which checks the clock */
+/* A machine may boot with a wrong clock. For this long, NTP gets the chance to correct it, before a
+ * node that nobody can confirm drops the usage of a window that seems to have ended. */
+#define BOOT_DOUBT_MS (15 * 60000)
 /* A difference between clocks of up to this much is not corrected. It must exceed WAIT_MS, the time
  * that we wait for responses, because the time in a response can be that old. */
 #define TOLERANCE_MS 2000
@@ -150,12 +154,23 @@ follow_own_clock(struct mesh_clock *c)
     c->on_change(c);
 }
 
+/* A correction rests on the clocks of others, and this node does not notice when those jump.
+ * Suppose that three machines resume from old snapshots, and NTP reaches this one first. It then
+ * follows the other two into the past, and must find out when they are corrected too. */
+static bool
+is_settled(const struct mesh_clock *c)
+{
+    return c->is_compared && !has_jumped(c) &&
+           (c->correction_ms == 0 || c->survey ||
+            c->node->loop->now_ms < c->asked_ms + CORRECTED_REFRESH_MS);
+}
+
 void
 mesh_clock_check(struct mesh_clock *c)
 {
     struct gs_loop *loop = c->node->loop;
 
-    if (c->is_stopped || gs_timer_armed(&c->pause) || (c->is_compared && !has_jumped(c)))
+    if (c->is_stopped || gs_timer_armed(&c->pause) || is_settled(c))
         return;
     if (uses_own_clock(c))
         follow_own_clock(c);
@@ -201,6 +216,7 @@ mesh_clock_init(struct mesh_clock *c, struct node *n, void (*on_change)(struct m
     *c = (struct mesh_clock){ n, on_change, .own_offset_ms = own_offset_ms() };
     gs_timer_init(&c->pause, on_pause);
     spending_set_clock(n->spending, (struct spending_clock){ c->own_offset_ms, uses_own_clock(c) });
+    spending_doubt_clock(n->spending, n->loop->now_ms + BOOT_DOUBT_MS);
 }
 
 void

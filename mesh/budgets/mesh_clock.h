@@ -28,7 +28,8 @@ struct mesh_clock {
 /* Initializes c, which at first follows this node's own clock. on_change() is called when the
  * corrected time jumps, or when c->is_compared changes. */
 void mesh_clock_init(struct mesh_clock *c, struct node *n, void (*on_change)(struct mesh_clock *c));
-/* Asks other nodes for their time, if this node's clock has jumped or was not compared yet. */
+/* Asks other nodes for their time, if this node's clock has jumped, was not compared yet, or is
+ * being corrected. */
 void mesh_clock_check(struct mesh_clock *c);
 /* Call it when a budget is charged. It is like mesh_clock_check(), but also asks again if the last
  * comparison is a minute old. */

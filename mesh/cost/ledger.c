@@ -704,7 +704,9 @@ on_timer(struct gs_timer *t)
     uint64_t hour = (gs_clock_wall_ms() + l->offset_ms) / HOUR_MS;
     bool is_early = l->ticks == 3 || l->ticks == 12 || l->ticks == 60;
 
-    if (l->has_days || l->own.count > 0 || llabs(mesh_clock_error_ms(l->clock)) > TICK_MS)
+    if (l->current.nonce != 0) /* this process books calls */
+        mesh_clock_on_use(l->clock);
+    else if (l->has_days || l->own.count > 0 || llabs(mesh_clock_error_ms(l->clock)) > TICK_MS)
         mesh_clock_check(l->clock);
     ledger_collect(l);
     while (l->own.count > 0 && l->own.items[0].is_reported &&

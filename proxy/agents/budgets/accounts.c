@@ -336,6 +336,14 @@ accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_
      * clock against those of other nodes, so it might be far behind, and we allow much more. */
     uint64_t ahead_ms = s->distrusts ? WINDOW_HOURS_MAX * HOUR_MS : MARGIN_MS;
 
+    if (!s->is_confirmed && now_ms < s->doubt_until_ms)
+        return true;
+    for (size_t i = 0; i < FORMER_CLOCKS && s->former_offsets_ms[i] != 0; i++) {
+        uint64_t former_ms = now_ms + (uint64_t)s->former_offsets_ms[i];
+
+        if (start_ms <= former_ms && former_ms < end_ms)
+            return true;
+    }
     return wall_ms < end_ms + margin_ms && (start_ms <= wall_ms + ahead_ms || !s->is_confirmed);
 }
 

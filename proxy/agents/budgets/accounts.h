@@ -33,6 +33,7 @@
 /* How long an account is kept after its time window has ended. The margin is needed because the
  * clocks of nodes differ, and because a stream may end after the window. */
 #define MARGIN_MS 300000
+#define FORMER_CLOCKS 4
 #define WINDOW_HOURS_MAX (31 * 24)
 /* This bit is set in each tag, which is the hash of a limited node's invite; see
  * accounts_tag_of(). */
@@ -53,8 +54,8 @@ struct share {
     /* This node keeps the share for another process: the last spending_write_kept() has written
      * it. */
     bool is_kept;
-    /* A former process of this limited node wrote the share, and this one carries it on in its own
-     * record; see spending_inherit(). */
+    /* Another process with this node's invite wrote the share, and this one carries it on in its
+     * own record; see spending_inherit(). */
     bool is_inherited;
 };
 
@@ -114,6 +115,9 @@ struct spending {
     uint64_t source;
     _Atomic int64_t offset_ms;
     _Atomic bool is_confirmed;
+    /* The offsets before the last jumps of the clock, the newest first; 0: unused. */
+    int64_t former_offsets_ms[FORMER_CLOCKS];
+    uint64_t doubt_until_ms;
     bool distrusts;
     /* `values` has the accounts for single values of a header, such as user ids. There can be very
      * many of those, so they have a list of their own, which most loops skip. */
@@ -178,7 +182,7 @@ uint64_t accounts_since_reset(const struct account *a, unsigned which);
 uint64_t accounts_used(const struct account *a);
 /* Should the account with this key be kept? Returns false if its window has ended more than
  * margin_ms ago. It also returns false if the window is still far ahead, but only if our clock is
- * confirmed, usually by other nodes. */
+ * confirmed, usually by other nodes. See spending_set_clock() for a clock that has jumped. */
 bool accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_ms,
                          uint64_t margin_ms);
 /* Frees the accounts for which accounts_is_current() is false, and the accounts for header values

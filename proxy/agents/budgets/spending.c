@@ -3,6 +3,7 @@
  * reservation, and is charged its real cost. Start reading at spending_take(). */
 #include <gossamer/spending.h>
 
+#include <stdlib.h>
 #include <time.h>
 
 #include <gossamer/base/alloc.h>
@@ -54,8 +55,23 @@ spending_window(enum budget_reset reset, uint64_t wall_ms)
 void
 spending_set_clock(struct spending *s, struct spending_clock c)
 {
+    int64_t *former = s->former_offsets_ms;
+
+    pthread_mutex_lock(&s->lock);
+    if (llabs(c.offset_ms - s->offset_ms) > MARGIN_MS &&
+        !GS_ANY(i, FORMER_CLOCKS, llabs(former[i] - s->offset_ms) <= MARGIN_MS)) {
+        memmove(former + 1, former, (FORMER_CLOCKS - 1) * sizeof(*former));
+        former[0] = s->offset_ms;
+    }
     s->offset_ms = c.offset_ms;
     s->is_confirmed = c.is_confirmed;
+    pthread_mutex_unlock(&s->lock);
+}
+
+void
+spending_doubt_clock(struct spending *s, uint64_t until_ms)
+{
+    s->doubt_until_ms = until_ms;
 }
 
 uint64_t
