@@ -197,7 +197,7 @@ spec:
             limits:
               memory: 512Mi
             requests:
-              cpu: 100m
+              cpu: 250m
               memory: 128Mi
           securityContext:
             runAsUser: 0

@@ -80,9 +80,10 @@ metrics:
   serviceMonitorLabels: {}
   istio: false # the ServiceMonitor also scrapes /metrics/istio, as Flagger needs
 
-# Enough for about 10,000 pods in the cluster. For more, see examples/concepts/sizing.md.
+# Enough for about 10,000 pods in the cluster, and 2,000 requests a second to and from each Node.
+# For more, see examples/concepts/sizing.md.
 resources:
-  requests: { cpu: 100m, memory: 128Mi }
+  requests: { cpu: 250m, memory: 128Mi }
   limits: { memory: 512Mi }
 
 # After an update, the old pod has this long to finish its streams.
