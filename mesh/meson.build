@@ -54,6 +54,7 @@ mesh_sources = files(
     'cost/days.c',
     'cost/ledger.c',
     'cost/recent.c',
+    'cost/successor.c',
     'capture/address_book.c',
     'capture/api.c',
     'capture/capture.c',

@@ -766,6 +766,7 @@ member_node(const struct gossip *g, const struct member *m)
                                  .since_ms = h->since_ms,
                                  .rtt_us = m->srtt_us,
                                  .restarting = is_restarting(m),
+                                 .was_live = h->state == GOSSIP_UNKNOWN && !m->had_gone,
                                  .address = m->address,
                                  .name = m->name,
                                  .meta = m->meta,

@@ -78,6 +78,7 @@ struct member {
     uint8_t account;
     bool proven;        /* it has responded to this process */
     bool had_left;      /* the state file lists it as left; used only while its state is UNKNOWN */
+    bool had_gone;      /* the same for a member that it lists as left or dead */
     bool predates_mesh; /* it was a member before this node adopted its mesh id */
     bool in_round;      /* it has a turn in the current round of probes */
     /* quota.c has pinged this member once, because a response sets `proven` and so gives it a

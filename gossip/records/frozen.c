@@ -200,6 +200,7 @@ restore_gone(struct members *t, uint64_t now_ms, uint64_t wall_ms, bool has_left
         return GS_E_OK;
     member_hot(t, m)->since_ms = now_ms - (age_ms < DEAD_KEPT_MS ? age_ms : DEAD_KEPT_MS);
     m->had_left = has_left;
+    m->had_gone = true;
     return GS_E_OK;
 }
 

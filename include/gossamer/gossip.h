@@ -155,6 +155,7 @@ struct gossip_node { /* one member; borrowed until the next call that takes a no
     uint64_t since_ms; /* monotonic: when this node learned of the state */
     uint32_t rtt_us;   /* smoothed round trip time; 0: not measured */
     bool restarting;   /* alive, but has announced a restart */
+    bool was_live;     /* its state is GOSSIP_UNKNOWN, but it was live when this node last saved */
     struct gs_addr address;
     struct gs_slice name;
     struct gs_slice meta;

@@ -202,9 +202,11 @@ bool spending_fits(struct gs_slice record, const struct terms *t, const struct g
 bool spending_void(struct spending *s, bool with_values, const struct invite_bans *bans);
 /* A limited node has only one gossip record for its usage of budgets. So that record must also
  * carry the usage (the shares) of the node's earlier processes. After this call,
- * spending_write_own() includes the shares in `record`, which an earlier process wrote. Pass the
- * record to spending_merge() first. */
-void spending_inherit(struct spending *s, struct gs_slice record);
+ * spending_write_own() includes the shares in `record` that the terms t allow this node to publish.
+ * The record is from an earlier process, or from another node of the invite. Pass it to
+ * spending_merge() first. */
+void spending_inherit(struct spending *s, struct gs_slice record, const struct terms *t,
+                      const struct gs_id *node);
 
 /* A share is one process's usage of one budget account. When a process ends, its shares must stay
  * in some node's gossip record, or the usage would be lost. A share is "covered" if the record of

@@ -260,14 +260,14 @@ struct leaving {
 };
 
 static void
-on_left(void *arg)
+on_left(void *arg, bool has_left)
 {
     struct leaving *l = arg;
     struct json_out *j;
 
     gs_loop_clock(l->node->loop);
     j = admin_json(l->call);
-    json_kbool(j, "left", true);
+    json_kbool(j, "left", has_left);
     json_kstr(j, "node", l->node->config->node);
     json_kdouble(j, "ms", (double)(l->node->loop->now_ns - l->started_ns) / 1e6);
     admin_json_send(l->call);

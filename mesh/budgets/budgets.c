@@ -14,7 +14,7 @@
  * Each site (site.h) has its own budgets, so the records of other sites are never merged.
  *
  * A limited node has only the record "usage". There, it also keeps the shares of its own former
- * processes.
+ * processes. While no full node is up, it does the same for the stopped nodes of its invite.
  *
  * The accounts of users are not in records. They go to the keepers: see take_report(). */
 #include "mesh/budgets/budgets.h"
@@ -330,6 +330,29 @@ may_be_live(const struct budgets *b, const struct gs_id *id)
     return r && (r->state == GOSSIP_UNKNOWN || gossip_is_live(r->state));
 }
 
+/* A full node that returns believes a limited node only about that node's own invite. So if none is
+ * up to keep the shares of a machine that has stopped, the other machines of its invite must. They
+ * also do so if the machine says that it has reached no full node, because one may be back before
+ * that machine counts as dead. */
+static void
+inherit_from_stopped(struct budgets *b)
+{
+    const struct node *n = b->node;
+    const struct roster_node *r;
+    bool has_keeper = false;
+
+    for (size_t at = 0; !has_keeper && roster_next(n->peers.members, &at, &r);)
+        has_keeper =
+            gossip_is_live(r->state) && !terms_are_limited(&r->terms) && !r->is_in_other_site;
+    GS_VEC_EACH_POINTER(const struct writer, w, &b->writers) {
+        bool is_orphan = !has_keeper && !may_be_live(b, &w->id);
+
+        r = roster_find(n->peers.members, &w->id);
+        if (!w->has_unfit && (is_orphan || (r && (r->features & META_HOLDS_COUNTS))))
+            spending_inherit(n->spending, w->records[0].value, &n->config->invite, &n->id);
+    }
+}
+
 /* Publishes the shares (what one process has charged to one account) that no live node has in a
  * gossip record. If two nodes publish the same share in this way, the one with the higher id drops
  * it. */
@@ -341,6 +364,7 @@ write_kept(struct budgets *b)
 
     (void)void_banned(b, false); /* another node may have passed on shares after the ban */
     if (is_limited(b)) {
+        inherit_from_stopped(b);
         publish(b);
         return;
     }
@@ -534,7 +558,7 @@ on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
         return;
     }
     if (is_own && is_limited(b))
-        spending_inherit(b->node->spending, r->value);
+        spending_inherit(b->node->spending, r->value, terms, &b->node->id);
     /* If a record's `source` is NULL, it was written by another process of this node, and is not in
      * the gossip store. */
     if (!r->source || (!is_own && remember(b, index, r)))
@@ -558,12 +582,14 @@ budgets_on_event(void *self, const struct gossip_event *e)
     keepers_on_event(&b->keepers, e);
     if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN) {
         struct writer *w = find_writer(b, &e->node.id);
+        bool loses_keeper = is_limited(b) && b->writers.count > 0 &&
+                            !terms_are_limited(&e->node.terms) && !gossip_is_live(e->node.state);
 
         if (w && w->has_unfit && e->type == GOSSIP_EVENT_NODE)
             merge_writer(b, w, announced_terms(b, &e->node));
         if (gs_timer_armed(&b->sweep)) /* the sweep timer runs while there are accounts */
             mesh_clock_check(&b->clock);
-        if (w)
+        if (w || loses_keeper)
             keep_later(b);
         if (w && (e->type == GOSSIP_EVENT_FORGOTTEN || e->node.state == GOSSIP_LEFT))
             remove_writer(b, writer_index(b, &e->node.id));

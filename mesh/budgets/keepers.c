@@ -30,11 +30,17 @@ next_candidate(struct keepers *k)
 
     for (size_t at = 0; k->node->peers.calls && roster_next(k->node->peers.members, &at, &r);) {
         if (memcmp(&r->id, &k->highest, sizeof(r->id)) > 0 && gossip_is_live(r->state) &&
-            (r->features & META_KEEPS) && !terms_are_limited(&r->terms) && !r->is_in_other_site &&
+            (r->features & META_KEEPS) && !terms_are_limited(&r->terms) &&
+            r->is_in_other_site == k->is_beyond_site &&
             gs_addr_parse(&address, r->inbound, NULL) == GS_E_OK) {
             k->highest = r->id;
             return (struct keeper){ k, r->id, address };
         }
+    }
+    if (k->state == KEEPERS_HANDING_OVER && k->topic->spans_sites && !k->is_beyond_site) {
+        k->is_beyond_site = true;
+        k->highest = (struct gs_id){ { 0 } };
+        return next_candidate(k);
     }
     memset(&k->highest, 0xff, sizeof(k->highest));
     return (struct keeper){ NULL };
@@ -66,6 +72,7 @@ choose(struct keepers *k)
     bool stays[KEEPERS] = { false };
 
     k->highest = (struct gs_id){ { 0 } };
+    k->is_beyond_site = false;
     for (size_t i = 0; i < KEEPERS; i++)
         chosen[i] = next_candidate(k);
     k->is_keeper = k->state == KEEPERS_OPEN && !terms_are_limited(&k->node->config->invite) &&
@@ -170,6 +177,7 @@ on_response(struct peer_query *q)
         p->epoch = epoch;
         p->heard = heard;
         p->acknowledged = starts_over ? 0 : p->sent;
+        k->passed = GS_MAX(k->passed, p->acknowledged);
         if (k->topic->hear)
             k->topic->hear(k, c.rest);
         /* To start over waits for the next round, so that a lying keeper cannot cause a loop. */
@@ -264,8 +272,8 @@ keepers_serve(struct keepers *k, struct admin_call *c, const struct admin_reques
     report.heard = epoch == k->epoch ? heard : 0;
     cursor_put_be(&report.response, k->epoch, 8);
     cursor_put_be(&report.response, 0, 8);
-    if (sender && !sender->is_in_other_site && terms_are_limited(&sender->terms) == !!r->limited &&
-        k->topic->take(k, &report)) {
+    if (sender && (!sender->is_in_other_site || k->topic->spans_sites) &&
+        terms_are_limited(&sender->terms) == !!r->limited && k->topic->take(k, &report)) {
         (void)gs_put_be(report.response.ptr + 8, report.heard, 8);
         admin_reply(c, 200, "application/octet-stream", &report.response);
     } else {

@@ -48,6 +48,9 @@ struct keepers_topic {
     /* Merges a report. If this returns false, the sender repeats the report later. */
     bool (*take)(struct keepers *k, struct keepers_report *r);
     void (*hear)(struct keepers *k, struct gs_slice response); /* may be NULL */
+    /* All sites share the entries. So if the own site has too few full nodes, as when its last
+     * machine leaves, those of other sites get the last reports. */
+    bool spans_sites;
 };
 
 struct keeper {         /* another node, to which this one reports */
@@ -69,6 +72,8 @@ struct keepers {
     struct keeper items[KEEPERS];
     struct gs_id highest; /* no node with a higher id is a keeper */
     bool is_keeper;       /* this node is one itself */
+    bool is_beyond_site;  /* the own site has no more candidates, so `highest` is of other sites */
+    uint64_t passed;      /* the highest position that any keeper has acknowledged */
     uint64_t close_ms;    /* when the hand-over ends at the latest */
     struct gs_timer timer;
     uint64_t round_ms; /* when the last round of reports began */

@@ -12,8 +12,21 @@
 static int
 leave(struct invocation *in)
 {
-    return ask_and_print(&in->ask, "POST", "/api/v1/leave", LEAVE_WAIT_MS, "node",
-                         " has left the mesh and stops");
+    struct ask *a = &in->ask;
+    int code = ask_node(a, "POST", "/api/v1/leave", GS_SLICE_NONE, LEAVE_WAIT_MS);
+    const char *name;
+
+    if (code != CLI_GO_ON || ask_print_json(a))
+        return code;
+    name = tree_text_or(a->root, "node", "?");
+    if (tree_is(a->root, "left", "true"))
+        (void)printf("%s has left the mesh and stops\n", name);
+    else
+        (void)printf(
+            "%s stops, but stays a member, because no full node has taken its totals of cost\n"
+            "Keep its state directory. When a full node is up, start it and leave again.\n",
+            name);
+    return code;
 }
 
 const struct command cmd_leave = {

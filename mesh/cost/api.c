@@ -4,6 +4,7 @@
  *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost", "total", "missing", ...}
  *     GET /api/v1/cost-totals                           the blocks of this node
  *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day
+ *     POST /api/v1/cost-copy?from=                      see successor.c
  *     POST /api/v1/cost-report                          see mesh/budgets/keepers.h */
 #include <stdio.h>
 
@@ -16,6 +17,7 @@
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/cost/ledger.h"
+#include "mesh/model/records/codec.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
 
@@ -130,6 +132,24 @@ write_rows(struct ledger_job *job)
     json_arr_end(&j);
 }
 
+/* Names the members that have stopped with totals which no full node may have got. Either they have
+ * said so, or they have vanished while all full nodes were down. */
+static void
+put_stopped(const struct ledger *l, struct json_out *j)
+{
+    static const char why[] = "has stopped while no full node could take its totals, so its calls "
+                              "may be missing until it starts again";
+    const struct roster_node *r;
+
+    for (size_t at = 0; roster_next(l->node->peers.members, &at, &r);) {
+        if (r->state != GOSSIP_LEFT && (r->features & META_HOLDS_COUNTS) &&
+            !GS_ANY(i, l->unheard.count, gs_id_eq(&l->unheard.items[i].id, &r->id)))
+            survey_put_missing(j, r->name, why);
+    }
+    GS_VEC_EACH(const struct unheard, u, &l->unheard)
+        survey_put_missing(j, gs_slice_str(u->name), why);
+}
+
 static void
 put_missing(const struct ledger_job *job, struct json_out *j)
 {
@@ -148,6 +168,8 @@ put_missing(const struct ledger_job *job, struct json_out *j)
                        gap->names[BY_DATE].ptr);
         survey_put_missing(j, gap->names[BY_CALLER], why);
     }
+    if (job->survey)
+        put_stopped(job->ledger, j);
     if (job->is_early)
         survey_put_missing(j, gs_slice_str(config->node),
                            "is still copying the totals of other nodes; try again");
@@ -270,6 +292,38 @@ api_cost_days(struct node *n, struct admin_call *c, const struct admin_request *
     ledger_job_start(job);
 }
 
+static void
+send_copied(struct ledger_job *job)
+{
+    if (job->has_copied)
+        admin_reply(job->admin, 200, OCTETS, &job->out);
+    else
+        admin_error(job->admin, 503, "GS0503", "ask again", "some days are not copied yet");
+}
+
+void
+api_cost_copy(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct ledger *l = feature_state(n, GROUP);
+    struct gs_slice from = GS_SLICE_NONE;
+    struct ledger_job *job;
+    struct gs_id id;
+
+    if (!admin_query(r, "from", &from) || gs_id_parse(&id, from) != GS_E_OK) {
+        admin_error(c, 400, "GS0400", NULL, "from: \"%.*s\" is not the id of a node",
+                    GS_SLICE_FMT(from));
+    } else if (l->is_stopped || n->duty != NODE_ACTIVE) {
+        admin_error(c, 410, "GS0503", "ask another node", "this node is stopping");
+    } else if (!gs_fsm_is(&n->phase, NODE_READY)) {
+        admin_error(c, 503, "GS0503", "ask again", "this node is not ready yet");
+    } else {
+        job = ledger_job_new(l, NULL, send_copied);
+        job->admin = c;
+        job->leaver = id;
+        ledger_job_copy(job);
+    }
+}
+
 /* ---- findings ---- */
 
 /* Adds to `out` the models that were used without a price, unless they have one by now, and the
@@ -359,8 +413,10 @@ const struct feature cost_feature = {
     .load = ledger_load,
     .on_event = ledger_on_event,
     .stop = ledger_stop,
+    .before_leave = successor_find,
     .hand_over = ledger_hand_over,
     .on_drained = ledger_on_drained,
+    .holds_counts = ledger_holds_counts,
     .free = ledger_free,
     .put_findings = put_findings,
     .put_metrics = put_metrics,

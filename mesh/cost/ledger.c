@@ -38,6 +38,7 @@
 #define PATIENCE_MS 3000  /* how long a question waits for a round */
 #define QUESTION_WAIT_MS 1500
 #define ROUND_WAIT_MS 10000
+#define WITNESS_MS 3000 /* a full node that is up responds to a new process within this time */
 
 static uint64_t
 node_number(const struct gs_id *id)
@@ -494,8 +495,25 @@ start_questions(struct gs_timer *patience)
             GS_LIST_ENTRY(gs_list_pop_front(&l->waiting), struct ledger_job, link);
 
         j->is_early = l->is_in_round;
-        ledger_job_refresh(j, true);
+        if (j->is_copy)
+            ledger_job_start(j);
+        else
+            ledger_job_refresh(j, true);
     }
+}
+
+/* If the current partner is about to leave, it need not wait for the rest of the round. */
+static void
+answer_leaver(struct ledger *l, bool has_copied)
+{
+    GS_LIST_EACH_ENTRY_SAFE(struct ledger_job, j, &l->waiting, link) {
+        if (!j->is_copy || !gs_id_eq(&j->leaver, &l->partner))
+            continue;
+        j->has_copied = has_copied;
+        ledger_job_start(j);
+    }
+    if (gs_list_empty(&l->waiting))
+        gs_loop_disarm(l->node->loop, &l->patience);
 }
 
 static void next_partner(struct ledger *l);
@@ -507,14 +525,15 @@ fetch_next_day(struct ledger_job *last)
 {
     struct ledger *l = last->ledger;
     struct gs_slice rest = gs_buf_slice(&l->differing);
+    bool has_failed = l->is_stopped || last->in.len == 0 || last->update.error.text[0];
     char path[64];
     uint64_t day;
 
     l->has_days |= last->update.has_days;
     do {
-        if (l->is_stopped || last->in.len == 0 || last->update.error.text[0] ||
-            !tally_take_number(&rest, &day)) {
+        if (has_failed || !tally_take_number(&rest, &day)) {
             gs_buf_fini(&l->differing);
+            answer_leaver(l, !has_failed);
             next_partner(l);
             return;
         }
@@ -558,8 +577,8 @@ next_partner(struct ledger *l)
 }
 
 /* The partners are the keepers, the first full node of each other site, and a random full node, in
- * case that all keepers are new. A mesh that calls no models needs only the random one. If a round
- * is running, it starts over after its current partner. */
+ * case that all keepers are new. A mesh that calls no models needs only the random one. Nodes that
+ * wait to leave come first. If a round is running, it starts over after its current partner. */
 static void
 start_round(struct ledger *l)
 {
@@ -584,19 +603,36 @@ start_round(struct ledger *l)
     }
     if (count > 0)
         *GS_VEC_INSERT(&l->partners, 0) = drawn;
+    GS_LIST_EACH_ENTRY(const struct ledger_job, j, &l->waiting, link) {
+        if (j->is_copy)
+            *GS_VEC_PUSH(&l->partners) = j->leaver;
+    }
     if (!l->is_in_round)
         next_partner(l);
+}
+
+static void
+await_round(struct ledger_job *j)
+{
+    struct ledger *l = j->ledger;
+
+    gs_list_push_back(&l->waiting, &j->link);
+    gs_loop_arm_once(l->node->loop, &l->patience, PATIENCE_MS);
+    start_round(l);
 }
 
 void
 ledger_job_ask_all(struct ledger_job *j)
 {
-    struct ledger *l = j->ledger;
-
     j->questions[1].gaps = &j->gaps;
-    gs_list_push_back(&l->waiting, &j->link);
-    gs_loop_arm_once(l->node->loop, &l->patience, PATIENCE_MS);
-    start_round(l);
+    await_round(j);
+}
+
+void
+ledger_job_copy(struct ledger_job *j)
+{
+    j->is_copy = true;
+    await_round(j);
 }
 
 /* ---- reports ---- */
@@ -671,11 +707,36 @@ take_report(struct keepers *k, struct keepers_report *r)
 }
 
 static const struct keepers_topic topic = { "/api/v1/cost-report", prepare_reports, write_report,
-                                            take_report };
+                                            take_report, .spans_sites = true };
+
+static void
+track_unheard(struct ledger *l, const struct gossip_node *g, bool is_forgotten)
+{
+    bool is_alive = g->state == GOSSIP_ALIVE;
+
+    if (is_alive && !terms_are_limited(&g->terms) && l->node->loop->now_ms < l->witness_until_ms)
+        l->unheard.count = 0;
+    for (size_t i = 0; i < l->unheard.count; i++) {
+        if (!gs_id_eq(&l->unheard.items[i].id, &g->id))
+            continue;
+        if (is_alive || is_forgotten)
+            GS_VEC_REMOVE(&l->unheard, i);
+        return;
+    }
+    if (g->was_live && l->witness_until_ms == 0) { /* the node is reading its state file */
+        struct unheard *u = GS_VEC_PUSH(&l->unheard);
+        char id[GS_ID_TEXT];
+
+        u->id = g->id;
+        (void)snprintf(u->name, sizeof(u->name), "%.*s", GS_SLICE_FMT(roster_name(g, id)));
+    }
+}
 
 bool
 ledger_on_event(void *self, const struct gossip_event *e)
 {
+    if (e->type == GOSSIP_EVENT_NODE || e->type == GOSSIP_EVENT_FORGOTTEN)
+        track_unheard(self, &e->node, e->type == GOSSIP_EVENT_FORGOTTEN);
     keepers_on_event(&((struct ledger *)self)->keepers, e);
     return false;
 }
@@ -756,6 +817,7 @@ ledger_start_rounds(void *self)
     l->hour = (gs_clock_wall_ms() + l->offset_ms) / HOUR_MS;
     l->first_call = gs_wake_new(l->node->loop, on_first_call, l);
     keepers_open(&l->keepers, l->node, &topic);
+    l->witness_until_ms = l->node->loop->now_ms + WITNESS_MS;
     gs_list_push_back(&l->node->identity->watches, &l->identity.link);
     on_timer(&l->timer);
 }
@@ -794,12 +856,25 @@ ledger_hand_over(void *self)
     keepers_hand_over(&((struct ledger *)self)->keepers);
 }
 
+/* A second signal stops the node while successor.c still waits. */
+static void
+give_up_succession(struct ledger *l)
+{
+    if (l->succession.state != SUCCESSION_RUNNING)
+        return;
+    l->succession.state = SUCCESSION_FAILED;
+    gs_loop_disarm(l->node->loop, &l->succession.timer);
+    survey_free(l->succession.survey);
+    l->succession.survey = NULL;
+}
+
 /* The workers have stopped, so nothing wakes first_call any more. */
 uint64_t
 ledger_on_drained(void *self)
 {
     struct ledger *l = self;
 
+    give_up_succession(l);
     gs_wake_close(l->first_call);
     l->first_call = NULL;
     close_last_block(l);
@@ -807,6 +882,15 @@ ledger_on_drained(void *self)
     if (l->recent.blocks.count > 0)
         ledger_job_start(ledger_job_new(l, NULL, NULL));
     return 0;
+}
+
+bool
+ledger_holds_counts(const void *self)
+{
+    const struct ledger *l = self;
+
+    return l->succession.state == SUCCESSION_FAILED ||
+           (l->recent.blocks.count > 0 && l->keepers.passed < l->recent.last);
 }
 
 void
@@ -819,6 +903,7 @@ ledger_free(void *self)
         drop_oldest(l);
     gs_free(l->own.items);
     gs_free(l->partners.items);
+    gs_free(l->unheard.items);
     recent_fini(&l->recent);
     totals_clear(&l->models);
     days_free(l->days);

@@ -12,6 +12,7 @@
 
 #define LEDGER_OWN_PATH "/api/v1/cost-totals"
 #define LEDGER_DAYS_PATH "/api/v1/cost-days"
+#define LEDGER_COPY_PATH "/api/v1/cost-copy"
 /* We ignore the totals that a limited node reports for days that are more than this many days
  * ago. */
 #define LIMITED_DAYS 31
@@ -24,6 +25,24 @@ struct own_day { /* what one process of this node has counted on one day */
         is_reported; /* it has not changed since it went to the history, or to `recent` */
 };
 
+struct unheard {
+    struct gs_id id;
+    char name[TERMS_NODE_TEXT];
+};
+
+struct succession { /* of a node that leaves; see successor.c */
+    enum succession_state {
+        SUCCESSION_NONE,
+        SUCCESSION_RUNNING,
+        SUCCESSION_DONE,
+        SUCCESSION_FAILED
+    } state;
+    struct gs_id successor; /* the node that is being asked */
+    struct survey *survey;
+    struct gs_timer timer;
+    uint64_t until_ms;
+};
+
 struct ledger {
     struct node *node;
     uint64_t seed;
@@ -34,6 +53,12 @@ struct ledger {
     struct gs_wake *first_call;
     struct recent recent;
     struct keepers keepers;
+    struct succession succession;
+    /* The members that were running when this node stopped, and have not been heard since. If no
+     * other full node was up meanwhile, nobody could take their last reports. So this is emptied if
+     * a full node responds before witness_until_ms. */
+    GS_VEC(struct unheard) unheard;
+    uint64_t witness_until_ms;
     struct identity_watch identity;
     /* Monotonic times: until when a first call may wait for the clock, and when `own` is due to be
      * reported again. */
@@ -87,6 +112,9 @@ struct ledger_job { /* all work on the disk is such a job */
     struct totals gaps, banned, unknown; /* of questions[1] */
     bool is_early;                       /* the question did not wait for the end of the round */
     struct admin_call *admin;
+    /* The job answers no question, but tells the node `leaver` whether we have fetched its days. */
+    bool is_copy, has_copied;
+    struct gs_id leaver;
 };
 
 /* The callbacks through which the node runs the ledger. They are defined in api.c. */
@@ -99,8 +127,10 @@ void ledger_save(void *self, bool is_whole, struct gs_buf *out);
 void ledger_load(void *self, struct gs_slice bytes, bool is_saved);
 void ledger_stop(void *self);
 bool ledger_on_event(void *self, const struct gossip_event *e);
+void successor_find(void *self);
 void ledger_hand_over(void *self);
 uint64_t ledger_on_drained(void *self);
+bool ledger_holds_counts(const void *self);
 void ledger_free(void *self);
 
 uint64_t ledger_today(const struct node *n); /* since 1970, by the clock of the budgets */
@@ -117,5 +147,7 @@ void ledger_job_start(struct ledger_job *j);
 void ledger_job_refresh(struct ledger_job *j, bool asks_others);
 /* Like ledger_job_refresh() with asks_others, but first fetches what the keepers have stored. */
 void ledger_job_ask_all(struct ledger_job *j);
+/* Fetches the days of the node j->leaver, sets j->has_copied, and then starts the job. */
+void ledger_job_copy(struct ledger_job *j);
 /* Merges the cost totals in j->in into the stored days, and answers j->questions. */
 void ledger_job_update(struct ledger_job *j);

@@ -74,6 +74,25 @@ features_stop(struct node *n)
 }
 
 void
+features_before_leave(struct node *n, void (*may_leave)(struct node *n))
+{
+    n->features.may_leave = may_leave;
+    n->features.preparing = 1;
+    EACH_WITH(n, before_leave, i) {
+        n->features.preparing++;
+        n->features.list[i]->before_leave(n->features.states[i]);
+    }
+    features_may_leave(n);
+}
+
+void
+features_may_leave(struct node *n)
+{
+    if (--n->features.preparing == 0)
+        n->features.may_leave(n);
+}
+
+void
 features_hand_over(struct node *n)
 {
     n->features.handing_over = 1;
@@ -101,6 +120,8 @@ features_on_drained(struct node *n)
 
         most_ms = ms > most_ms ? ms : most_ms;
     }
+    EACH_WITH(n, holds_counts, i)
+        n->features.holds_counts |= n->features.list[i]->holds_counts(n->features.states[i]);
     return most_ms;
 }
 

@@ -40,6 +40,10 @@ struct feature {
     bool (*on_event)(void *self, const struct gossip_event *e);
     /* Called when the node stops, even if its start has failed. */
     void (*stop)(void *self);
+    /* Called when the node is about to leave the mesh, after stop(), while other nodes can still
+     * send it requests. The feature must then call features_may_leave() once, within about 10 s. A
+     * second signal ends that wait, so on_drained() may come first. */
+    void (*before_leave)(void *self);
     /* Called when the stopping node has ended its last request, but can still reach other nodes.
      * The feature must then call features_handed_over() once, within a few seconds. A replaced
      * process skips this step, because the new process gets its counts. */
@@ -47,6 +51,9 @@ struct feature {
     /* Called when the proxy of the stopping node has stopped. Returns how many milliseconds the
      * feature's last records need to reach other nodes. */
     uint64_t (*on_drained)(void *self);
+    /* Called after on_drained(). Does the feature have counts that no other node has taken? The
+     * node then announces that, and stays a member even if it was told to leave. */
+    bool (*holds_counts)(const void *self);
     void (*free)(void *self); /* after the loop has ended */
 
     /* These two keep a feature's counts over restarts, in the history's files. Every 10 s, save()
@@ -89,6 +96,9 @@ struct features {
     const struct feature *const *list; /* ends with NULL */
     void *states[FEATURES_MAX];        /* NULL: off, or not created yet */
     unsigned handing_over;             /* how many calls of features_handed_over() are awaited */
+    unsigned preparing;                /* the same for features_may_leave() */
+    void (*may_leave)(struct node *n);
+    bool holds_counts; /* set by features_on_drained() */
 };
 
 /* The state of the feature with this name, or NULL if it is off or not created yet. */
@@ -103,6 +113,9 @@ void features_start(struct node *n);
 void features_on_flush(struct node *n, const struct model_flush_result *f);
 bool features_on_event(struct node *n, const struct gossip_event *e);
 void features_stop(struct node *n);
+/* Calls may_leave(n) once all features have called features_may_leave(), possibly at once. */
+void features_before_leave(struct node *n, void (*may_leave)(struct node *n));
+void features_may_leave(struct node *n);
 /* Once all features have handed over, requests to other nodes end, which lets the proxy stop. */
 void features_hand_over(struct node *n);
 void features_handed_over(struct node *n);

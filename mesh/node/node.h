@@ -136,9 +136,10 @@ struct node {
     struct faults *faults; /* NULL unless the node runs with --allow-faults */
 };
 
-/* Leave the mesh: withdraw all records of this node, and stop as after SIGTERM. Calls left(arg)
- * when other nodes have received this, at most one second later. Not allowed in NODE_DRAINING. */
-void node_leave(struct node *n, void (*left)(void *arg), void *arg);
+/* Leave the mesh: withdraw all records of this node, and stop as after SIGTERM. Calls left()
+ * when other nodes have received this, at most one second later. has_left is false if the node only
+ * stops, because no other one has taken its counts. Not allowed in NODE_DRAINING. */
+void node_leave(struct node *n, void (*left)(void *arg, bool has_left), void *arg);
 /* Stop without announcing it, and start again in this process. Not allowed in NODE_DRAINING. */
 void node_start_again(struct node *n);
 /* Stops the node, and lets the process exit with the error `why`. Not allowed in NODE_DRAINING. */

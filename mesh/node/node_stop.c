@@ -1,7 +1,8 @@
 /* node_stop.c - stops a node. Start reading at begin(). The steps are:
  *
  *     1. Publish the node's services as draining.
- *     2. Wait until all nodes have applied that change, but at most ANNOUNCE_MS.
+ *     2. Wait until all nodes have applied that change, but at most ANNOUNCE_MS. A node that leaves
+ *        then lets another one copy what it has stored.
  *     3. Drain the proxy. After its last request, the features hand their counts to other nodes.
  *     4. Only if the node leaves the mesh: withdraw its records, and announce the state LEFT.
  *     5. Save mesh.state and the history, and close the admin API.
@@ -10,7 +11,10 @@
  *
  * The proxy accepts requests until step 3, so that other nodes have time to switch to other
  * instances. The restart is announced last, because other nodes wait only a short time for the node
- * to return. */
+ * to return.
+ *
+ * If no other node has taken its counts, a node does not leave, but stops as after SIGTERM. Its
+ * records then stay in the mesh, and the operator can start it again to deliver the rest. */
 #include <inttypes.h>
 #include <signal.h>
 #include <unistd.h>
@@ -35,6 +39,7 @@
 #include "mesh/node/location.h"
 #include "mesh/host/log_level.h"
 #include "mesh/peers/peer_query.h"
+#include "mesh/peers/roster.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/reload.h"
 #include "mesh/node/running.h"
@@ -49,6 +54,8 @@
 /* How long requests get to finish when the node restarts itself with a new id, or stops because of
  * an error. The time is short, because new connections wait meanwhile. */
 #define AGAIN_DRAIN_MS 1000
+/* The time that the news of META_HOLDS_COUNTS gets to reach other nodes. */
+#define HOLDS_SPREAD_MS 300
 /* The time that a stop may take in addition to timeouts.drain. */
 #define STOP_MARGIN_MS 15000
 
@@ -137,7 +144,7 @@ on_notice(struct gossip_call *c)
         gs_loop_arm(r->node.loop, &s->notice_timer, NOTICE_POLL_MS);
     } else if (s->leaving) {
         if (s->on_left)
-            s->on_left(s->on_left_arg);
+            s->on_left(s->on_left_arg, true);
         save(r);
     } else {
         end(r);
@@ -234,14 +241,35 @@ on_spread(struct gs_timer *t)
     on_all_drained(GS_CONTAINER(t, struct running, stop.spread));
 }
 
+static void
+announce_held_counts(struct running *r)
+{
+    struct node_stop *s = &r->stop;
+
+    if (s->leaving)
+        LOG_WARN("node.not_left",
+                 "node=%s why=\"no full node has taken its totals of cost\" hint=\"start it again "
+                 "when one is up, and keep %s until then\"",
+                 r->node.config->node, r->node.config->state_dir);
+    if (s->on_left)
+        s->on_left(s->on_left_arg, false);
+    s->leaving = false;
+    node_publish_meta(&r->node);
+}
+
 /* Called when the older processes that this one has replaced are gone. Until then they still send
  * reports to the features, so the features' on_drained() must not be called earlier. */
 static void
 on_old_processes_gone(struct running *r)
 {
     uint64_t spread_ms = r->node.duty == NODE_RETIRED ? 0 : features_on_drained(&r->node);
+    bool is_held = r->node.duty != NODE_RETIRED && r->node.features.holds_counts;
 
-    if (r->stop.leaving && spread_ms > 0)
+    if (is_held)
+        announce_held_counts(r);
+    if (is_held && roster_any_alive(r->node.peers.members))
+        gs_loop_arm(r->node.loop, &r->stop.spread, HOLDS_SPREAD_MS);
+    else if (r->stop.leaving && spread_ms > 0)
         gs_loop_arm(r->node.loop, &r->stop.spread, spread_ms);
     else
         on_all_drained(r);
@@ -299,6 +327,13 @@ drain(struct running *r)
 }
 
 static void
+on_may_leave(struct node *n)
+{
+    if (gs_fsm_is(&running_of(n)->stop.fsm, STOP_ANNOUNCING)) /* else force_stop() has gone on */
+        drain(running_of(n));
+}
+
+static void
 on_announced(void *arg)
 {
     struct running *r = arg;
@@ -308,7 +343,10 @@ on_announced(void *arg)
              r->node.loop->now_ms - r->stop.begun_ms);
     announce_free(r->stop.announce);
     r->stop.announce = NULL;
-    drain(r);
+    if (r->stop.leaving)
+        features_before_leave(&r->node, on_may_leave);
+    else
+        drain(r);
 }
 
 static void
@@ -357,7 +395,7 @@ begin(struct running *r)
 /* ---- public ---- */
 
 void
-node_leave(struct node *n, void (*left)(void *arg), void *arg)
+node_leave(struct node *n, void (*left)(void *arg, bool has_left), void *arg)
 {
     struct running *r = running_of(n);
 

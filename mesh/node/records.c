@@ -316,7 +316,7 @@ node_meta(const struct node *n, struct gs_buf *out)
     identity_meta(n->identity, &meta);
     roster_meta(n->config, model_own_zone(n->model), features_cluster(n),
                 n->workloads ? n->workloads->table->services.count : 0, &n->gossip_addr,
-                meta.identity, out);
+                meta.identity, n->features.holds_counts ? META_HOLDS_COUNTS : 0, out);
 }
 
 void

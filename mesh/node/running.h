@@ -52,7 +52,7 @@ struct node_stop {
     struct gs_timer notice_timer;
     /* Enough other nodes have received the announcement of the leave or the restart. */
     bool notice_received;
-    void (*on_left)(void *arg);
+    void (*on_left)(void *arg, bool has_left);
     void *on_left_arg;
     uint64_t begun_ms;
     uint64_t refused_before; /* node_proxy_refused() when the stop began */

@@ -229,7 +229,8 @@ commit_word(void)
 
 void
 roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, size_t services,
-            const struct gs_addr *reached, const uint64_t *identity, struct gs_buf *out)
+            const struct gs_addr *reached, const uint64_t *identity, uint64_t features,
+            struct gs_buf *out)
 {
     struct gs_addr mesh = c->proxy.advertise.family != 0 ? c->proxy.advertise : c->proxy.inbound;
     char inbound[GS_ADDR_TEXT] = "";
@@ -239,7 +240,7 @@ roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, s
                             .cluster = gs_slice_str(cluster),
                             .site = gs_slice_str(c->site),
                             .services = (uint32_t)services,
-                            .features = META_KEEPS | META_REQUIRED };
+                            .features = META_KEEPS | META_REQUIRED | features };
 
     memcpy(a.identity, identity, sizeof(a.identity));
     if (gs_addr_is_any(&mesh)) { /* a wildcard: use an address that others can reach */

@@ -81,6 +81,7 @@ struct gs_slice roster_label(const struct roster *r, const struct gs_id *id, cha
 
 /* Append this node's metadata to out, at most GOSSIP_META_MAX bytes. `reached` is an address under
  * which other nodes reach this host; it is published if the proxy listens on a wildcard address.
- * `identity` has the values for codec_meta.identity. */
+ * `identity` has the values for codec_meta.identity, and `features` has further bits. */
 void roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, size_t services,
-                 const struct gs_addr *reached, const uint64_t *identity, struct gs_buf *out);
+                 const struct gs_addr *reached, const uint64_t *identity, uint64_t features,
+                 struct gs_buf *out);

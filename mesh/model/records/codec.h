@@ -62,6 +62,8 @@ enum meta_feature {
     META_POSTS = 1 << 1, /* it uses POST for the counts of rollouts and for resets of budgets */
     /* Its streams name their service account, and its proof of its id signs the key shares. */
     META_ACCOUNTS = 1 << 2,
+    /* This one is about the process: it has stopped with cost that no other node has taken. */
+    META_HOLDS_COUNTS = 1 << 3,
 };
 /* A member that lacks one of these features is reported as incompatible. If you change what nodes
  * send each other, and do not support the former way, add a bit here. */

@@ -214,7 +214,8 @@ spending_void(struct spending *s, bool with_values, const struct invite_bans *ba
 }
 
 void
-spending_inherit(struct spending *s, struct gs_slice record)
+spending_inherit(struct spending *s, struct gs_slice record, const struct terms *t,
+                 const struct gs_id *node)
 {
     struct entry e;
 
@@ -223,7 +224,7 @@ spending_inherit(struct spending *s, struct gs_slice record)
 
         pthread_mutex_lock(&s->lock);
         share = accounts_find_share(accounts_find(s, e.key), e.share.source);
-        if (share && share->source != s->source)
+        if (share && share->source != s->source && entry_fits(&e, t, node))
             share->is_inherited = true;
         pthread_mutex_unlock(&s->lock);
     }

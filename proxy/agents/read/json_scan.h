@@ -52,7 +52,8 @@ json_scan_ascii(const char *p, const char *end)
 }
 
 /* Skips the inside of an array of numbers, such as an embedding. It takes blocks of 16 bytes that
- * have only digits, commas, signs, points and white space, so it may stop before the last number. */
+ * have only digits, commas, signs, points and white space, so it may stop before the last
+ * number. */
 static inline const char *
 json_scan_numbers(const char *p, const char *end GS_UNUSED)
 {
