@@ -81,7 +81,8 @@ def served(name):
     host = new_address()
     address = f"{host}:{PORT}"
     with contextlib.closing(gossamer.Mesh()) as mesh:
-        mesh.node([{"name": "tools", "port": 80, "instances": [{"address": address, "health": {"tcp": True, "interval": "200ms"}}]}])
+        instance = {"address": address, "health": {"tcp": True, "interval": "200ms"}}
+        mesh.node([{"name": "tools", "port": 80, "instances": [instance]}], start=False).start()  # its server comes later
         near = mesh.node(start=False)
         forwarded = f"{near.host}:{FORWARDED}"
         near.config["proxy"]["forward"] = [{"listen": forwarded, "to": "tools:80"}]
