@@ -297,8 +297,10 @@ send_copied(struct ledger_job *job)
 {
     if (job->has_copied)
         admin_reply(job->admin, 200, OCTETS, &job->out);
-    else
+    else if (job->is_early)
         admin_error(job->admin, 503, "GS0503", "ask again", "some days are not copied yet");
+    else
+        admin_error(job->admin, 410, "GS0503", "ask another node", "the days cannot be copied");
 }
 
 void

@@ -719,7 +719,7 @@ track_unheard(struct ledger *l, const struct gossip_node *g, bool is_forgotten)
     for (size_t i = 0; i < l->unheard.count; i++) {
         if (!gs_id_eq(&l->unheard.items[i].id, &g->id))
             continue;
-        if (is_alive || is_forgotten)
+        if (is_alive || is_forgotten || g->state == GOSSIP_LEFT)
             GS_VEC_REMOVE(&l->unheard, i);
         return;
     }

@@ -41,6 +41,7 @@ struct succession { /* of a node that leaves; see successor.c */
     struct survey *survey;
     struct gs_timer timer;
     uint64_t until_ms;
+    bool may_repeat; /* in this pass over the nodes, one has asked for patience */
 };
 
 struct ledger {

@@ -5,7 +5,7 @@
  * more. So a node that leaves first asks a *successor* to fetch its days now:
  *
  *     this node ── POST cost-copy?from=ID ──▶ the successor, which runs a round with this node
- *               ◀── 200: it has them    503: ask again    410: it stops too, so ask the next node
+ *               ◀── 200: it has them    503: ask again    410: it cannot, so ask the next node
  *
  * The calls that end later are in the last report: see keepers_hand_over(). */
 #include <stdio.h>
@@ -50,6 +50,25 @@ is_successor(void *ledger, const struct roster_node *r)
     return gs_id_eq(&r->id, &((struct ledger *)ledger)->succession.successor);
 }
 
+/* A node that asks for patience may never get ready, so the others have their turn first. */
+static void
+ask_another(struct ledger *l, bool may_repeat)
+{
+    struct succession *s = &l->succession;
+
+    s->may_repeat |= may_repeat;
+    if (choose_next(l)) {
+        gs_loop_arm(l->node->loop, &s->timer, 0);
+        return;
+    }
+    s->successor = (struct gs_id){ { 0 } };
+    if (s->may_repeat && choose_next(l))
+        gs_loop_arm(l->node->loop, &s->timer, RETRY_MS);
+    else
+        finish(l, SUCCESSION_FAILED);
+    s->may_repeat = false;
+}
+
 static void
 on_response(void *ledger)
 {
@@ -63,23 +82,25 @@ on_response(void *ledger)
     s->survey = NULL;
     if (status == 200)
         finish(l, SUCCESSION_DONE);
-    else if (l->node->loop->now_ms >= s->until_ms || (status != 503 && !choose_next(l)))
+    else if (l->node->loop->now_ms + RETRY_MS >= s->until_ms)
         finish(l, SUCCESSION_FAILED);
     else
-        gs_loop_arm(l->node->loop, &s->timer, status == 503 ? RETRY_MS : 0);
+        ask_another(l, status == 503);
 }
 
 static void
 ask(struct gs_timer *t)
 {
     struct ledger *l = GS_CONTAINER(t, struct ledger, succession.timer);
+    uint64_t now_ms = l->node->loop->now_ms;
+    uint64_t left_ms = GS_MAX(l->succession.until_ms, now_ms + RETRY_MS) - now_ms;
     char path[sizeof(LEDGER_COPY_PATH "?from=") + GS_ID_TEXT];
 
     (void)snprintf(path, sizeof(path), LEDGER_COPY_PATH "?from=%s", GS_ID_TEXT_OF(&l->node->id));
     l->succession.survey = survey_start(
         &l->node->peers,
-        &(struct survey_options){ path, WAIT_MS, .done = on_response, .arg = l, .asks = SURVEY_FULL,
-                                  .is_post = true, .is_asked = is_successor });
+        &(struct survey_options){ path, GS_MIN(left_ms, WAIT_MS), .done = on_response, .arg = l,
+                                  .asks = SURVEY_FULL, .is_post = true, .is_asked = is_successor });
 }
 
 static void

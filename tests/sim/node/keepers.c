@@ -250,6 +250,25 @@ a_successor_that_has_just_joined_gets_the_past(struct mesh *m)
     end(m);
 }
 
+/* The node with the lowest id is asked first, but cannot write what it has fetched. */
+static void
+a_successor_with_a_full_disk_is_passed_over(struct mesh *m)
+{
+    uint32_t leaver, broken;
+
+    begin_with(m, EACH_USER(100000));
+    leaver = ranked(m, 2);
+    broken = ranked(m, 0);
+    m->nodes[broken].machine->disk_full = true;
+    expect(m, is_admitted(m, leaver));
+    whole_replace(&m->nodes[leaver]);
+    run_for(m, 20 * SECOND);
+    m->nodes[broken].machine->disk_full = false;
+    run_for(m, 20 * SECOND);
+    expect(m, spent(m, broken, "") == 1 && strstr(operator_response(), "\"missing\":[]"));
+    end(m);
+}
+
 static void
 a_crash_names_a_gap(struct mesh *m)
 {
@@ -858,6 +877,8 @@ const struct scenario_of_path keeper_scenarios[] = {
       ON(3, .limited = 2,
          .invites =
              (const char *const[]){ NULL, "pool 2 default/tools", "pool 2 default/tools" }) },
+    { "keepers.a_successor_with_a_full_disk_is_passed_over",
+      a_successor_with_a_full_disk_is_passed_over, .seeds = 2, ON(3) },
     { "keepers.a_crash_names_a_gap", a_crash_names_a_gap, ON(5) },
     { "keepers.a_day_that_has_ended_is_no_gap", a_day_that_has_ended_is_no_gap, ON(5) },
     { "keepers.a_take_over_counts_once", a_take_over_counts_once, ON(5) },
