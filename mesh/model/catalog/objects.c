@@ -534,9 +534,13 @@ must_wait(const struct objects *s, const struct object *o, struct gs_why *why)
 static uint32_t
 activate_kind(struct objects *s, enum policy_kind kind, uint64_t now_ms)
 {
+    struct gs_slice prefix = gs_slice_str(policy_kind_name(kind));
     uint32_t changed = 0;
 
-    GS_VEC_EACH_POINTER(struct object, o, s) {
+    /* A key begins with its kind, so the objects of one kind follow each other. */
+    for (size_t i = objects_lower_bound(s, prefix);
+         i < s->count && gs_slice_starts(s->items[i]->key, prefix); i++) {
+        struct object *o = s->items[i];
         struct gs_why why;
 
         if (o->kind != kind || !o->latest)

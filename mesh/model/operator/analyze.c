@@ -70,8 +70,10 @@ analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at)
     return of && found < of->count ? of->items[found] : s->count;
 }
 
-void
-analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_hlc, bool report)
+/* `v` is the stored version whose object is o, and which has its hosts already. It may be NULL. */
+static void
+add(struct analyze_set *s, const struct policy_object *o, const struct object_version *v,
+    uint64_t born_hlc, bool report)
 {
     struct analyze_object *at;
 
@@ -84,11 +86,28 @@ analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_
      * rule has the lowest precedence, and gets no findings, because no operator maintains it. */
     if (object_is_version_rule(o))
         *at = (struct analyze_object){ .o = o, .born_hlc = UINT64_MAX };
-    at->hosts = object_hosts(o, &s->arena, &at->host_count);
+    at->host_count = v ? v->host_count : 0;
+    at->hosts = v ? v->hosts : object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
     at->own_count = o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count;
     for (size_t i = 0; i < at->own_count; i++)
         index_last(s, at->hosts[i]);
+}
+
+void
+analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_hlc, bool report)
+{
+    add(s, o, NULL, born_hlc, report);
+}
+
+void
+analyze_add_object(struct analyze_set *s, const struct object *o)
+{
+    const struct object_version *shown = o->latest && !o->latest->deleted ? o->latest : o->active;
+    const struct object_version *v = shown && shown->object ? shown : o->active;
+
+    if (v)
+        add(s, v->object, v, shown->born_hlc, false);
 }
 
 void

@@ -37,6 +37,9 @@ void analyze_init(struct analyze_set *s, const struct model *m);
 void analyze_fini(struct analyze_set *s);
 void analyze_add(struct analyze_set *s, const struct policy_object *o, uint64_t born_hlc,
                  bool report);
+/* Adds a stored object, if it exists: its newest version, or the active one if the newest is
+ * rejected. The set borrows from that version, so no record may arrive while the set is used. */
+void analyze_add_object(struct analyze_set *s, const struct object *o);
 /* Adds an object of another set, without computing its hosts again. They stay in that set, so it
  * must live for as long as s is used. */
 void analyze_add_copy(struct analyze_set *s, const struct analyze_object *a);

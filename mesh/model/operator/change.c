@@ -17,6 +17,12 @@ same(const struct model_object *o, enum policy_kind kind, struct gs_slice ns, st
     return o->kind == kind && gs_slice_eq(o->ns, ns) && gs_slice_eq(o->name, name);
 }
 
+static struct model_object
+name_of(const struct object *o)
+{
+    return (struct model_object){ .kind = o->kind, .ns = o->ns, .name = o->name };
+}
+
 static const struct policy_object *
 replacement(const struct model_change *c, const struct model_object *o)
 {
@@ -42,12 +48,18 @@ fill_sets(const struct model *m, const struct model_change *c, struct analyze_se
 {
     struct model_object o;
 
-    for (size_t at = 0; model_next_object(m, &at, &o);) {
-        const struct policy_object *stored = o.object ?: o.active, *now = replacement(c, &o);
+    GS_VEC_EACH_POINTER(const struct object, stored, &m->objects) {
         size_t old = before->count, new = after->count;
+        const struct policy_object *now;
 
-        if (stored)
-            analyze_add(before, stored, o.born_hlc, false);
+        gs_pulse_beat();
+        if (!object_exists(stored))
+            continue;
+        o = name_of(stored);
+        now = replacement(c, &o);
+        if (now)
+            object_view(stored, &o);
+        analyze_add_object(before, stored);
         if (is_deleted(c, &o))
             continue;
         if (now)
@@ -109,6 +121,15 @@ report_needed(const struct model_change *c, const struct analyze_set *after,
                     c->force
                         ? "requests for it get 503 from now on"
                         : "change both in one apply, or use --force: requests for it then get 503");
+}
+
+/* If not, the change has no effect on the VirtualServices that it leaves alone, and the checks need
+ * not read thousands of them. */
+static bool
+may_change_subsets(const struct model_change *c)
+{
+    return c->delete_count > 0 ||
+           GS_ANY(i, c->object_count, c->objects[i]->kind == POLICY_DESTINATION_RULE);
 }
 
 /* Reports subsets that an unchanged VirtualService needs and that the transaction removes. */
@@ -350,10 +371,13 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
             const struct analyze_set *after, struct gs_problems *problems)
 {
     bool has_subsets = GS_ANY(i, c->object_count, c->objects[i]->kind == POLICY_DESTINATION_RULE);
+    bool affects_all = may_change_subsets(c);
 
     GS_VEC_EACH(const struct analyze_object, a, after) {
         const struct vs_destination *failing;
 
+        if (!a->report && !affects_all)
+            continue;
         gs_pulse_beat();
         if (a->report && policy_kind_has_parents(a->o->kind))
             shares_check_health(c, before, after, a, problems);
@@ -396,12 +420,6 @@ preview(const struct model *m, const struct policy_object *p)
     if (o.latest->cost.bytes > 0)
         object_version_exclude(o.latest, r.key, "only its cost is needed");
     return o;
-}
-
-static struct model_object
-name_of(const struct object *o)
-{
-    return (struct model_object){ .kind = o->kind, .ns = o->ns, .name = o->name };
 }
 
 static void
@@ -484,7 +502,8 @@ model_check_change(const struct model *m, const struct model_change *c,
     analyze_init(&after, m);
     after.is_forced = c->force;
     fill_sets(m, c, &before, &after);
-    check_needed(c, &before, &after, problems);
+    if (may_change_subsets(c))
+        check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
     analyze_run(&after, problems);
