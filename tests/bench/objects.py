@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What thousands of VirtualServices cost: the CPU time of a node that joins, and of applying one more.
 
-The node that joins has local services too, because their guards depend on the policy.
+The node that joins has a local service for every fifth one, because their guards depend on the policy.
 It measures 1,000 and 5,000 objects. If a cost grows faster than the objects, some code compares each with each."""
 import json
 import statistics
@@ -22,8 +22,8 @@ def settled_cpu_ms(node):
     return node.cpu_ms()
 
 
-def join(source, ip, count, args):
-    services = [service(f"s{i}", f"{ip}:{10000 + i}", health={"enabled": False}) for i in range(args.services)]
+def join(source, ip, count):
+    services = [service(f"s{i}", f"{ip}:{10000 + i}", health={"enabled": False}) for i in range(count // 5)]
     node = Node(ip, [source.ip], services=services).run()
     harness.until("the policy", lambda: node.request("GET", "/ready")[0] == 200, 60, 0.2)
     cost = settled_cpu_ms(node)
@@ -45,14 +45,14 @@ def measure(count, net, args):
     harness.until("the node", lambda: source.request("GET", "/ready")[0] == 200)
     source.apply([route_with_timeout(f"s{i}", 9) for i in range(count)], "--force", "--no-wait")
     one = statistics.median(apply_one(source, 10 + i) for i in range(args.rounds))
-    joining = statistics.median(join(source, f"{net}.{2 + i}", count, args) for i in range(args.rounds))
+    joining = statistics.median(join(source, f"{net}.{2 + i}", count) for i in range(args.rounds))
     print(f"{count} VirtualServices: {joining:.0f} ms of CPU to join, {one:.1f} ms to apply one")
     source.kill()
     return joining
 
 
 def main():
-    args = harness.start(__doc__, services=(100, "local services of the node that joins"), rounds=(5, "measurements of each figure"))
+    args = harness.start(__doc__, rounds=(5, "measurements of each figure"))
     few, many = measure(1000, "127.0.1", args), measure(5000, "127.0.2", args)
     print(f"joining with five times the objects costs {many / few:.1f} times as much")
 
