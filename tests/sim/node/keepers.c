@@ -7,47 +7,11 @@
 #include <gossamer/limits/spending.h>
 
 #include "mesh/cost/ledger.h"
-#include "tests/sim/node/limited.h"
-#include "tests/sim/node/spenders.h"
+#include "tests/sim/node/keepers.h"
 #include "tests/sim/node/wiretap.h"
 
-#define EACH_USER(tokens) BUDGET("tokens: " #tokens ", reset: monthly, per: { baggage: user.id }")
 #define HISTORY "/var/lib/gossamer/history/log"
 #define GAP "has sent no final report for 2024-11-19"
-
-/* The running node with this many lower ids. Ranks 0 to 2 are the keepers. */
-static uint32_t
-ranked(const struct mesh *m, uint32_t rank)
-{
-    for (uint32_t i = 0;; i++) {
-        uint32_t lower = 0;
-
-        GS_ASSERT(i < m->node_count);
-        for (uint32_t k = 0; m->nodes[i].process && k < m->node_count; k++)
-            lower += m->nodes[k].process &&
-                     memcmp(&keys_of(m, k)->self->id, &keys_of(m, i)->self->id, GS_ID_BYTES) < 0;
-        if (m->nodes[i].process && lower == rank)
-            return i;
-    }
-}
-
-static void
-begin_with(struct mesh *m, const char *budget)
-{
-    begin(m, PROVIDER, budget);
-    world.user = 1;
-}
-
-static uint64_t
-used_on(struct mesh *m, uint32_t node, uint32_t user)
-{
-    char path[64];
-    const char *at;
-
-    (void)snprintf(path, sizeof(path), "/api/v1/limits?value=u%u", user);
-    at = strstr(operator_get(&m->nodes[node], path), "\"value\":\"u");
-    return at ? strtoull(strstr(at, "\"used\":") + strlen("\"used\":"), NULL, 10) : 0;
-}
 
 /* The nodes with high ids are asked first, because a question repairs what a keeper lacks. */
 static void
@@ -63,25 +27,6 @@ expect_the_bill(struct mesh *m)
                       "node %u has %llu tokens and %llu calls, but the bill is %u: %s", i, used,
                       calls, world.used_by[1], strstr(operator_response(), "\"missing"));
     }
-}
-
-static void
-call_on_all(struct mesh *m)
-{
-    for (uint32_t i = 0; i < m->node_count; i++) {
-        if (m->nodes[i].process)
-            start_call(&m->nodes[i], 990, 100, 10, false);
-    }
-    run_for(m, 2 * SECOND);
-}
-
-/* The call is still in flight when the node begins to stop, so no earlier report has it. */
-static void
-replace_during_a_call(struct mesh *m, uint32_t node)
-{
-    start_call(&m->nodes[node], 900, 100, 100, false);
-    run_for(m, 100 * MS);
-    whole_replace(&m->nodes[node]);
 }
 
 static void
@@ -187,85 +132,6 @@ a_wrong_clock_books_today(struct mesh *m)
     for (uint32_t i = 0; i < m->node_count; i++)
         expect(m, strstr(operator_get(&m->nodes[i], "/api/v1/cost?by=day"),
                          "\"2024-11-19\",\"calls\":5,"));
-    end(m);
-}
-
-/* All clocks are a week behind. One is corrected before the others, and at first follows them. */
-static void
-a_corrected_clock_books_today(struct mesh *m)
-{
-    begin_with(m, BUDGET("tokens: 1, reset: daily, caller: nobody"));
-    for (uint32_t i = 0; i < m->node_count; i++)
-        m->nodes[i].machine->clock_ns = -7 * DAY;
-    call_on_all(m);
-    run_for(m, 12 * SECOND);
-    m->nodes[1].machine->clock_ns = 0;
-    run_for(m, 15 * SECOND);
-    m->nodes[0].machine->clock_ns = m->nodes[2].machine->clock_ns = 0;
-    run_for(m, 35 * SECOND);
-    for (int i = 0; i < 7; i++)
-        expect(m, is_admitted(m, 1));
-    run_for(m, 12 * SECOND);
-    expect(m, spent(m, 0, "until=2024-11-18") <= 3 && spent(m, 1, "") == 10);
-    end(m);
-}
-
-/* All clocks are wrong for five minutes, by 40 days in either direction. With half of the seeds,
- * the mesh is one node that boots with that time. */
-static void
-a_wrong_clock_erases_no_usage(struct mesh *m)
-{
-    begin_with(m, EACH_USER(1000));
-    expect(m, is_admitted(m, 0));
-    run_for(m, 12 * SECOND);
-    for (uint32_t i = 0; i < m->node_count; i++)
-        m->nodes[i].machine->clock_ns = (m->setup.seed % 2 ? 40 : -40) * DAY;
-    if (m->node_count == 1 && m->setup.seed % 4 < 2)
-        restart(m, 0);
-    run_for(m, 300 * SECOND);
-    for (uint32_t i = 0; i < m->node_count; i++)
-        m->nodes[i].machine->clock_ns = 0;
-    run_for(m, 70 * SECOND);
-    expect(m, !is_admitted(m, 0) && used_on(m, 0, 1) == 1000);
-    end(m);
-}
-
-/* The calls are older than the blocks that a node reports, and the old node leaves at once. */
-static void
-a_successor_that_has_just_joined_gets_the_past(struct mesh *m)
-{
-    begin_with(m, EACH_USER(100000));
-    whole_leave_for_good(&m->nodes[1]);
-    disk_lose(m->nodes[1].machine);
-    expect(m, is_admitted(m, 0) && is_admitted(m, 0));
-    run_for(m, 12 * SECOND);
-    m->nodes[0].machine->clock_ns = m->nodes[1].machine->clock_ns = 20 * DAY;
-    run_for(m, 32 * SECOND);
-    expect(m, spent(m, 0, "") == 2);
-    node_start(&m->nodes[1]);
-    mesh_until(m, is_member(m, 0, 1));
-    whole_leave_for_good(&m->nodes[0]);
-    run_for(m, 5 * SECOND);
-    expect(m, spent(m, 1, "") == 2 && strstr(operator_response(), "\"missing\":[]"));
-    end(m);
-}
-
-/* The node with the lowest id is asked first, but cannot write what it has fetched. */
-static void
-a_successor_with_a_full_disk_is_passed_over(struct mesh *m)
-{
-    uint32_t leaver, broken;
-
-    begin_with(m, EACH_USER(100000));
-    leaver = ranked(m, 2);
-    broken = ranked(m, 0);
-    m->nodes[broken].machine->disk_full = true;
-    expect(m, is_admitted(m, leaver));
-    whole_replace(&m->nodes[leaver]);
-    run_for(m, 20 * SECOND);
-    m->nodes[broken].machine->disk_full = false;
-    run_for(m, 20 * SECOND);
-    expect(m, spent(m, broken, "") == 1 && strstr(operator_response(), "\"missing\":[]"));
     end(m);
 }
 
@@ -409,33 +275,6 @@ many_users_hide_none_of_another_caller(struct mesh *m)
                           "/api/v1/user-sums?source=9&reset=1&caller=u39", &sums) == 200);
     expect(m, sums.len > 40 && memmem(sums.ptr, 40, "=u39", 4));
     gs_buf_fini(&sums);
-    end(m);
-}
-
-static void
-begin_with_two_sites(struct mesh *m)
-{
-    memset(&world, 0, sizeof(world));
-    server_start(&world.server, m, 0, PORT, on_request);
-    mesh_run(m, 15 * SECOND);
-    m->more_config = PROVIDER;
-    mesh_publish(m);
-    mesh_run(m, 2 * SECOND);
-    expect(m, apply(&m->nodes[0], EACH_USER(1000)) == 200 &&
-                  apply(&m->nodes[3], EACH_USER(1000)) == 200);
-    world.user = 1;
-}
-
-static void
-the_last_node_of_a_site_hands_over_to_another(struct mesh *m)
-{
-    begin_with_two_sites(m);
-    expect(m, is_admitted(m, 3));
-    whole_leave_for_good(&m->nodes[3]);
-    world.user = 2;
-    replace_during_a_call(m, 4);
-    run_for(m, 15 * SECOND);
-    expect(m, spent(m, 0, "") == 2 && strstr(operator_response(), "\"missing\":[]"));
     end(m);
 }
 
@@ -621,29 +460,6 @@ a_last_report_reaches_the_only_keeper(struct mesh *m)
     (void)whole_take_over(&m->nodes[0]);
     run_for(m, 25 * SECOND);
     expect(m, spent(m, 0, "") == 1 && !strstr(operator_response(), GAP));
-    end(m);
-}
-
-/* Node 1 is told to leave while the only full node is down. Node 2 has the same invite. */
-static void
-a_node_stays_if_nobody_takes_its_cost(struct mesh *m)
-{
-    begin_with(m, BUDGET("tokens: 9000, reset: monthly"));
-    run_for(m, 11 * SECOND);
-    whole_restart(&m->nodes[0]); /* so that it has the members on its disk */
-    run_for(m, 11 * SECOND);
-    node_kill(&m->nodes[0]);
-    run_for(m, 20 * SECOND);
-    expect(m, is_admitted(m, 1));
-    whole_leave_for_good(&m->nodes[1]);
-    run_for(m, 20 * SECOND);
-    node_start(&m->nodes[0]);
-    run_for(m, 20 * SECOND);
-    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/limits"), "\"used\":1000"));
-    expect(m, spent(m, 0, "") == 0 && strstr(operator_response(), "no full node could take"));
-    node_start(&m->nodes[1]);
-    run_for(m, 20 * SECOND);
-    expect(m, spent(m, 0, "") == 1 && strstr(operator_response(), "\"missing\":[]"));
     end(m);
 }
 
@@ -853,8 +669,6 @@ a_stranger_cannot_report(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).calls_refused == 1 && spent(m, 0, "") == 0);
 }
 
-#define ON(count, ...)                                                                             \
-    .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = count, .instances = 1, __VA_ARGS__ }
 #define WITH_INVITE .seeds = 2, ON(5, .limited = 1)
 
 const struct scenario_of_path keeper_scenarios[] = {
@@ -864,21 +678,6 @@ const struct scenario_of_path keeper_scenarios[] = {
     { "keepers.all_machines_restart", all_machines_restart, .seeds = 16, ON(5) },
     { "keepers.a_restored_disk_hides_no_calls", a_restored_disk_hides_no_calls, ON(5) },
     { "keepers.a_wrong_clock_books_today", a_wrong_clock_books_today, ON(5) },
-    { "keepers.a_corrected_clock_books_today", a_corrected_clock_books_today, .seeds = 2, ON(3) },
-    { "keepers.wrong_clocks_erase_no_usage", a_wrong_clock_erases_no_usage, .seeds = 2, ON(3) },
-    { "keepers.a_wrong_clock_erases_no_usage", a_wrong_clock_erases_no_usage, ON(1) },
-    { "keepers.a_successor_that_has_just_joined_gets_the_past",
-      a_successor_that_has_just_joined_gets_the_past, ON(2) },
-    { "keepers.the_last_node_of_a_site_hands_over_to_another",
-      the_last_node_of_a_site_hands_over_to_another, .seeds = 2,
-      ON(5, .sites = (const char *const[]){ "a", "a", "a", "b", "b" }) },
-    { "keepers.a_node_stays_if_nobody_takes_its_cost", a_node_stays_if_nobody_takes_its_cost,
-      .seeds = 2,
-      ON(3, .limited = 2,
-         .invites =
-             (const char *const[]){ NULL, "pool 2 default/tools", "pool 2 default/tools" }) },
-    { "keepers.a_successor_with_a_full_disk_is_passed_over",
-      a_successor_with_a_full_disk_is_passed_over, .seeds = 2, ON(3) },
     { "keepers.a_crash_names_a_gap", a_crash_names_a_gap, ON(5) },
     { "keepers.a_day_that_has_ended_is_no_gap", a_day_that_has_ended_is_no_gap, ON(5) },
     { "keepers.a_take_over_counts_once", a_take_over_counts_once, ON(5) },
