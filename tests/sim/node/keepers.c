@@ -1,13 +1,14 @@
 /* keepers.c - money and the usage of users outlive the machines that have counted them. The
  * provider's bill is the truth: no node ever shows more, and after orderly changes all show exactly
  * that. Each call has 1,000 tokens. Ids are random, so the scenarios find nodes by their rank. */
+#include "tests/sim/node/keepers.h"
+
 #include <gossamer/model.h>
 #include <gossamer/spending.h>
 #include <gossamer/limits/requests.h>
 #include <gossamer/limits/spending.h>
 
 #include "mesh/cost/ledger.h"
-#include "tests/sim/node/keepers.h"
 #include "tests/sim/node/wiretap.h"
 
 #define HISTORY "/var/lib/gossamer/history/log"

@@ -99,6 +99,7 @@ foreach name : [
     'snapshot_reap',
     'state_save_list',
     'trust_judge',
+    'trust_account_principal',
     'view_sweep',
 ]
     wraps += '-Wl,--wrap=' + name

@@ -34,7 +34,7 @@ enum mutation {
     KEEPS_WAKE,      /* leaves a handle open after a failed start */
     FORGETS_RACES,   /* drops a conflict with each edit */
     HIDES_UNCHECKED, /* does not publish instances that were never healthy */
-    SHOWS_NODE_CERT, /* presents the node's certificate for every caller */
+    SHOWS_NODE_CERT, /* gives every caller the node's identity */
     TRUSTS_ALL,      /* keeps connections with banned nodes */
     ALLOWS_ALL,      /* ignores AuthorizationPolicy */
     KEEPS_STREAMS,   /* a new policy does not apply to requests in flight */
@@ -74,6 +74,8 @@ WRAP(struct record_merged, record_merge, struct record *r, struct version *v,
 WRAP(bool, model_next_own, struct model *m, struct model_own *out);
 WRAP(bool, credentials_present, const struct credentials *c, const char *caller,
      struct ssl_st *ssl);
+WRAP(struct gs_slice, trust_account_principal, const struct trust *t, const struct trust_peer *p,
+     struct gs_slice account, char *out);
 WRAP(enum trust_verdict, trust_judge, const struct trust *t, const struct trust_peer *p,
      uint64_t wall_ms);
 WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
@@ -178,6 +180,14 @@ bool
 __wrap_credentials_present(const struct credentials *c, const char *caller, struct ssl_st *ssl)
 {
     return __real_credentials_present(c, mutation == SHOWS_NODE_CERT ? NULL : caller, ssl);
+}
+
+struct gs_slice
+__wrap_trust_account_principal(const struct trust *t, const struct trust_peer *p,
+                               struct gs_slice account, char *out)
+{
+    return mutation == SHOWS_NODE_CERT ? p->principal
+                                       : __real_trust_account_principal(t, p, account, out);
 }
 
 enum trust_verdict
