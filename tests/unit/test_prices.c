@@ -94,6 +94,7 @@ an_unknown_model_costs_the_most_of_its_family(void **state)
     for (size_t i = 0; i < GS_COUNT(rows); i++)
         assert_int_equal(prices_assume(t, gs_slice_str(rows[i].model)).usual[PRICE_INPUT],
                          rows[i].input * MILLION);
+    assert_int_equal(prices_assume(t, GS_SLICE_NONE).usual[PRICE_INPUT], 9 * MILLION);
 }
 
 /* The names are more than the cache holds, some are too long for it, and pairs such as "t1" with

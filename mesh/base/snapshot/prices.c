@@ -71,7 +71,7 @@ struct price
 prices_assume(const struct price_table *t, struct gs_slice model)
 {
     struct price highest = { .above = UINT64_MAX };
-    struct gs_slice family = family_of(model);
+    struct gs_slice family = model.len > 0 ? family_of(model) : GS_SLICE("");
     const struct price *first = NULL;
     bool has_several = false;
 
