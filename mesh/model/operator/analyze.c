@@ -106,7 +106,7 @@ analyze_add_object(struct analyze_set *s, const struct object *o)
     const struct object_version *shown = o->latest && !o->latest->deleted ? o->latest : o->active;
     const struct object_version *v = shown && shown->object ? shown : o->active;
 
-    if (v)
+    if (v && v->object)
         add(s, v->object, v, shown->born_hlc, false);
 }
 
