@@ -113,7 +113,7 @@ struct ledger_job { /* all work on the disk is such a job */
     struct totals gaps, banned, unknown; /* of questions[1] */
     bool is_early;                       /* the question did not wait for the end of the round */
     struct admin_call *admin;
-    /* The job answers no question, but tells the node `leaver` whether we have fetched its days. */
+    /* The job has no question. It reports to the node `leaver` whether we have its days. */
     bool is_copy, has_copied;
     struct gs_id leaver;
 };

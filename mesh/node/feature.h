@@ -52,7 +52,7 @@ struct feature {
      * feature's last records need to reach other nodes. */
     uint64_t (*on_drained)(void *self);
     /* Called after on_drained(). Does the feature have counts that no other node has taken? The
-     * node then announces that, and stays a member even if it was told to leave. */
+     * node then announces that, and stays a member even if it was asked to leave. */
     bool (*holds_counts)(const void *self);
     void (*free)(void *self); /* after the loop has ended */
 

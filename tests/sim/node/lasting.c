@@ -94,7 +94,7 @@ the_last_node_of_a_site_hands_over_to_another(struct mesh *m)
     end(m);
 }
 
-/* Node 1 is told to leave while the only full node is down. Node 2 has the same invite. */
+/* Node 1 is asked to leave while the only full node is down. Node 2 has the same invite. */
 static void
 a_node_stays_if_nobody_takes_its_cost(struct mesh *m)
 {
