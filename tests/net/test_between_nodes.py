@@ -335,7 +335,7 @@ def test_only_a_full_node_may_name_the_account_of_a_stream(nodes, shared):
 
     assert connect("shop/web")[:1] == connect("", "stranger 1 ")[:1] == OK
     assert b"403" in connect("shop/web", "stranger 1 ")
-    for account in "web", "shop/", "/web", "shop/web/x", "./web", "shop/..", "shop/a;URI=x", "shop/a%2fb":
+    for account in "web", "shop/", "/web", "shop/web/x", "./web", ".." + "/web", "shop/..", "shop/a;URI=x", "shop/a%2fb":
         assert b"403" in connect(account), account
 
 
