@@ -433,11 +433,22 @@ may_exceed(const struct pool_queue *q, const struct upstream_options *l)
     return streams_of_new(q, l) > 1 && q->open == q->retired + q->idle_count;
 }
 
-/* Counts one more connection as in use, if maxConnections allows it.
+/* Do only the slots of a local instance limit this request, instead of the subset's limits?
  *
- * A request that has a slot of a local instance always gets one. Suppose that it had to wait for a
- * request to another node, which waits for a slot there. If the same happened on that node, both
- * instances would stay idle until those waits time out. The slots limit the excess. */
+ * Suppose that a request with a slot had to wait for a request to another node, which waits for a
+ * slot there. If the same happened on that node, both instances would stay idle until those waits
+ * time out. So it never waits for maxConnections. It is not counted either, because a steady flow
+ * of such requests would then keep the line from moving. Nor does the limit on active requests
+ * refuse it, if it would have waited in the line instead of reaching that limit. */
+static bool
+is_limited_by_slots(const struct upstream_options *l)
+{
+    return l->has_slot && l->protocol->streams == 1 && l->policy->max_connections > 0 &&
+           (l->policy->max_requests == 0 || l->policy->max_connections <= l->policy->max_requests);
+}
+
+/* Counts one more connection as in use, if maxConnections allows it. A request that has a slot
+ * always gets one; see is_limited_by_slots(). */
 static bool
 take_connection(struct pool_queue *q, const struct upstream_options *l)
 {
@@ -667,6 +678,8 @@ pool_acquire(struct pool *p, const struct endpoint *e, uint32_t caller, enum poo
     waiter->caller = caller;
     waiter->want = want;
     waiter->was_pending = false;
+    if (l->usage && is_limited_by_slots(l))
+        waiter->options.usage = NULL;
     if (l->usage)
         fair_arrive(l->usage, caller, p->worker->loop->now_ms);
     if (c && c->usage != l->usage)

@@ -48,6 +48,49 @@ chaos(struct mesh *m)
     mesh_until(m, m->calls_open == 0);
 }
 
+/* Given  four slots on the caller's node, and a pool of two connections and two requests
+ * When   four calls are open
+ * Then   all have reached the instance */
+static void
+the_pool_refuses_no_call_that_has_a_slot(struct mesh *m)
+{
+    use_slots(m, 4);
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 2 }, "
+                        "http: { http2MaxRequests: 2 } }");
+    for (uint32_t i = 0; i < 4; i++)
+        ask_start(m, &(struct ask){ POST, .how = "hold" });
+    mesh_run(m, SECOND);
+    expect(m, m->instances[0].held == 4);
+    instance_release(&m->instances[0]);
+    mesh_until(m, m->calls_open == 0);
+}
+
+/* Given  two slots on each of two nodes, and a pool of two connections
+ * When   calls keep the slots of the caller's own node, and a further call comes
+ * Then   it reaches the other node without waiting for them */
+static void
+calls_in_slots_do_not_hold_up_the_line(struct mesh *m)
+{
+    struct instance *here = &m->instances[m->instances[0].machine->index != 0];
+    struct instance *there = &m->instances[m->instances[0].machine->index == 0];
+
+    use_slots(m, 2);
+    there->listed = false;
+    mesh_publish(m);
+    converge_within(m, 20 * SECOND);
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 2 } }");
+    expect(m, occupy(m) == here && occupy(m) == here);
+    there->listed = true;
+    mesh_publish(m);
+    mesh_run(m, 5 * SECOND);
+    ask_start(m, &(struct ask){ POST, .how = "hold" });
+    mesh_run(m, SECOND);
+    expect(m, there->held == 1);
+    instance_release(here);
+    instance_release(there);
+    mesh_until(m, m->calls_open == 0);
+}
+
 /* Each of the two processes counts for itself, but only while the old one still has requests. */
 static void
 a_take_over_keeps_the_limit(struct mesh *m)
@@ -767,6 +810,10 @@ const struct scenario_of_path slot_scenarios[] = {
     { "slots.a_wait_is_no_slow_response", a_wait_is_no_slow_response,
       .setup = { WHOLE, .instances = 1, .timeouts.response_ms = 2000 } },
     { "slots.a_wait_is_no_slow_try", a_wait_is_no_slow_try, .setup = { WHOLE, .instances = 1 } },
+    { "slots.the_pool_refuses_no_call_that_has_a_slot", the_pool_refuses_no_call_that_has_a_slot,
+      .where = ONLY_HERE, .setup = { WHOLE, .instances = 1 } },
+    { "slots.calls_in_slots_do_not_hold_up_the_line", calls_in_slots_do_not_hold_up_the_line,
+      .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 } },
     { "slots.a_large_body_waits", a_large_body_waits, .setup = { WHOLE } },
     { "slots.a_new_policy_applies_to_a_wait", a_new_policy_applies_to_a_wait,
       .setup = { WHOLE, .instances = 1 } },
