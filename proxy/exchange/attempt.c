@@ -490,6 +490,11 @@ decide(struct exchange *x, const struct failure *why)
     if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->failover &&
         !failover_has_usable(x))
         d.action = RETRY_SAME;
+    /* An instance that has only closed an idle connection still has the state of a session, which
+     * no other one has. A crash looks the same, so a new connection finds out which it was, without
+     * spending one of the rule's retries. */
+    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->affinity.session)
+        d.action = RETRY_SAME;
     if (d.action == RETRY_OTHER && !wait_was_in_vain(x, why->progress) && !retries_spend(x)) {
         f.over_budget = true;
         d = retry_decide(&f);
@@ -563,9 +568,8 @@ retry(struct exchange *x, const struct failure *why)
         if (x->cell)
             stat_add(&x->cell->retries[retries_cause(r)], 1);
         /* The endpoint of the session may be gone, so the retry may use any endpoint. One that has
-         * only taken too long, or has closed an idle connection, still has the session's state,
-         * which no other one has. */
-        if (r != REASON_NONE && r != REASON_RESPONSE_TIMEOUT && !why->stale)
+         * only taken too long still has the session's state, which no other one has. */
+        if (r != REASON_NONE && r != REASON_RESPONSE_TIMEOUT)
             x->affinity.session = 0;
         if (x->failover)
             failover_on_retry(x, r);

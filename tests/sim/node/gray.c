@@ -349,6 +349,27 @@ a_stale_connection_moves_no_session(struct mesh *m)
     expect(m, c->status == 200 && c->arrived == 2 && served_by(c) == home);
 }
 
+/* To the node, a crash on a reused connection looks like a stale connection. The rule allows one
+ * retry, which must not be spent on finding out which of the two it was. */
+static void
+a_crash_leaves_a_session_its_retry(struct mesh *m)
+{
+    char field[128];
+    struct instance *home = &m->instances[begin_session(m, field) - m->instances];
+    const struct call *c;
+
+    expect(m, apply(&m->nodes[0], "{ apiVersion: networking.istio.io/v1, kind: VirtualService, "
+                                  "metadata: { name: tools }, spec: { hosts: [tools], http: [{ "
+                                  "route: [{ destination: { host: tools } }], retries: { "
+                                  "attempts: 1, retryOn: 'reset,connect-failure' } }] } }") == 200);
+    expect(m, served_by(ask(m, &(struct ask){ .fields = field })) == home);
+    c = ask_start(m, &(struct ask){ .how = "hold", .then = "ok", .fields = field });
+    mesh_until(m, c->arrived == 1);
+    instance_listen(home, false);
+    mesh_until(m, c->over);
+    expect(m, c->status == 200 && served_by(c) != home);
+}
+
 /* The second call waits for maxConnections for longer than REACH_CERTAIN_MS. Then it needs a new
  * stream, just when its node pauses. */
 static void
@@ -823,6 +844,7 @@ const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_false_alarm_moves_no_hash_key, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_call_of_a_session, .instances = 2),
     SCENARIO(a_stale_connection_moves_no_session, .instances = 2),
+    SCENARIO(a_crash_leaves_a_session_its_retry, .instances = 2),
     SCENARIO(a_wait_for_the_pool_is_no_silence, .instances = 2),
     SCENARIO(a_false_alarm_moves_no_conversation, .instances = 2),
     SCENARIO(a_lost_link_is_replaced_for_its_account, .instances = 2, .identity = WHOLE_FILES),
