@@ -37,11 +37,10 @@ struct succession { /* of a node that leaves; see successor.c */
         SUCCESSION_DONE,
         SUCCESSION_FAILED
     } state;
-    struct gs_id successor; /* the node that is being asked */
+    struct gs_id successor; /* the full nodes up to this id are being asked */
     struct survey *survey;
     struct gs_timer timer;
     uint64_t until_ms;
-    bool may_repeat; /* in this pass over the nodes, one has asked for patience */
 };
 
 struct ledger {

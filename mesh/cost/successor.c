@@ -27,8 +27,8 @@ finish(struct ledger *l, enum succession_state state)
     features_may_leave(l->node);
 }
 
-/* Moves on to the live full node with the next id, in any site. The roster is sorted by id, so the
- * keepers come early. Returns false if there is none. */
+/* Adds the live full node with the next id, in any site, to those that are asked. The roster is
+ * sorted by id, so the keepers come early. Returns false if there is none. */
 static bool
 choose_next(struct ledger *l)
 {
@@ -47,45 +47,31 @@ choose_next(struct ledger *l)
 static bool
 is_successor(void *ledger, const struct roster_node *r)
 {
-    return gs_id_eq(&r->id, &((struct ledger *)ledger)->succession.successor);
+    return memcmp(&r->id, &((struct ledger *)ledger)->succession.successor, sizeof(r->id)) <= 0;
 }
 
-/* A node that asks for patience may never get ready, so the others have their turn first. */
+/* A node that asks for patience may be about to finish a long copy, or may never get ready. So each
+ * further question goes to one more node, and again to all that were asked before. */
 static void
-ask_another(struct ledger *l, bool may_repeat)
-{
-    struct succession *s = &l->succession;
-
-    s->may_repeat |= may_repeat;
-    if (choose_next(l)) {
-        gs_loop_arm(l->node->loop, &s->timer, 0);
-        return;
-    }
-    s->successor = (struct gs_id){ { 0 } };
-    if (s->may_repeat && choose_next(l))
-        gs_loop_arm(l->node->loop, &s->timer, RETRY_MS);
-    else
-        finish(l, SUCCESSION_FAILED);
-    s->may_repeat = false;
-}
-
-static void
-on_response(void *ledger)
+on_responses(void *ledger)
 {
     struct ledger *l = ledger;
     struct succession *s = &l->succession;
+    bool has_copied = false, is_copying = false;
     struct survey_answer a;
-    size_t at = 0;
-    unsigned status = survey_next(s->survey, &at, &a) ? a.status : 0;
 
+    for (size_t at = 0; survey_next(s->survey, &at, &a);) {
+        has_copied |= a.status == 200;
+        is_copying |= a.status == 503;
+    }
     survey_free(s->survey);
     s->survey = NULL;
-    if (status == 200)
+    if (has_copied)
         finish(l, SUCCESSION_DONE);
-    else if (l->node->loop->now_ms + RETRY_MS >= s->until_ms)
-        finish(l, SUCCESSION_FAILED);
+    else if (l->node->loop->now_ms + RETRY_MS < s->until_ms && (choose_next(l) || is_copying))
+        gs_loop_arm(l->node->loop, &s->timer, is_copying ? RETRY_MS : 0);
     else
-        ask_another(l, status == 503);
+        finish(l, SUCCESSION_FAILED);
 }
 
 static void
@@ -99,7 +85,7 @@ ask(struct gs_timer *t)
     (void)snprintf(path, sizeof(path), LEDGER_COPY_PATH "?from=%s", GS_ID_TEXT_OF(&l->node->id));
     l->succession.survey = survey_start(
         &l->node->peers,
-        &(struct survey_options){ path, GS_MIN(left_ms, WAIT_MS), .done = on_response, .arg = l,
+        &(struct survey_options){ path, GS_MIN(left_ms, WAIT_MS), .done = on_responses, .arg = l,
                                   .asks = SURVEY_FULL, .is_post = true, .is_asked = is_successor });
 }
 

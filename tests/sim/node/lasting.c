@@ -1,5 +1,6 @@
 /* lasting.c - money outlasts clocks that are wrong for a while, and a leave at a bad moment. Each
  * call has 1,000 tokens. keepers.c has the orderly cases. */
+#include "mesh/cost/ledger.h"
 #include "tests/sim/node/keepers.h"
 
 /* All clocks are a week behind. One is corrected before the others, and at first follows them. */
@@ -81,6 +82,43 @@ a_successor_with_a_full_disk_is_passed_over(struct mesh *m)
     end(m);
 }
 
+/* Stalls the disk of a node as soon as it is asked to copy, unless it has been asked before. */
+static void
+stall_successors(void *mesh, uint64_t stalled)
+{
+    struct mesh *m = mesh;
+
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const struct ledger *l;
+
+        if (!m->nodes[i].process)
+            return; /* the leaver has ended */
+        l = process_feature(m->nodes[i].process, "cost");
+        if (l && !gs_list_empty(&l->waiting) && !(stalled >> i & 1)) {
+            m->nodes[i].machine->stall_ns = 3500 * MS;
+            stalled |= 1u << i;
+        }
+    }
+    machines_at(machines.now_ns + MS / 10, stall_successors, m, stalled);
+}
+
+/* Each other node needs longer for its copy than it lets the first question wait. */
+static void
+a_slow_successor_is_asked_again(struct mesh *m)
+{
+    uint32_t leaver;
+
+    begin_with(m, EACH_USER(100000));
+    leaver = ranked(m, 5);
+    expect(m, is_admitted(m, leaver));
+    run_for(m, 12 * SECOND);
+    stall_successors(m, 0);
+    whole_leave_for_good(&m->nodes[leaver]);
+    run_for(m, 5 * SECOND);
+    expect(m, strstr(operator_get(&m->nodes[ranked(m, 0)], "/api/v1/events"), "member.left"));
+    end(m);
+}
+
 static void
 the_last_node_of_a_site_hands_over_to_another(struct mesh *m)
 {
@@ -131,6 +169,7 @@ const struct scenario_of_path lasting_scenarios[] = {
       ON(3, .limited = 2,
          .invites =
              (const char *const[]){ NULL, "pool 2 default/tools", "pool 2 default/tools" }) },
+    { "lasting.a_slow_successor_is_asked_again", a_slow_successor_is_asked_again, ON(6) },
     { "lasting.a_successor_with_a_full_disk_is_passed_over",
       a_successor_with_a_full_disk_is_passed_over, .seeds = 2, ON(3) },
     { NULL },

@@ -399,12 +399,14 @@ void
 gs_work_start(struct gs_loop *l, struct gs_work *w)
 {
     struct work *request = gs_zalloc(sizeof(*request));
-    uint64_t took_ns = WORK_NS;
+    struct machine *at = sim_of(l)->machine;
+    uint64_t took_ns = WORK_NS + at->stall_ns;
 
     GS_ASSERT(!w->request);
     *request = (struct work){ .news.look = on_work_done, .loop = l, .work = w };
     gs_list_init(&request->news.link);
     w->request = request;
+    at->stall_ns = 0;
     loop_hold(l, 1);
     if (machines.work_ns > 0)
         took_ns += gs_rng_below(&machines.links, machines.work_ns);

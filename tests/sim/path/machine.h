@@ -32,6 +32,7 @@ struct machine {
     int64_t clock_ns;              /* offset of its wall clock */
     struct gs_list files;          /* file_sim.c */
     bool disk_full;
+    uint64_t stall_ns;                 /* the next piece of blocking work takes this much longer */
     char *const *env;                  /* of the processes that start; may be NULL */
     uint32_t client_uid, listener_uid; /* the users of all its sockets; 0: they are not reported */
     uint64_t client_cgroup; /* that of a listener is its port; cgroup N is the unit "uN.service" */
