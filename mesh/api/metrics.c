@@ -28,12 +28,15 @@
 #include "mesh/history/traces.h"
 
 /* The bounds of histogram buckets, in seconds. Each bound adds a line of output for each service,
- * so the histogram of requests uses the short list, `few`. The histograms of language models use
- * `many`: the bounds that OpenTelemetry recommends, and some smaller and larger ones. */
-static const double few[] = { 0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 10 };
-static const double many[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05,
-                               0.075,  0.1,   0.25,   0.5,   0.75, 1,     2.5,
-                               5,      7.5,   10,     30,    60,   120,   240 };
+ * so the histogram of requests uses the shorter list, `few`. The histograms of language models use
+ * `many`: the bounds that OpenTelemetry recommends, and some smaller and larger ones. From a few
+ * seconds up to an hour, where the calls of agents are, a bound is at most twice the previous one.
+ * So Prometheus estimates a quantile within a factor of two. */
+static const double few[] = { 0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1,   2.5,  5,   10,
+                              20,    40,    60,    120, 240,  480, 900, 1800, 3600 };
+static const double many[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.075, 0.1,
+                               0.25,   0.5,   0.75,   1,     2.5,  5,     7.5,  10,    20,
+                               30,     60,    120,    240,   480,  900,   1800, 3600 };
 
 /* Writes a label unless its value is empty, because for Prometheus an empty label is the same as
  * none. */

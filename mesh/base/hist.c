@@ -1,12 +1,12 @@
 /* hist.c - a histogram of durations in microseconds. Its buckets are log-linear: each power of two
  * is divided into 8 buckets of equal width.
  *
- *     us        0 1 2 .. 7 | 8 .. 15  | 16 .. 31 | ..  | 2^27 and above
- *     width         1      |    1     |    2     | ..  | 2^24; the last bucket has no upper limit
- *     index     0 1 2 .. 7 | 8 .. 15  | 16 .. 23 | ..  | 200 .. 207
+ *     us        0 1 2 .. 7 | 8 .. 15  | 16 .. 31 | ..  | 2^31 and above
+ *     width         1      |    1     |    2     | ..  | 2^28; the last bucket has no upper limit
+ *     index     0 1 2 .. 7 | 8 .. 15  | 16 .. 23 | ..  | 232 .. 239
  *
- * Values below 8 us need only one bucket per microsecond, so 26 groups of 8 buckets reach 2^28 us =
- * 268 s. */
+ * Values below 8 us need only one bucket per microsecond, so 30 groups of 8 buckets reach 2^32 us =
+ * 71 minutes. */
 #include <gossamer/base/hist.h>
 
 #include <gossamer/base/check.h>

@@ -10,13 +10,16 @@
 
 /* Each payload begins with a time. The comments list what follows that time. */
 enum frame_type {
-    FRAME_STEP = 1, /* for each entry: its key, and its tally */
-    FRAME_REQUEST,  /* kind, is_failure, id, ns, service and json */
-    FRAME_EVENT,    /* the event's JSON */
+    FRAME_OLD_STEP = 1, /* like FRAME_STEP, with histograms of OLD_BUCKETS */
+    FRAME_REQUEST,      /* kind, is_failure, id, ns, service and json */
+    FRAME_EVENT,        /* the event's JSON */
     FRAME_BEGAN,
     FRAME_SLOW,    /* like FRAME_REQUEST, with latency_us instead of is_failure */
     FRAME_FEATURE, /* the feature's name, and the bytes that it has saved */
+    FRAME_STEP,    /* for each entry: its key, and its tally */
 };
+
+#define OLD_BUCKETS 208
 
 static uint32_t
 checksum(uint64_t type, struct gs_slice payload)
@@ -116,8 +119,27 @@ frames_put_feature(struct gs_buf *out, const char *name, struct gs_slice bytes)
 
 /* ---- reading ---- */
 
+/* Histograms used to end at 268 s, so the second and the third one began at lower ids. */
+static void
+widen_histograms(struct tally *t)
+{
+    size_t kept = 0;
+
+    GS_VEC_EACH(struct tally_item, item, t) {
+        unsigned at = (unsigned)item->id - TALLY_LATENCY;
+
+        if (at < 3 * OLD_BUCKETS)
+            item->id = (uint16_t)(item->id + at / OLD_BUCKETS * (HIST_BUCKETS - OLD_BUCKETS));
+        else if (at < 3 * HIST_BUCKETS)
+            continue; /* this id had no meaning, and would now break the order */
+        t->items[kept++] = *item;
+    }
+    t->count = kept;
+}
+
 static bool
-read_step(uint64_t time_s, struct gs_slice rest, const struct frames_sink *sink, void *arg)
+read_step(uint64_t type, uint64_t time_s, struct gs_slice rest, const struct frames_sink *sink,
+          void *arg)
 {
     struct gs_slice key_bytes, tally_bytes;
     struct history_key key;
@@ -127,6 +149,8 @@ read_step(uint64_t time_s, struct gs_slice rest, const struct frames_sink *sink,
     while (good && rest.len > 0) {
         good = tally_take_bytes(&rest, &key_bytes) && tally_take_bytes(&rest, &tally_bytes) &&
                history_key_decode(key_bytes, &key) && tally_decode(&t, tally_bytes);
+        if (good && type == FRAME_OLD_STEP)
+            widen_histograms(&t);
         if (good)
             sink->entry(arg, time_s, &key, &t);
     }
@@ -167,8 +191,9 @@ read_payload(uint64_t type, struct gs_slice rest, const struct frames_sink *sink
     if (!tally_take_number(&rest, &time) || time >= TIME_MAX)
         return false;
     switch (type) {
+    case FRAME_OLD_STEP:
     case FRAME_STEP:
-        return read_step(time, rest, sink, arg);
+        return read_step(type, time, rest, sink, arg);
     case FRAME_REQUEST:
     case FRAME_SLOW:
         return read_request(type == FRAME_SLOW, time, rest, sink, arg);

@@ -6,7 +6,7 @@
 _Static_assert(TALLY_TOKENS + TOKENS <= TALLY_RETRIES, "ranges of ids");
 _Static_assert(TALLY_RETRIES + RETRY_CAUSES <= TALLY_LATENCY, "ranges of ids");
 _Static_assert(TALLY_TOOL + TALLY_TOTAL <= TALLY_CODES, "ranges of ids");
-_Static_assert(HIST_BUCKETS == 208, "stored histograms have these buckets");
+_Static_assert(HIST_BUCKETS == 240, "stored histograms have these buckets");
 
 static size_t
 position(const struct tally *t, unsigned id)

@@ -1,5 +1,5 @@
 /* hist.h - a latency histogram with log-linear buckets: 8 per power of two, so quantiles are
- * accurate to 12.5 %. Covers up to 268 s; the last bucket has no upper limit (gs_hist_upper_us
+ * accurate to 12.5 %. Covers up to 71 minutes; the last bucket has no upper limit (gs_hist_upper_us
  * returns UINT64_MAX). One thread writes with relaxed stores, any thread reads. */
 #pragma once
 
@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 #define HIST_SUB_BITS 3
-#define HIST_BUCKETS (26 * 8)
+#define HIST_BUCKETS (30 * 8)
 
 struct gs_hist {
     _Atomic uint32_t bucket[HIST_BUCKETS];
