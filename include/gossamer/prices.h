@@ -21,6 +21,10 @@ enum price_kind {
     PRICE_KINDS
 };
 
+/* A provider can bill a call at another tier than that of its list of prices. For example, OpenAI's
+ * "priority" costs about twice as much, and "flex" half. BILLED_OTHER is any further tier. */
+enum billed_tier { BILLED_STANDARD, BILLED_PRIORITY, BILLED_FLEX, BILLED_BATCH, BILLED_OTHER };
+
 struct billed_tokens {
     uint64_t n[PRICE_KINDS];
 };

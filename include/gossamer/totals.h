@@ -10,6 +10,9 @@
 /* Calls on a path that the node does not know have a row without tokens, whose model is this text
  * and the path. So files and messages carry them like any row. */
 #define TOTALS_UNKNOWN "POST "
+/* Likewise, a call that was billed at another tier than its price has a second row, whose model is
+ * "TIER priority gpt-5". Both kinds of rows are *remarks*, and are no part of any total. */
+#define TOTALS_TIER "TIER "
 
 enum totals_name { BY_CALLER, BY_SERVICE, BY_MODEL, BY_USER, BY_DATE, TOTALS_NAMES };
 
@@ -37,6 +40,13 @@ static inline bool
 totals_is_unknown(const struct totals_row *row)
 {
     return gs_slice_starts(row->names[BY_MODEL], GS_SLICE(TOTALS_UNKNOWN)) &&
+           row->n[TOTAL_INPUT] + row->n[TOTAL_ESTIMATED_INPUT] == 0;
+}
+
+static inline bool
+totals_is_tier(const struct totals_row *row)
+{
+    return gs_slice_starts(row->names[BY_MODEL], GS_SLICE(TOTALS_TIER)) &&
            row->n[TOTAL_INPUT] + row->n[TOTAL_ESTIMATED_INPUT] == 0;
 }
 

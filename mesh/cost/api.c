@@ -183,6 +183,36 @@ put_missing(const struct ledger_job *job, struct json_out *j)
 }
 
 static void
+put_remarks(const struct totals *remarks, struct json_out *j)
+{
+    json_karr(j, "unknown");
+    GS_VEC_EACH_POINTER(const struct totals_row, row, &remarks->rows) {
+        if (totals_is_tier(row))
+            continue;
+        json_obj(j);
+        json_kslice(j, "request", row->names[BY_MODEL]);
+        json_ku64(j, "calls", row->n[TOTAL_CALLS]);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+    json_karr(j, "tiers");
+    GS_VEC_EACH_POINTER(const struct totals_row, row, &remarks->rows) {
+        struct gs_slice model, tier = GS_SLICE("");
+
+        if (!totals_is_tier(row))
+            continue;
+        model = gs_slice_from(row->names[BY_MODEL], strlen(TOTALS_TIER));
+        (void)gs_slice_cut(&model, ' ', &tier);
+        json_obj(j);
+        json_kslice(j, "tier", tier);
+        json_kslice(j, "model", model.ptr ? model : GS_SLICE(""));
+        json_ku64(j, "calls", row->n[TOTAL_CALLS]);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+}
+
+static void
 send_rows(struct ledger_job *job)
 {
     const struct days_question *q = &job->questions[1];
@@ -209,14 +239,7 @@ send_rows(struct ledger_job *job)
         json_obj_end(j);
     }
     json_arr_end(j);
-    json_karr(j, "unknown");
-    GS_VEC_EACH_POINTER(const struct totals_row, row, &job->unknown.rows) {
-        json_obj(j);
-        json_kslice(j, "request", row->names[BY_MODEL]);
-        json_ku64(j, "calls", row->n[TOTAL_CALLS]);
-        json_obj_end(j);
-    }
-    json_arr_end(j);
+    put_remarks(&job->unknown, j);
     put_missing(job, j);
     admin_json_send(job->admin);
 }

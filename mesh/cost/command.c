@@ -137,6 +137,11 @@ show(struct invocation *in)
         (void)fprintf(stderr, "the total may lack calls whose usage is unknown: %s (%s)\n",
                       tree_text(unknown->items[i], "request"),
                       tree_text(unknown->items[i], "calls"));
+    GS_VEC_EACH_POINTER(const struct tree, row, tree_list(a->root, "tiers")) {
+        (void)fprintf(stderr,
+                      "the total has the standard price for calls at another tier: %s, %s (%s)\n",
+                      tree_text(row, "model"), tree_text(row, "tier"), tree_text(row, "calls"));
+    }
     list_print_missing(a->root);
     if (tree_text(a->root, "disk_error"))
         (void)fprintf(stderr, "days may be missing: %s\n", tree_text(a->root, "disk_error"));

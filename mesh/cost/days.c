@@ -276,6 +276,8 @@ is_asked(const struct days_question *q, const struct totals_row *row)
 
         if (i <= BY_SERVICE && gs_slice_find(q->only[i], '/') < 0)
             name = gs_slice_from(name, (size_t)(gs_slice_find(name, '/') + 1));
+        if (i == BY_MODEL && totals_is_tier(row))
+            name = gs_slice_from(name, (size_t)(gs_slice_rfind(name, ' ') + 1));
         if (q->only[i].len > 0 &&
             !(i == BY_MODEL ? serving_is_same : gs_slice_eq)(name, q->only[i]))
             return false;
@@ -337,7 +339,7 @@ answer(const struct days_question *q, const struct block *b, const struct blocks
     while (block_next_row(&rest, &row)) {
         if (!is_asked(q, &row))
             continue;
-        if (q->unknown && !is_apart && totals_is_unknown(&row)) {
+        if (q->unknown && !is_apart && (totals_is_unknown(&row) || totals_is_tier(&row))) {
             totals_add(q->unknown, &(struct totals_row){ { [BY_MODEL] = row.names[BY_MODEL] },
                                                          { [TOTAL_CALLS] = row.n[TOTAL_CALLS] } });
             continue;

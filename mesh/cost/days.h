@@ -29,7 +29,8 @@ struct days_question {
     struct gs_slice with_banned;
     /* If this is not NULL, it gets a row for each invite that is left out, by BY_CALLER. */
     struct totals *banned;
-    /* If this is not NULL, it gets the rows of TOTALS_UNKNOWN instead of `result`, by BY_MODEL. */
+    /* If this is not NULL, it gets the rows of TOTALS_UNKNOWN and TOTALS_TIER instead of `result`,
+     * by BY_MODEL. */
     struct totals *unknown;
 };
 

@@ -143,3 +143,17 @@ def test_a_target_has_one_name(mesh):
     wait_for("the failure", lambda: [r["endpoint"] for r in n.json("why")["why"]] == ["two"])
     n.cli("undrain", "llm/one")
     assert "it has one, two" in n.cli("drain", "llm/three", code=1)[1]
+
+
+def test_cost_names_calls_at_another_tier(mesh):
+    """OpenAI reports the tier beside the model, and Anthropic in the usage."""
+    app = provider(mesh, lambda call: response(
+        {"model": "large", "usage": {**USAGE, "service_tier": "batch"}} if call["model"] == "batch"
+        else {"model": "large", "service_tier": call["model"], "usage": USAGE}))
+    n = external(mesh, app)
+    mesh.apply(n, pricing(LARGE))
+    assert [ask(n, tier).status for tier in ("default", "priority", "priority", "batch")] == [200] * 4
+    wait_for("the calls", lambda: n.json("cost", "--since", "2d")["total"]["calls"] == 4)
+    assert {(t["model"], t["tier"], t["calls"]) for t in n.json("cost", "--since", "2d", "--model", "large")["tiers"]} == {
+        ("large", "priority", 2), ("large", "batch", 1)}
+    assert "at another tier: large, priority (2)" in n.cli("cost", "--since", "2d")[1]

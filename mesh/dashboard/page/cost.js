@@ -101,6 +101,11 @@ function bannedPanel({ banned: rows, currency }) {
   ], rows));
 }
 
+function tierText({ tiers }) {
+  const calls = tiers.map((row) => `${row.model}, ${row.tier} (${row.calls})`);
+  return `The total has the standard price for calls at another tier: ${list(calls)}`;
+}
+
 function unknownText({ unknown }) {
   return `The total may lack calls whose usage is unknown: ${list(unknown.map((row) => `${row.request} (${row.calls})`))}`;
 }
@@ -147,7 +152,8 @@ export function costView() {
     const title = costOf(days.data.total) > 0 ? 'Cost by day' : 'Tokens by day';
     return [
       h('section.panel', { 'data-key': 'figures' }, figureRow(days.data),
-        days.data.unknown?.length > 0 && h('p.more', unknownText(days.data))),
+        days.data.unknown?.length > 0 && h('p.more', unknownText(days.data)),
+        days.data.tiers?.length > 0 && h('p.more', tierText(days.data))),
       panel(title, { note: 'Days are in UTC' },
         h('div.charts.days', h('figure', h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))),
       largest.data && h('div.columns', { 'data-key': 'largest' },

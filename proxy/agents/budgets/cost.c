@@ -158,6 +158,20 @@ add_to_totals(struct exchange *x, struct gs_slice model, const struct model_use 
     (void)pthread_mutex_unlock(&proxy->spent_lock);
 }
 
+/* Prices have no tiers, so `cost` must name the calls for which its total is wrong. */
+static void
+count_tier(struct exchange *x, struct gs_slice model, enum billed_tier tier)
+{
+    static const char *const names[] = { [BILLED_PRIORITY] = "priority",
+                                         [BILLED_FLEX] = "flex",
+                                         [BILLED_BATCH] = "batch",
+                                         [BILLED_OTHER] = "other" };
+
+    add_to_totals(
+        x, GS_ARENA_SLICE(&x->arena, TOTALS_TIER "%s %.*s", names[tier], GS_SLICE_FMT(model)),
+        &(struct model_use){ "" }, NULL, (struct priced){ 0 });
+}
+
 void
 cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 {
@@ -167,7 +181,10 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
     char id[MODEL_NAME_MAX];
 
     model.len = GS_MIN(model.len, sizeof(id));
-    add_to_totals(x, serving_model_id(model, id), u, p, cost);
+    model = serving_model_id(model, id);
+    add_to_totals(x, model, u, p, cost);
+    if (p && u->tier != BILLED_STANDARD)
+        count_tier(x, model, u->tier);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
     stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
     stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);

@@ -41,6 +41,7 @@ enum key {
     KEY_ERROR,
     KEY_TYPE,
     KEY_FINISH,
+    KEY_TIER,
     KEY_RPC,
     KEY_CHOICES,
     KEY_ITERATIONS,
@@ -258,6 +259,22 @@ reports_error(const struct tokens_document *d, struct gs_slice text)
            (d->key == KEY_TYPE && gs_slice_eq(text, GS_SLICE("error")));
 }
 
+/* OpenAI repeats the tier in every event, so the usual names are recognized first. A response may
+ * begin with the tier that was requested, so the last one counts. */
+static enum billed_tier
+tier_of(struct gs_slice name)
+{
+    if (gs_slice_eq(name, GS_SLICE("default")) ||
+        gs_slice_among(name, "auto standard on_demand ON_DEMAND TRAFFIC_TYPE_UNSPECIFIED") ||
+        name.len == 0)
+        return BILLED_STANDARD;
+    if (gs_slice_among(name, "priority ON_DEMAND_PRIORITY"))
+        return BILLED_PRIORITY;
+    if (gs_slice_among(name, "flex ON_DEMAND_FLEX"))
+        return BILLED_FLEX;
+    return gs_slice_eq(name, GS_SLICE("batch")) ? BILLED_BATCH : BILLED_OTHER;
+}
+
 static void
 end_string(struct tokens *t, struct gs_slice text)
 {
@@ -290,6 +307,8 @@ end_string(struct tokens *t, struct gs_slice text)
     }
     if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
         t->id = (uint32_t)gs_hash(text.ptr, text.len, 0) | 1;
+    if (d->key == KEY_TIER && (is_at_top(d) || scope_of(d) == SCOPE_USAGE))
+        t->tier = (uint8_t)tier_of(text);
     if (d->key != KEY_MODEL || !is_at_top(d))
         return;
     t->has_model = true;

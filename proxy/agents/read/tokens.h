@@ -39,6 +39,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool is_list;
     /* The enum tokens_stage of the last document that had a stage. It is set only with is_list. */
     uint8_t stage;
+    uint8_t tier; /* enum billed_tier */
     bool has_model, has_usage;
     bool is_answered;             /* the last event had the final usage */
     bool has_end;                 /* an end marker or a finish reason has passed */
