@@ -35,7 +35,8 @@ free_parts(struct proxy *p)
     siblings_free(p->siblings);
     loads_free(p->loads);
     gs_free(p->traits);
-    gs_free(p->mcp_names);
+    for (enum stat_part_kind k = 0; k < STAT_PART_KINDS; k++)
+        gs_free(p->counted_names[k]);
     gs_free(p->ages);
     stat_table_free(p->inherited);
     gs_free(p->outbound);

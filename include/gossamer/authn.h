@@ -6,6 +6,7 @@
 #include <gossamer/authz.h>
 #include <gossamer/jwt.h>
 #include <gossamer/limits/access.h>
+#include <gossamer/reason.h>
 
 #define AUTHN_METADATA_PATH "/.well-known/oauth-protected-resource" /* RFC 9728 3 */
 
@@ -149,6 +150,9 @@ bool authn_requires_token(const struct authz_guard *g); /* does a rule have `pre
 bool authn_uses_header(const struct authz_guard *g, struct gs_slice name);
 
 const char *authn_fault_label(enum jwt_fault f); /* a short name, such as "expired" */
+/* The reason with which a request is refused for this result. Its status is 401, except that a
+ * genuine token for another audience gets 403, as in Istio. */
+enum reason authn_reason(const struct authn_result *r);
 /* Describes a refusal for users, and returns out. For example:
  * "the token has expired; RequestAuthentication ai/login jwtRules[0]" */
 const char *authn_describe(const struct authn_result *r, char out[AUTHZ_TEXT]);

@@ -2,6 +2,8 @@
  * has the response that the proxy sends for it. */
 #pragma once
 
+#include <stdbool.h>
+
 enum reason {
 #define X(name, text, status, error, flag, help) REASON_##name,
 #include <gossamer/reasons.def>
@@ -32,9 +34,16 @@ enum request_result {
     RESULT_CLIENT_ERROR, /* 4xx */
     /* Before any response, the caller gave up, or the request was moved to another endpoint. */
     RESULT_CANCELLED,
+    /* A policy, a limit or a budget of the mesh has refused or ended the request. */
+    RESULT_REFUSED,
+    /* The mesh has asked for a token, which is how a client learns that it must log in. */
+    RESULT_CHALLENGED,
     /* A 5xx, a missing or truncated response, or an error inside a response with a good status. */
     RESULT_FAILURE,
 };
+/* Does this reason make a request RESULT_REFUSED or RESULT_CHALLENGED? Such a request reveals
+ * nothing about the service. */
+bool reason_is_refusal(enum reason r);
 /* `status` is that of the response, or 0 if there was none. r is why the exchange has ended, or
  * what was wrong with the response. */
 enum request_result result_classify(unsigned status, enum reason r);

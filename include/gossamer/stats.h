@@ -89,15 +89,17 @@ struct stat_model { /* responses of one language model */
     struct gs_hist times[TIMINGS];
 };
 
-struct stat_tool { /* calls of one MCP tool */
-    struct stat_tool *next;
+/* Some calls of a cell are counted a second time: by their MCP tool, and by their route. A route is
+ * the name of a routing rule, the path of a gRPC method, or both with a blank between them. */
+enum stat_part_kind { STAT_TOOL, STAT_ROUTE, STAT_PART_KINDS };
+
+struct stat_part { /* calls of one tool or route */
+    struct stat_part *next;
     void *sampled; /* the control thread's own data, like stat_cell.sampled */
-    char name[STAT_MODEL_BYTES];
     _Atomic uint64_t results[RESULT_FAILURE + 1]; /* by enum request_result */
     _Atomic uint64_t errors; /* the failures that were reported inside a 200 response */
-    /* The time from the request to the tool's result, or to the end of the request if no result
-     * came. */
-    struct gs_hist time;
+    struct gs_hist time;     /* like stat_cell.latency */
+    char name[];
 };
 
 /* For STAT_ROLLOUT, marks[i] of a cell counts the attempts that were still open after STAT_OPEN_MS
@@ -182,7 +184,7 @@ struct stat_cell { /* only one worker writes a cell, with relaxed stores */
      * `latency` ends with the response headers, or later if the protocol has its result in the body
      * (see exchange_time.answered_ns). `total` ends with the exchange. */
     struct gs_hist latency, total;
-    struct stat_tool *_Atomic tools;
+    struct stat_part *_Atomic parts[STAT_PART_KINDS];
 };
 
 struct stat_label {
@@ -240,10 +242,11 @@ void stat_table_use(struct stat_table *t, uint32_t id, int by);
 /* Returns how many cells and models of this table count against the limit STAT_LABELS_MAX. */
 size_t stat_table_labels(const struct stat_table *t);
 bool stat_table_is_used(const struct stat_table *t, uint32_t id);
-/* Find or create a cell's counters for one model or tool. `name` is copied, and must be shorter
- * than STAT_MODEL_BYTES. Only the table's worker may call these. */
+/* Find or create a cell's counters for one model, tool or route. `name` is copied. That of a model
+ * must be shorter than STAT_MODEL_BYTES. Only the table's worker may call these. */
 struct stat_model *stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name);
-struct stat_tool *stat_table_tool(struct stat_table *t, struct stat_cell *c, const char *name);
+struct stat_part *stat_table_part(struct stat_table *t, struct stat_cell *c,
+                                  enum stat_part_kind kind, const char *name);
 bool stat_is_label(struct gs_slice s); /* is s printable ASCII that needs no escapes in a label? */
 /* The control thread iterates over the counter cells of one id (a service, subset and direction)
  * with these two functions: for (c = stat_table_peek(t, id); c; c = stat_cell_next(c)) */

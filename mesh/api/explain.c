@@ -593,7 +593,7 @@ explain_tokens(struct report *t, const struct authz_guard *g, struct head *h,
     if (!t->last_token || strcmp(line, t->last_token) != 0)
         step(t, "token", t->last_token = line);
     if (r->fault != JWT_VALID)
-        return r->fault == JWT_AUDIENCE ? REASON_DENIED : REASON_BAD_TOKEN;
+        return authn_reason(r);
     return authn_edit(g, r, h, t->a->arena) ? REASON_NONE : REASON_HEAD_TOO_LARGE;
 }
 

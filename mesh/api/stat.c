@@ -147,8 +147,9 @@ api_load(struct node *n, struct admin_call *c, const struct admin_request *r GS_
 
 /* ---- stat, edges and history ----
  *
- *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version|tool]   of this node, or of all
- *     GET /api/v1/edges[?mesh=false]                                     of all nodes
+ *     GET /api/v1/stat[?mesh=true&by=service|node|caller|version|tool|route]   of this node, or of
+ * all
+ *     GET /api/v1/edges[?mesh=false]                                           of all nodes
  *
  * Counts are from the start of each process. Rates and quantiles cover window_s. With ?since= or
  * ?until=, all figures come from the history and cover that period.
@@ -389,14 +390,17 @@ read_period(struct admin_call *c, const struct admin_request *r, struct counting
 static bool
 read_grouping(struct admin_call *c, const struct admin_request *r, struct view *v)
 {
-    static const struct value_type words = { VALUE_WORD, "service|node|caller|version|tool" };
-    static const unsigned by_word[] = { 0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER, TRAFFIC_BY_VERSION,
-                                        TRAFFIC_BY_TOOL };
+    static const struct value_type words = { VALUE_WORD, "service|node|caller|version|tool|route" };
+    static const unsigned by_word[] = {
+        0, TRAFFIC_BY_NODE, TRAFFIC_BY_CALLER, TRAFFIC_BY_VERSION, TRAFFIC_BY_TOOL, TRAFFIC_BY_ROUTE
+    };
     uint32_t by = v->directions == OUTBOUND ? 0 : 1;
 
     if (!params_value(c, r, "by", &words, &by))
         return false;
     v->options |= by_word[by];
+    if (by_word[by] == TRAFFIC_BY_ROUTE) /* only the caller's node matches the rules */
+        v->directions = OUTBOUND;
     if (by_word[by] == TRAFFIC_BY_VERSION && v->directions == OUTBOUND)
         v->options |= TRAFFIC_BY_CALLER_VERSION | TRAFFIC_BY_PROVIDER;
     return true;
@@ -406,10 +410,10 @@ static bool
 read_history_view(struct admin_call *c, const struct admin_request *r, struct view *v)
 {
     /* A word is parsed to its index in these lists, so their order matters. `keys` follows the bits
-     * of enum traffic_option, except for "tool" and "site", and `directions` follows enum
+     * of enum traffic_option, except for the last three, and `directions` follows enum
      * stat_direction. */
     static const struct value_type keys = {
-        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model|tool|site"
+        VALUE_WORD, "subset|caller|node|version|caller_version|provider|model|tool|site|route"
     };
     static const struct value_type directions = { VALUE_WORD, "outbound|inbound|target|all" };
     struct gs_slice rest = GS_SLICE(""), word;
@@ -428,9 +432,10 @@ read_history_view(struct admin_call *c, const struct admin_request *r, struct vi
                         error.why.text);
             return false;
         }
-        v->options |= gs_slice_eq(word, GS_SLICE("tool"))   ? TRAFFIC_BY_TOOL
-                      : gs_slice_eq(word, GS_SLICE("site")) ? TRAFFIC_BY_SITE
-                                                            : 1u << index;
+        v->options |= gs_slice_eq(word, GS_SLICE("tool"))    ? TRAFFIC_BY_TOOL
+                      : gs_slice_eq(word, GS_SLICE("site"))  ? TRAFFIC_BY_SITE
+                      : gs_slice_eq(word, GS_SLICE("route")) ? TRAFFIC_BY_ROUTE
+                                                             : 1u << index;
     }
     return true;
 }

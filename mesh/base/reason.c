@@ -1,9 +1,6 @@
 /* reason.c - looks up the text and the HTTP status of each reason for which a request can end
- * (reasons.def). It also classifies a request as a success, a client error, a failure or
- * cancelled. */
+ * (reasons.def). It also classifies a request, for example as a success, a failure or refused. */
 #include <gossamer/reason.h>
-
-#include <stdbool.h>
 
 #include <stddef.h>
 
@@ -49,23 +46,50 @@ reason_grpc_equivalent(enum reason r)
     return index < GS_COUNT(statuses) ? statuses[index] : 0;
 }
 
-enum request_result
-result_classify(unsigned status, enum reason r)
+bool
+reason_is_refusal(enum reason r)
+{
+    static const bool refusals[REASON_COUNT] = {
+        [REASON_DENIED] = true,     [REASON_PLAINTEXT] = true,    [REASON_EGRESS] = true,
+        [REASON_BAD_TOKEN] = true,  [REASON_NO_TOKEN] = true,     [REASON_RATE_LIMITED] = true,
+        [REASON_BUDGET] = true,     [REASON_OVERFLOW] = true,     [REASON_NO_SLOT] = true,
+        [REASON_SLOT_TAKEN] = true, [REASON_SLOT_TIMEOUT] = true, [REASON_LIMIT] = true,
+        [REASON_MEMORY] = true,
+    };
+
+    return refusals[r];
+}
+
+static enum request_result
+classify_status(unsigned status)
+{
+    if (status == 0 || status >= 500)
+        return RESULT_FAILURE;
+    return status >= 400 ? RESULT_CLIENT_ERROR : RESULT_SUCCESS;
+}
+
+static enum request_result
+classify_reason(unsigned status, enum reason r)
 {
     bool by_caller = r == REASON_CLIENT_LEFT || r == REASON_CLIENT_STALLED || r == REASON_MOVED;
 
     by_caller =
         by_caller || r == REASON_DETECTED || r == REASON_TCP_IDLE || r == REASON_TCP_EXPIRED;
+    if (reason_is_refusal(r))
+        return r == REASON_NO_TOKEN ? RESULT_CHALLENGED : RESULT_REFUSED;
     if (status >= 500)
         return RESULT_FAILURE;
     if (by_caller && status == 0)
         return RESULT_CANCELLED;
     /* The reason decides even if the status was good, for example if the body of a 200 was cut. */
-    if (r != REASON_NONE && r != REASON_FAULT && !by_caller) {
-        status = reason_info(r)->status > 0 ? reason_info(r)->status : reason_grpc_equivalent(r);
-        return status / 100 == 4 ? RESULT_CLIENT_ERROR : RESULT_FAILURE;
-    }
-    if (status == 0)
-        return RESULT_FAILURE;
-    return status >= 400 ? RESULT_CLIENT_ERROR : RESULT_SUCCESS;
+    if (r == REASON_FAULT || by_caller)
+        return classify_status(status);
+    status = reason_info(r)->status > 0 ? reason_info(r)->status : reason_grpc_equivalent(r);
+    return status / 100 == 4 ? RESULT_CLIENT_ERROR : RESULT_FAILURE;
+}
+
+enum request_result
+result_classify(unsigned status, enum reason r)
+{
+    return r == REASON_NONE ? classify_status(status) : classify_reason(status, r);
 }

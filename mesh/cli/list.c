@@ -29,6 +29,28 @@ list_age_text(struct gs_arena *arena, double seconds)
 }
 
 const char *
+list_ms_text(struct gs_arena *arena, double ms)
+{
+    if (ms < 999.95)
+        return gs_arena_printf(arena, "%.1f ms", ms);
+    return ms < 99950 ? gs_arena_printf(arena, "%.1f s", ms / 1000)
+                      : gs_arena_printf(arena, "%.1f min", ms / 60000);
+}
+
+/* rate() in the dashboard's format.js has the same rule. */
+static const char *
+rate_text(struct gs_arena *arena, double per_second)
+{
+    if (per_second == 0 || per_second >= 0.1)
+        return gs_arena_printf(arena, "%.1f", per_second);
+    if (per_second * 60 >= 0.8)
+        return gs_arena_printf(arena, "%.0f/min", per_second * 60);
+    if (per_second * 3600 >= 0.8)
+        return gs_arena_printf(arena, "%.0f/h", per_second * 3600);
+    return gs_arena_printf(arena, "%.0f/d", fmax(per_second * 86400, 1));
+}
+
+const char *
 list_time_text(struct gs_arena *arena, double seconds, enum list_time form)
 {
     time_t t = (time_t)seconds;
@@ -151,9 +173,9 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     case LIST_SHARE:
         return gs_arena_printf(arena, "%.0f%%", 100 * number);
     case LIST_MS:
-        return number > 0 ? gs_arena_printf(arena, "%.1f ms", fmax(number, 0.1)) : NULL;
+        return number > 0 ? list_ms_text(arena, fmax(number, 0.1)) : NULL;
     case LIST_RATE:
-        return gs_arena_printf(arena, "%.1f", number);
+        return rate_text(arena, number);
     case LIST_BYTES:
         return bytes_text(arena, number);
     case LIST_TOKENS:

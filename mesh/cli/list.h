@@ -26,8 +26,8 @@ enum list_form {
     LIST_WHY,
     LIST_PERCENT, /* 0.998 is "99.80%", rounded down; "-" if the field `requests` is 0 */
     LIST_SHARE,   /* 0.667 is "67%" */
-    LIST_MS,      /* 1.234 is "1.2 ms"; 0 is "-", because nothing was measured */
-    LIST_RATE,    /* one decimal */
+    LIST_MS,      /* as list_ms_text(); 0 is "-", because nothing was measured */
+    LIST_RATE,    /* per second, with one decimal; a low rate is "3/min", "2/h" or "1/d" */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */
     LIST_TOKENS,  /* adds the field estimated_KEY, and a mark if that is not 0: "~1540" */
     LIST_COST,    /* the same for money; a remark below the table reports unpriced_tokens */
@@ -72,6 +72,8 @@ void list_print(const struct list_column *columns, size_t count, struct tree *co
 const char *list_money_text(struct gs_arena *arena, double amount);
 void list_use_currency(const struct tree *root);
 /* Formats a duration, such as "45s", "3m20s", "5h10m" or "12d3h". */
+/* A latency: "1.2 ms", "3.4 s" or "2.1 min". */
+const char *list_ms_text(struct gs_arena *arena, double ms);
 const char *list_age_text(struct gs_arena *arena, double seconds);
 enum list_time { LIST_DATE_TIME, LIST_CLOCK }; /* "2026-01-31 14:00:00", "14:00:00" */
 /* Formats a time, given in seconds since 1970, in the local time zone. */

@@ -5,6 +5,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/map.h>
 #include <gossamer/limits/services.h>
@@ -12,7 +13,7 @@
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
-enum by { BY_SERVICE, BY_NODE, BY_CALLER, BY_VERSION, BY_TOOL, BY_DEFAULT };
+enum by { BY_SERVICE, BY_NODE, BY_CALLER, BY_VERSION, BY_TOOL, BY_ROUTE, BY_DEFAULT };
 
 static struct {
     const char *ns;
@@ -34,15 +35,21 @@ static struct {
     { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },                                            \
     { "FROM", "caller_site", LIST_TEXT, LIST_IF_PRESENT },                                         \
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT }
+#define UNSERVED_COLUMNS                                                                           \
+    { "REFUSED", "refused", LIST_TEXT, LIST_IF_ANY },                                              \
+    { "CHALLENGED", "challenged", LIST_TEXT, LIST_IF_ANY },                                        \
+    { "CANCELLED", "cancelled", LIST_TEXT, LIST_IF_ANY },                                          \
+    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY }
+#define PERIOD_COLUMN { "LAST", "period", LIST_TEXT, LIST_IF_PRESENT }
 /* clang-format on */
 
 static const struct list_column stat_columns[] = {
     KEY_COLUMNS,
     { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
+    PERIOD_COLUMN,
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },
-    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY },
-    { "CANCELLED", "cancelled", LIST_TEXT, LIST_IF_ANY },
+    UNSERVED_COLUMNS,
     { "SUCCESS", "success_rate", LIST_PERCENT },
     { "RPS", "rps", LIST_RATE },
     { "P50", "p50_ms", LIST_MS },
@@ -60,6 +67,7 @@ static const struct list_column stat_columns[] = {
 static const struct list_column token_columns[] = {
     KEY_COLUMNS,
     { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
+    PERIOD_COLUMN,
     { "INPUT TOKENS", "input_tokens", LIST_TOKENS },
     { "OUTPUT TOKENS", "output_tokens", LIST_TOKENS },
     { "COST", "cost", LIST_COST, LIST_IF_ANY },
@@ -73,6 +81,7 @@ static const struct list_column token_columns[] = {
 static const struct list_column tcp_columns[] = {
     KEY_COLUMNS,
     { "DIRECTION", "direction", LIST_TEXT, LIST_IF_PRESENT },
+    PERIOD_COLUMN,
     { "CONNECTIONS", "connections" },
     { "OPEN", "open_connections" },
     { "RECEIVED", "received_bytes", LIST_BYTES },
@@ -83,17 +92,31 @@ static const struct list_column tcp_columns[] = {
 static const struct list_column tool_columns[] = {
     KEY_COLUMNS,
     { "TOOL", "tool" },
+    PERIOD_COLUMN,
     { "CALLS", "requests" },
     { "FAILED", "failed" },
     { "TOOL ERRORS", "tool_errors" },
-    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY },
-    { "CANCELLED", "cancelled", LIST_TEXT, LIST_WIDE },
+    UNSERVED_COLUMNS,
     { "SUCCESS", "success_rate", LIST_PERCENT },
     { "RPS", "rps", LIST_RATE, LIST_WIDE },
     { "P50", "p50_ms", LIST_MS },
     { "P95", "p95_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
     { "CALLERS", "callers", LIST_ITEMS, LIST_WIDE },
+};
+
+static const struct list_column route_columns[] = {
+    KEY_COLUMNS,
+    { "ROUTE", "route" },
+    PERIOD_COLUMN,
+    { "REQUESTS", "requests" },
+    { "FAILED", "failed" },
+    UNSERVED_COLUMNS,
+    { "SUCCESS", "success_rate", LIST_PERCENT },
+    { "RPS", "rps", LIST_RATE, LIST_WIDE },
+    { "P50", "p50_ms", LIST_MS },
+    { "P95", "p95_ms", LIST_MS, LIST_WIDE },
+    { "P99", "p99_ms", LIST_MS },
 };
 
 static const struct list_column edge_columns[] = {
@@ -107,10 +130,10 @@ static const struct list_column edge_columns[] = {
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },
     { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT },
+    PERIOD_COLUMN,
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },
-    { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY },
-    { "CANCELLED", "cancelled", LIST_TEXT, LIST_WIDE },
+    UNSERVED_COLUMNS,
     { "SUCCESS", "success_rate", LIST_PERCENT },
     { "RPS", "rps", LIST_RATE },
     { "P50", "p50_ms", LIST_MS, LIST_WIDE },
@@ -147,33 +170,90 @@ wants_text(const struct ask *a)
 static int
 fetch_period(struct ask *a, const char *view, const char *service, const struct list_period *p)
 {
-    static const char *const words[] = { "service", "node", "caller", "version", "tool" };
+    static const char *const words[] = { "service", "node", "caller", "version", "tool", "route" };
     const char *path = gs_arena_printf(&a->arena, "/api/v1/%s?mesh=%s&by=%s", view,
                                        given.local ? "false" : "true", words[given.by]);
 
     return list_fetch(a, list_period_path(a, path, p), view, service, given.ns);
 }
 
-/* Fetches the rows. If the user gave no period, a table covers the last minute. If that minute had
- * no requests, it covers the last hour, so that a quiet mesh shows something. JSON without a period
- * has the counts since each process started. */
+/* What a row is about. Its subsets, ports and directions are left out, so that the rows which a
+ * reader compares with each other cover the same period. */
+static struct gs_slice
+subject_of(struct gs_arena *arena, const struct tree *row)
+{
+    static const char *const keys[] = { "service", "namespace", "caller", "node",
+                                        "version", "provider",  "tool",   "route" };
+    const char *text = "";
+
+    for (size_t i = 0; i < GS_COUNT(keys); i++)
+        text = gs_arena_printf(arena, "%s%s\n", text, tree_text_or(row, keys[i], ""));
+    return gs_slice_str(text);
+}
+
+static struct tree *
+with_period(struct gs_arena *arena, struct tree *row, const char *period)
+{
+    struct tree_pair *pairs = gs_arena_alloc(arena, (row->count + 1) * sizeof(*pairs));
+    struct tree *text = gs_arena_alloc(arena, sizeof(*text));
+
+    *text = (struct tree){ .kind = TREE_SCALAR, .text = gs_slice_str(period) };
+    row->pairs = memcpy(pairs, row->pairs, row->count * sizeof(*pairs));
+    pairs[row->count++] = (struct tree_pair){ .key = GS_SLICE("period"), .value = text };
+    return row;
+}
+
+/* A table without a period covers the last minute. But an agent may call a service once an hour,
+ * and that must not look as if nobody called it. So whatever has no row in the last minute gets its
+ * rows from the last hour, or else from the last day. They follow the others. */
 static int
-fetch(struct ask *a, const char *view, const char *service)
+fetch_latest(struct ask *a, const char *view, const char *service, struct tree *out)
+{
+    static const char *const periods[] = { "1m", "1h", "24h" };
+    GS_VEC(struct tree *) rows = { NULL };
+    struct tree *minute = NULL;
+    int code = CLI_GO_ON;
+
+    GS_MAP_LOCAL(shown, gs_clock_ns()); /* subject_of() -> the period of its rows */
+    for (const char *const *p = periods; p < periods + GS_COUNT(periods); p++) {
+        if ((code = fetch_period(a, view, service, &(struct list_period){ *p })) != CLI_GO_ON)
+            break;
+        minute = minute ?: a->root;
+        GS_VEC_EACH_POINTER(struct tree, row, tree_list(a->root, view)) {
+            struct gs_slice subject = subject_of(&a->arena, row);
+
+            if (!gs_map_find(&shown, subject))
+                (void)gs_map_put(&shown, subject, (void *)(uintptr_t)p);
+            if (row->kind == TREE_MAP && gs_map_find(&shown, subject) == p)
+                *GS_VEC_PUSH(&rows) = with_period(&a->arena, row, *p);
+        }
+    }
+    *out = (struct tree){ .kind = TREE_SEQ, .count = rows.count };
+    out->items = gs_arena_alloc(&a->arena, (rows.count + 1) * sizeof(*rows.items));
+    for (size_t i = 0; i < rows.count; i++)
+        out->items[i] = rows.items[i];
+    gs_free(rows.items);
+    a->root = code == CLI_GO_ON ? minute : a->root;
+    return code;
+}
+
+/* JSON without a period has the counts since each process started. */
+static int
+fetch(struct ask *a, const char *view, const char *service, struct tree *rows)
 {
     int code;
 
-    if (given.period.since || given.period.until || !wants_text(a))
-        return fetch_period(a, view, service, &given.period);
-    code = fetch_period(a, view, service, &(struct list_period){ "1m" });
-    if (code == CLI_GO_ON && tree_list(a->root, view)->count == 0)
-        code = fetch_period(a, view, service, &(struct list_period){ "1h" });
+    if (!given.period.since && !given.period.until && wants_text(a))
+        return fetch_latest(a, view, service, rows);
+    code = fetch_period(a, view, service, &given.period);
+    *rows = *tree_list(a->root, view);
     return code;
 }
 
 /* ---- what a default table leaves out ---- */
 
 struct counts {
-    double requests, failed, client_errors, cancelled, open, retries;
+    double requests, failed, client_errors, refused, cancelled, open, retries;
 };
 
 /* The counts for one port of a service, as its callers and as its instances have recorded them. */
@@ -215,6 +295,7 @@ add_row(struct sides *s, const struct tree *row)
     c->requests += tree_number(row, "requests") + retries + tree_number(row, "active");
     c->failed += tree_number(row, "failed");
     c->client_errors += tree_number(row, "client_errors");
+    c->refused += tree_number(row, "refused");
     c->cancelled += tree_number(row, "cancelled");
     c->retries += retries;
     c->open += tree_number(row, "open_connections");
@@ -237,6 +318,7 @@ has_other_callers(const struct sides *s)
 {
     const struct counts *in = &s->inbound, *out = &s->outbound;
     double unexplained = excess(in->client_errors, out->client_errors) +
+                         excess(in->refused, out->refused) +
                          excess(in->failed + in->cancelled, out->failed + out->cancelled);
 
     return excess(in->requests, out->requests) > 10 || excess(unexplained, out->retries) > 2 ||
@@ -345,9 +427,40 @@ print_tools(struct ask *a, const struct tree *rows)
         (void)printf(
             "\n\"%s\" stands for tools with an unusual name, and for those beyond a limit:\n"
             "%d for each service, and %d combinations of tool, caller and version.\n",
-            STAT_OTHER, STAT_TOOLS_MAX, STAT_TOOL_CELLS_MAX);
+            STAT_OTHER, STAT_NAMES_MAX, STAT_PARTS_MAX);
         return;
     }
+}
+
+/* The package of a gRPC method is the same in most rows, and would make the table too wide. So
+ * "etcdserverpb.KV/Put" becomes "KV/Put". */
+static void
+drop_packages(struct gs_arena *arena, const struct tree *rows)
+{
+    GS_VEC_EACH_POINTER(struct tree, row, rows) {
+        struct tree *route = tree_find(row, "route");
+        ptrdiff_t slash = route ? gs_slice_rfind(route->text, '/') : -1;
+        struct gs_slice before =
+            slash < 0 ? GS_SLICE("") : gs_slice_head(route->text, (size_t)slash);
+        ptrdiff_t blank = gs_slice_rfind(before, ' '), dot = gs_slice_rfind(before, '.');
+
+        if (dot > blank)
+            route->text =
+                GS_ARENA_SLICE(arena, "%.*s%s", (int)(blank + 1), before.ptr, before.ptr + dot + 1);
+    }
+}
+
+static void
+print_routes(struct ask *a, const struct tree *rows)
+{
+    if (a->format != CLI_WIDE)
+        drop_packages(&a->arena, rows);
+    list_print(route_columns, GS_COUNT(route_columns), rows->items, rows->count, a->format);
+    if (GS_ANY(i, rows->count, tree_is(rows->items[i], "route", STAT_OTHER)))
+        (void)printf("\n\"%s\" stands for the requests whose rule has no name, and for those "
+                     "beyond a limit:\n%d gRPC methods for each service, and %d combinations of "
+                     "route, caller and version.\n",
+                     STAT_OTHER, STAT_NAMES_MAX, STAT_PARTS_MAX);
 }
 
 static void
@@ -379,11 +492,18 @@ print_stat(struct ask *a, struct tree rows)
 /* Prints the period that the figures cover. It may be longer than the user asked for, because the
  * nodes widen it to whole steps of their history. */
 static void
-print_period(struct ask *a)
+print_period(struct ask *a, bool has_quiet)
 {
     double since_s = tree_number(a->root, "since"), until_s = tree_number(a->root, "until");
 
     (void)fflush(stdout);
+    if (has_quiet) {
+        (void)fprintf(stderr,
+                      "\nUntil %s. A row covers the last hour or day if the last minute "
+                      "had no requests.\n",
+                      list_time_text(&a->arena, until_s, LIST_DATE_TIME));
+        return;
+    }
     (void)fprintf(stderr, "\nFrom %s to %s.\n", list_time_text(&a->arena, since_s, LIST_DATE_TIME),
                   list_time_text(&a->arena, until_s, LIST_DATE_TIME));
 }
@@ -392,8 +512,9 @@ static int
 show(struct invocation *in, const char *view)
 {
     struct ask *a = &in->ask;
-    int code = fetch(a, view, in->operands[0]);
-    const struct tree *rows = tree_list(a->root, view);
+    struct tree fetched, *rows = &fetched;
+    int code = fetch(a, view, in->operands[0], rows);
+    bool has_quiet;
 
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
@@ -402,17 +523,22 @@ show(struct invocation *in, const char *view)
         (void)fprintf(stderr, "there were no %s %s\n",
                       given.by == BY_TOOL ? "calls of MCP tools" : "requests",
                       given.period.since || given.period.until ? "in this period"
-                                                               : "in the last hour");
+                                                               : "in the last day");
         return code;
     }
     drop_ports(a, rows);
-    if (strcmp(view, "stat") == 0)
+    has_quiet = strcmp(tree_text_or(rows->items[rows->count - 1], "period", "1m"), "1m") != 0;
+    if (!has_quiet)
+        remove_field(rows, "period");
+    if (given.by == BY_ROUTE)
+        print_routes(a, rows);
+    else if (strcmp(view, "stat") == 0)
         print_stat(a, *rows);
     else if (given.by == BY_TOOL)
         print_tools(a, rows);
     else
         list_print(edge_columns, GS_COUNT(edge_columns), rows->items, rows->count, a->format);
-    print_period(a);
+    print_period(a, has_quiet);
     return code;
 }
 
@@ -429,16 +555,20 @@ static void
 print_busiest(struct ask *a, size_t rows_max)
 {
     const struct tree *rows = tree_list(a->root, "edges");
-    bool by_tool = given.by == BY_TOOL;
+    size_t count;
 
     list_print_missing(a->root);
     if (rows->count == 0)
         return;
     drop_ports(a, rows);
     qsort(rows->items, rows->count, sizeof(*rows->items), compare_rates);
-    list_print(by_tool ? tool_columns : edge_columns,
-               by_tool ? GS_COUNT(tool_columns) : GS_COUNT(edge_columns), rows->items,
-               rows->count < rows_max ? rows->count : rows_max, a->format);
+    count = GS_MIN(rows->count, rows_max);
+    if (given.by == BY_TOOL)
+        list_print(tool_columns, GS_COUNT(tool_columns), rows->items, count, a->format);
+    else if (given.by == BY_ROUTE)
+        list_print(route_columns, GS_COUNT(route_columns), rows->items, count, a->format);
+    else
+        list_print(edge_columns, GS_COUNT(edge_columns), rows->items, count, a->format);
 }
 
 /* Redraws the terminal every second, until a signal or an error ends it. */
@@ -472,8 +602,8 @@ watch(struct invocation *in)
 #define TRAFFIC_OPTIONS                                                                            \
     { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only this namespace" },                        \
     { 0, "by", CLI_VALUE, &given.by, "WHAT",                                                       \
-      "a row for each service, node, caller, version or MCP tool",                                 \
-      CLI_WORDS("service|node|caller|version|tool") },                                             \
+      "a row for each service, node, caller, version, MCP tool or route",                          \
+      CLI_WORDS("service|node|caller|version|tool|route") },                                       \
     { 0, "local", CLI_SWITCH, &given.local, NULL, "only this node" }
 /* clang-format on */
 
@@ -495,14 +625,17 @@ const struct command cmd_stat = {
         "Show the requests to each service in the whole mesh, as its callers saw them. For "
         "example:\n"
         "  gossamer stat web --since 20m --by version\n\n"
-        "The table covers the last minute, or the last hour if that minute had no requests.\n"
+        "A row covers the last minute. For a quiet service, it covers the last hour or day.\n"
         "Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n\n"
         "  SUBSET       for an external service, also the attempts at each of its targets\n"
-        "  CANCELLED    the caller gave up before any response\n"
-        "  SUCCESS      neither failed nor cancelled; at a target, a 429 is no success either,\n"
-        "               and for a tool, no 4xx is\n"
+        "  ROUTE        the name of a routing rule, and the method of a gRPC call\n"
+        "  REFUSED      by a policy, a limit or a budget of the mesh\n"
+        "  CHALLENGED   the mesh asked for a token, which begins a login\n"
+        "  CANCELLED    the caller gave up before it had its answer\n"
+        "  SUCCESS      not failed, refused or cancelled; challenges are left out. At a target,\n"
+        "               a 429 is no success either, and for a tool, no 4xx is\n"
         "  P50, P99     the time to the response headers; for an agent, a tool or a model, to\n"
-        "               its answer; for TCP, the time to connect\n"
+        "               its answer; for TCP, the time to connect; or until the caller gave up\n"
         "  TOTAL P99    the time to the last byte\n"
         "  ~            an estimate of tokens, for responses without a final count\n"
         "  COST         by the Pricing objects, without the models that have no price\n"

@@ -29,7 +29,8 @@ enum history_text {
     HISTORY_MODEL,
     /* A series for an MCP tool has only the tool's counts, whose tally ids begin at TALLY_TOOL. */
     HISTORY_TOOL,
-    HISTORY_SITE, /* of the instance; empty if it is that of this node */
+    HISTORY_SITE,  /* of the instance; empty if it is that of this node */
+    HISTORY_ROUTE, /* like HISTORY_TOOL, with ids from TALLY_ROUTE */
     HISTORY_TEXTS
 };
 

@@ -1,7 +1,7 @@
 /* sampler.c - turns the workers' counters into tallies (sets of counts, see tally.h), and frees
  * unused counters. A worker has a "cell" of counters for each caller and callee, and further
- * counters for each model and tool. The counters only grow. So each of those sets keeps an encoded
- * copy of its last sample, and the next sample reports the difference. */
+ * counters for each model, tool and route. The counters only grow. So each of those sets keeps an
+ * encoded copy of its last sample, and the next sample reports the difference. */
 #include "mesh/history/sampler.h"
 
 #include <stdio.h>
@@ -119,12 +119,17 @@ read_cell(struct reading *r, const struct stat_label *l, struct stat_cell *c)
         r->each(r->arg, &sample);
     }
     sample.key.texts[HISTORY_MODEL] = GS_SLICE("");
-    for (struct stat_tool *t = c->tools; t; t = t->next) {
-        tally_read_tool(&r->now, t);
-        if (r->only_changes)
-            (void)take_change(r, &t->sampled);
-        sample.key.texts[HISTORY_TOOL] = gs_slice_str(t->name);
-        r->each(r->arg, &sample);
+    for (enum stat_part_kind k = 0; k < STAT_PART_KINDS; k++) {
+        struct gs_slice *name = &sample.key.texts[k == STAT_TOOL ? HISTORY_TOOL : HISTORY_ROUTE];
+
+        for (struct stat_part *part = c->parts[k]; part; part = part->next) {
+            tally_read_part(&r->now, k, part);
+            if (r->only_changes)
+                (void)take_change(r, &part->sampled);
+            *name = gs_slice_str(part->name);
+            r->each(r->arg, &sample);
+        }
+        *name = GS_SLICE("");
     }
 }
 

@@ -5,8 +5,12 @@
 
 _Static_assert(TALLY_TOKENS + TOKENS <= TALLY_RETRIES, "ranges of ids");
 _Static_assert(TALLY_RETRIES + RETRY_CAUSES <= TALLY_LATENCY, "ranges of ids");
-_Static_assert(TALLY_TOOL + TALLY_TOTAL <= TALLY_CODES, "ranges of ids");
+_Static_assert(TALLY_HISTOGRAMS_END <= TALLY_MARKS, "ranges of ids");
+_Static_assert(TALLY_TOOL + TALLY_TOTAL <= TALLY_ROUTE, "ranges of ids");
+_Static_assert(TALLY_ROUTE + TALLY_TOTAL <= TALLY_CODES, "ranges of ids");
 _Static_assert(HIST_BUCKETS == 240, "stored histograms have these buckets");
+
+static const unsigned part_ids[] = { [STAT_TOOL] = TALLY_TOOL, [STAT_ROUTE] = TALLY_ROUTE };
 
 static size_t
 position(const struct tally *t, unsigned id)
@@ -57,7 +61,7 @@ static bool
 is_bucket(unsigned id)
 {
     return (id >= TALLY_LATENCY && id < TALLY_HISTOGRAMS_END) ||
-           (id >= TALLY_TOOL + TALLY_LATENCY && id < TALLY_TOOL + TALLY_TOTAL);
+           GS_ANY(k, STAT_PART_KINDS, id - part_ids[k] - TALLY_LATENCY < HIST_BUCKETS);
 }
 
 void
@@ -73,6 +77,20 @@ tally_subtract(struct tally *t, const struct tally *before)
             item.count &= UINT32_MAX;
         if (item.count > 0)
             t->items[kept++] = item;
+    }
+    t->count = kept;
+}
+
+void
+tally_reduce(struct tally *t, const struct tally *less)
+{
+    size_t kept = 0;
+
+    GS_VEC_EACH(const struct tally_item, item, t) {
+        uint64_t count = tally_get(less, item->id);
+
+        if (item->count > count)
+            t->items[kept++] = (struct tally_item){ item->id, item->count - count };
     }
     t->count = kept;
 }
@@ -192,30 +210,35 @@ tally_read_model(struct tally *t, const struct stat_model *m)
 }
 
 void
-tally_read_tool(struct tally *t, const struct stat_tool *tool)
+tally_read_part(struct tally *t, enum stat_part_kind kind, const struct stat_part *part)
 {
     static const unsigned ids[] = { [RESULT_CLIENT_ERROR] = TALLY_CLIENT_ERRORS,
                                     [RESULT_CANCELLED] = TALLY_CANCELLED,
+                                    [RESULT_REFUSED] = TALLY_REFUSED,
+                                    [RESULT_CHALLENGED] = TALLY_CHALLENGED,
                                     [RESULT_FAILURE] = TALLY_FAILED };
+    unsigned first = part_ids[kind];
 
     t->count = 0;
     for (enum request_result r = 0; r < GS_COUNT(ids); r++) {
-        uint64_t count = LOAD(tool->results[r]);
+        uint64_t count = LOAD(part->results[r]);
 
-        tally_put(t, TALLY_TOOL + TALLY_REQUESTS, count);
+        tally_put(t, first + TALLY_REQUESTS, count);
         if (r != RESULT_SUCCESS)
-            tally_put(t, TALLY_TOOL + ids[r], count);
+            tally_put(t, first + ids[r], count);
     }
-    tally_put(t, TALLY_TOOL + TALLY_TOOL_ERRORS, LOAD(tool->errors));
-    put_histogram(t, TALLY_TOOL + TALLY_LATENCY, &tool->time);
+    tally_put(t, first + TALLY_TOOL_ERRORS, LOAD(part->errors));
+    put_histogram(t, first + TALLY_LATENCY, &part->time);
 }
 
 void
-tally_extract_tool(struct tally *t, const struct tally *from)
+tally_extract_part(struct tally *t, enum stat_part_kind kind, const struct tally *from)
 {
+    unsigned first = part_ids[kind];
+
     t->count = 0;
-    for (size_t i = position(from, TALLY_TOOL); i < position(from, TALLY_TOOL + TALLY_TOTAL); i++)
-        tally_put(t, (unsigned)from->items[i].id - TALLY_TOOL, from->items[i].count);
+    for (size_t i = position(from, first); i < position(from, first + TALLY_TOTAL); i++)
+        tally_put(t, (unsigned)from->items[i].id - first, from->items[i].count);
 }
 
 /* ---- bytes ---- */

@@ -36,6 +36,7 @@ enum tally_id {
      * than TALLY_TOTAL. The same calls are also counted for the tool's service, under the usual
      * ids. Because the ids differ, adding the two tallies never counts a call twice. */
     TALLY_TOOL = 1280,
+    TALLY_ROUTE = 1600, /* the same for the calls of one route */
     TALLY_CODES = 2048, /* add an HTTP status to get the id that counts it */
     /* The ids from here on count the values of enum reason; see tally_id_of(). */
     TALLY_REASONS = 4096,
@@ -63,13 +64,15 @@ void tally_histogram(const struct tally *t, unsigned first_id, struct gs_hist_su
 unsigned tally_id_of(enum reason r);
 
 /* Each of these replaces the content of t with the totals of a worker's counters: those of one cell
- * (one caller and callee), of one model, or of one MCP tool. */
+ * (one caller and callee), of one model, or of one MCP tool or route. */
 void tally_read_cell(struct tally *t, const struct stat_cell *c);
 void tally_read_model(struct tally *t, const struct stat_model *m);
-void tally_read_tool(struct tally *t, const struct stat_tool *tool);
-/* Replaces t with the counts of tool calls in `from`, moved from TALLY_TOOL + id to the plain id.
- * So they can be read like the counts of requests. */
-void tally_extract_tool(struct tally *t, const struct tally *from);
+void tally_read_part(struct tally *t, enum stat_part_kind kind, const struct stat_part *part);
+/* Replaces t with the counts of tools or routes in `from`, moved from TALLY_TOOL + id or
+ * TALLY_ROUTE + id to the plain id. So they can be read like the counts of requests. */
+void tally_extract_part(struct tally *t, enum stat_part_kind kind, const struct tally *from);
+/* Subtracts `less` from t, and leaves out the counts that would be 0 or negative. */
+void tally_reduce(struct tally *t, const struct tally *less);
 /* Adds these counts of t to the cell: the counters of counts.def, the statuses, the reasons, the
  * retries, and the bytes and durations of TCP connections. */
 void tally_write_cell(const struct tally *t, struct stat_cell *c);

@@ -24,6 +24,7 @@ enum key {
     PROVIDER,
     MODEL,
     TOOL,
+    ROUTE,
     DIRECTION,
     CALLER,
     CALLER_SITE,
@@ -44,6 +45,7 @@ static const struct {
     { "provider", TRAFFIC_BY_PROVIDER },
     { "model", TRAFFIC_BY_MODEL },
     { "tool", TRAFFIC_BY_TOOL },
+    { "route", TRAFFIC_BY_ROUTE },
     { "direction", 0 },
     { "caller", TRAFFIC_BY_CALLER },
     { "caller_site", TRAFFIC_BY_CALLER_SITE },
@@ -83,10 +85,11 @@ enum count {
     COST_SQUARES,
     RECENT,
     RECENT_CLIENT_ERRORS,
-    RECENT_FAILED, /* includes cancelled requests */
+    RECENT_CHALLENGED,
+    RECENT_FAILED, /* includes cancelled and refused requests */
     CLOSED,        /* the number of closed TCP connections */
     CLOSED_MS,
-    MILLI_RPS,
+    MICRO_RPS,
     /* The number of requests and open connections (REQUESTS + OPEN), or 0 if any traffic was in
      * plaintext. */
     SECURED,
@@ -133,10 +136,11 @@ static const struct {
     { "cost_squares", TALLY_SQUARES + SQUARE_COST, AS_SAMPLES },
     { "recent", DERIVED, 0 },
     { "recent_client_errors", DERIVED, 0 },
+    { "recent_challenged", DERIVED, 0 },
     { "recent_failed", DERIVED, 0 },
     { "closed", TALLY_CLOSED, 0 },
     { "closed_ms", TALLY_CLOSED_MS, 0 },
-    { "milli_rps", DERIVED, 0 },
+    { "micro_rps", DERIVED, 0 },
     { "secured_requests", DERIVED, 0 },
     { "plaintext", DERIVED, 0 },
 };
@@ -177,6 +181,9 @@ struct row {
     struct tally own;
     double own_rps;
     struct tally recent; /* the source of rates and quantiles; includes other nodes' histograms */
+    /* Only in the row for the calls that have no route: the counts of all routes, which settle()
+     * subtracts from `own` and from `recent`. */
+    struct tally routed, recent_routed;
     uint64_t counts[COUNTS];
     GS_VEC(struct named_count) lists[LISTS]; /* Each list is sorted by name. */
 };
@@ -206,6 +213,8 @@ traffic_free(struct traffic *t)
             gs_free(t->rows.items[i]->lists[k].items);
         gs_free(t->rows.items[i]->own.items);
         gs_free(t->rows.items[i]->recent.items);
+        gs_free(t->rows.items[i]->routed.items);
+        gs_free(t->rows.items[i]->recent_routed.items);
     }
     gs_free(t->rows.items);
     gs_arena_fini(&t->arena);
@@ -220,6 +229,13 @@ has_key(const struct traffic *t, enum key k)
     if (k == SERVICE || k == NAMESPACE)
         return !(t->options & TRAFFIC_ALL_SERVICES);
     return (t->options & keys[k].option) == keys[k].option;
+}
+
+/* Tools and routes have only some of the counts of a service. */
+static bool
+is_for_parts(const struct traffic *t)
+{
+    return has_key(t, TOOL) || has_key(t, ROUTE);
 }
 
 static int
@@ -301,6 +317,7 @@ key_of(const struct traffic_input *in)
           [PROVIDER] = texts[HISTORY_PROVIDER],
           [MODEL] = texts[HISTORY_MODEL],
           [TOOL] = texts[HISTORY_TOOL].len > 0 ? texts[HISTORY_TOOL] : GS_SLICE(STAT_OTHER),
+          [ROUTE] = texts[HISTORY_ROUTE].len > 0 ? texts[HISTORY_ROUTE] : GS_SLICE(STAT_OTHER),
           [DIRECTION] = gs_slice_str(stat_direction_text(k->direction)),
           [CALLER] = texts[HISTORY_CALLER],
           [CALLER_VERSION] = texts[HISTORY_CALLER_VERSION],
@@ -309,6 +326,12 @@ key_of(const struct traffic_input *in)
         k->port,
         in->time_s,
     };
+}
+
+static double
+rate_of(const struct traffic_input *in, const struct tally *t)
+{
+    return in->seconds > 0 ? (double)tally_get(t, TALLY_REQUESTS) / in->seconds : 0;
 }
 
 static void
@@ -322,29 +345,53 @@ add_sample(struct traffic *t, const struct traffic_input *in, const struct sampl
     r->counts[OPEN] += s->open;
     if (in->parts & TRAFFIC_RATES) {
         tally_add(&r->recent, s->tally);
-        r->own_rps += in->seconds > 0 ? (double)requests / in->seconds : 0;
+        r->own_rps += rate_of(in, s->tally);
     }
     if (!(in->parts & TRAFFIC_COUNTS))
         return;
     tally_add(&r->own, s->tally);
+    if (has_key(t, ROUTE))
+        return;
     count_name(t, r, CALLERS, s->key.texts[HISTORY_CALLER], requests);
     count_name(t, r, MODELS, s->key.texts[HISTORY_MODEL],
                tally_get(s->tally, TALLY_TOKENS + TOKENS_INPUT) +
                    tally_get(s->tally, TALLY_TOKENS + TOKENS_OUTPUT));
 }
 
+/* Workers count every call for its service, and again for its route if it has one. So the calls
+ * without a route cost nothing more: they are what remains after the routes have been
+ * subtracted. */
+static void
+subtract_route(struct traffic *t, const struct traffic_input *in, const struct tally *calls)
+{
+    struct row_key key = key_of(in);
+    struct row *rest;
+
+    key.texts[ROUTE] = GS_SLICE(STAT_OTHER);
+    rest = row_of(t, key, false);
+    if (in->parts & TRAFFIC_RATES) {
+        tally_add(&rest->recent_routed, calls);
+        rest->own_rps -= rate_of(in, calls);
+    }
+    if (in->parts & TRAFFIC_COUNTS)
+        tally_add(&rest->routed, calls);
+}
+
 void
 traffic_add(struct traffic *t, const struct traffic_input *in)
 {
     struct tally calls = { NULL };
+    bool is_route = has_key(t, ROUTE) && in->sample->key.texts[HISTORY_ROUTE].len > 0;
 
-    if (!has_key(t, TOOL)) {
+    if (!has_key(t, TOOL) && !is_route) {
         add_sample(t, in, in->sample);
         return;
     }
-    tally_extract_tool(&calls, in->sample->tally);
+    tally_extract_part(&calls, has_key(t, TOOL) ? STAT_TOOL : STAT_ROUTE, in->sample->tally);
     if (calls.count > 0)
         add_sample(t, in, &(struct sample){ in->sample->key, &calls });
+    if (calls.count > 0 && is_route)
+        subtract_route(t, in, &calls);
     gs_free(calls.items);
 }
 
@@ -391,12 +438,14 @@ settle_counts(struct row *r)
         r->counts[k] += counts[k].id == DERIVED ? 0 : tally_get(&r->own, (unsigned)counts[k].id);
     r->counts[RECENT] = tally_get(&r->recent, TALLY_REQUESTS);
     r->counts[RECENT_CLIENT_ERRORS] = tally_get(&r->recent, TALLY_CLIENT_ERRORS);
-    r->counts[RECENT_FAILED] =
-        tally_get(&r->recent, TALLY_FAILED) + tally_get(&r->recent, TALLY_CANCELLED);
+    r->counts[RECENT_CHALLENGED] = tally_get(&r->recent, TALLY_CHALLENGED);
+    r->counts[RECENT_FAILED] = tally_get(&r->recent, TALLY_FAILED) +
+                               tally_get(&r->recent, TALLY_CANCELLED) +
+                               tally_get(&r->recent, TALLY_REFUSED);
     /* For a target of an `external` service, a 429 counts as a failure too. */
     if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("target")))
         r->counts[RECENT_FAILED] += tally_get(&r->recent, TALLY_CODES + 429);
-    r->counts[MILLI_RPS] = (uint64_t)(r->own_rps * 1000 + 0.5);
+    r->counts[MICRO_RPS] = r->own_rps > 0 ? (uint64_t)(r->own_rps * 1e6 + 0.5) : 0;
     is_recent = r->counts[RECENT] > 0 && r->counts[OPEN] == 0;
     r->counts[PLAINTEXT] = tally_get(is_recent ? &r->recent : &r->own, TALLY_PLAINTEXT);
     if (r->counts[PLAINTEXT] == 0)
@@ -416,8 +465,13 @@ settle(struct traffic *t)
     for (enum reason k = 0; k < REASON_COUNT; k++)
         reason_ids[k] = (uint16_t)tally_id_of(k);
     for (size_t i = 0; i < t->rows.count; i++) {
-        settle_names(t, t->rows.items[i], reason_ids);
-        settle_counts(t->rows.items[i]);
+        struct row *r = t->rows.items[i];
+
+        tally_reduce(&r->own, &r->routed);
+        tally_reduce(&r->recent, &r->recent_routed);
+        if (!has_key(t, ROUTE))
+            settle_names(t, r, reason_ids);
+        settle_counts(r);
     }
 }
 
@@ -501,7 +555,9 @@ write_quantiles(const struct traffic *t, const struct row *r, struct json_out *j
         struct gs_hist_sum h = { .count = 0 };
 
         tally_histogram(&r->recent, times[k].id, &h);
-        if (h.count == 0 && (times[k].id == TALLY_FIRST_TOKEN || has_key(t, TOOL)))
+        if (times[k].id != TALLY_LATENCY && is_for_parts(t))
+            continue;
+        if (h.count == 0 && (times[k].id == TALLY_FIRST_TOKEN || is_for_parts(t)))
             continue;
         for (size_t i = 0; i < GS_COUNT(percents); i++) {
             (void)snprintf(name, sizeof(name), "%sp%u_ms", times[k].prefix, percents[i]);
@@ -510,33 +566,49 @@ write_quantiles(const struct traffic *t, const struct row *r, struct json_out *j
     }
 }
 
-static void
-write_rates(const struct traffic *t, const struct row *r, struct json_out *j)
+/* The challenge with which a login begins is left out, because the client then repeats its request.
+ * But a caller that has got nothing else has had no success. */
+static double
+success_rate(const struct traffic *t, const struct row *r)
 {
     /* Without recent requests, the success rate comes from the totals. Otherwise a service that
      * gets no more requests after an outage would show 100 % success. */
     bool is_idle = r->counts[RECENT] == 0;
-    double all = (double)r->counts[is_idle ? REQUESTS : RECENT];
-    uint64_t bad = is_idle ? r->counts[FAILED] + r->counts[CANCELLED] : r->counts[RECENT_FAILED];
-    char rate[32];
+    double requests = (double)r->counts[is_idle ? REQUESTS : RECENT];
+    double all = requests - (double)r->counts[is_idle ? CHALLENGED : RECENT_CHALLENGED];
+    double bad = is_idle ? (double)r->counts[FAILED] + (double)r->counts[CANCELLED] +
+                               (double)r->counts[REFUSED]
+                         : (double)r->counts[RECENT_FAILED];
 
-    /* A call of a tool that was denied, or got another 4xx, has had no result. */
-    if (has_key(t, TOOL))
-        bad += r->counts[is_idle ? CLIENT_ERRORS : RECENT_CLIENT_ERRORS];
-    json_kdouble(j, "rps", (double)r->counts[MILLI_RPS] / 1000);
-    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")) && !has_key(t, TOOL))
+    if (has_key(t, TOOL)) /* a call of a tool that got a 4xx has had no result */
+        bad += (double)r->counts[is_idle ? CLIENT_ERRORS : RECENT_CLIENT_ERRORS];
+    return all > bad ? 1 - bad / all : requests == 0;
+}
+
+/* json_double() keeps three decimals. It would show one failure in 2,001 requests as none, and one
+ * request in an hour as no traffic. */
+static void
+write_fraction(struct json_out *j, const char *key, double value)
+{
+    char text[32];
+
+    (void)snprintf(text, sizeof(text), value < 0.001 && value > 0 ? "%.6f" : "%.6g", value);
+    json_key(j, key);
+    json_raw(j, gs_slice_str(text));
+}
+
+static void
+write_rates(const struct traffic *t, const struct row *r, struct json_out *j)
+{
+    write_fraction(j, "rps", (double)r->counts[MICRO_RPS] / 1e6);
+    if (gs_slice_eq(r->key.texts[DIRECTION], GS_SLICE("outbound")) && !is_for_parts(t))
         json_kbool(j, "secured",
                    r->counts[PLAINTEXT] == 0 &&
                        r->counts[SECURED] == r->counts[REQUESTS] + r->counts[OPEN]);
     if (r->counts[CLOSED] > 0)
         json_kdouble(j, "connection_mean_ms",
                      (double)r->counts[CLOSED_MS] / (double)r->counts[CLOSED]);
-    (void)snprintf(rate, sizeof(rate), "%.6g",
-                   all > (double)bad ? 1 - (double)bad / all : all == 0);
-    json_key(j, "success_rate");
-    /* We format the rate ourselves, because json_double() keeps three decimals. It would show one
-     * failure in 2,001 requests as none. */
-    json_raw(j, gs_slice_str(rate));
+    write_fraction(j, "success_rate", success_rate(t, r));
     write_quantiles(t, r, j);
 }
 
@@ -548,7 +620,9 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
                      (t->options & TRAFFIC_SAMPLES ? AS_SAMPLES : 0) |
                      (r->counts[CONNECTIONS] + r->counts[OPEN] > 0 ? FOR_TCP : 0);
 
-    if (has_key(t, TOOL))
+    if (has_key(t, ROUTE) && r->counts[REQUESTS] + r->counts[RECENT] == 0)
+        return; /* all calls of the service had a route */
+    if (is_for_parts(t))
         shown = FOR_TOOL;
     json_obj(j);
     if (t->options & TRAFFIC_BY_TIME)
@@ -561,6 +635,8 @@ write_row(const struct traffic *t, const struct row *r, struct json_out *j)
         json_ku64(j, "port", r->key.port);
     for (unsigned k = 0; k < COUNTS; k++) {
         if (for_node ? r->counts[k] == 0 : (counts[k].shown & shown) == 0)
+            continue;
+        if (k == TOOL_ERRORS && has_key(t, ROUTE))
             continue;
         if (is_money(k) && !for_node)
             prices_put_json(j, counts[k].name, r->counts[k]);

@@ -21,7 +21,9 @@ enum traffic_option {
     TRAFFIC_BY_MODEL = 1 << 6,
     TRAFFIC_BY_TIME = 1 << 7,
     TRAFFIC_ALL_SERVICES = 1 << 8, /* one row for all services and ports */
-    TRAFFIC_DETAILED = 1 << 10,    /* with bytes, first attempts and reasons */
+    /* A row for each named rule and gRPC method, and one named STAT_OTHER for all other calls. */
+    TRAFFIC_BY_ROUTE = 1 << 9,
+    TRAFFIC_DETAILED = 1 << 10, /* with bytes, first attempts and reasons */
     /* The rows are for another node, so they get all that traffic_merge() needs there. */
     TRAFFIC_FOR_NODE = 1 << 11,
     /* For `gossamer compare`: also divides rows by the instance's version label, and adds

@@ -678,6 +678,14 @@ authn_fault_label(enum jwt_fault f)
     return faults[f].label;
 }
 
+enum reason
+authn_reason(const struct authn_result *r)
+{
+    if (r->fault == JWT_AUDIENCE)
+        return REASON_DENIED;
+    return r->fault == JWT_MISSING ? REASON_NO_TOKEN : REASON_BAD_TOKEN;
+}
+
 const char *
 authn_describe(const struct authn_result *r, char out[AUTHZ_TEXT])
 {

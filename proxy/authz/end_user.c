@@ -31,7 +31,6 @@ end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *or
                  out);
     counter_add(&w->counters.jwt_verifications, out->verifications);
     u->miss = out->miss;
-    u->lacks_token = out->fault == JWT_MISSING;
     u->offers_login = authn_requires_token(g);
     if (out->fault != JWT_VALID)
         return;

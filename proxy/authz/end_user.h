@@ -18,7 +18,6 @@ struct end_user { /* in the arena of the exchange */
     /* The policy has changed while the request is in flight, and the new policy cannot be applied
      * to the request until the keys of a token's issuer have arrived. */
     bool is_undecided;
-    bool lacks_token; /* the last verification failed because a token was missing */
     /* A rule requires a token, so WWW-Authenticate has the URL of the login metadata (login.h). */
     bool offers_login;
     /* The scopes with which the denied request would be allowed, or NULL if no scope would help. */

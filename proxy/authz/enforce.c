@@ -244,8 +244,7 @@ reads_tokens(const struct authz_guard *g, const struct authz_source *from)
 }
 
 /* Refuses a request for its token. The refusal is counted under its cause, such as "expired",
- * instead of a rule. The status is 401, except that a genuine token for another audience gets 403,
- * as in Istio. */
+ * instead of a rule. */
 static void
 refuse_token(struct exchange *x, const struct endpoint *e, const struct authn_result *r)
 {
@@ -256,7 +255,7 @@ refuse_token(struct exchange *x, const struct endpoint *e, const struct authn_re
                        gs_hash(e->service.ptr, e->service.len, r->fault));
     counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_TOKEN_REFUSED, &cause }, NULL);
     log_verdict(x, AUTHZ_TOKEN_REFUSED, authn_describe(r, why));
-    exchange_cut(x, r->fault == JWT_AUDIENCE ? REASON_DENIED : REASON_BAD_TOKEN, why);
+    exchange_cut(x, authn_reason(r), why);
 }
 
 static struct step_result

@@ -87,12 +87,12 @@ void
 login_challenge(struct exchange *x, enum reason r, struct head *response)
 {
     const struct end_user *u = x->user;
-    const char *text = u->lacks_token ? CHALLENGE : CHALLENGE ", error=\"invalid_token\"";
+    const char *text = r == REASON_NO_TOKEN ? CHALLENGE : CHALLENGE ", error=\"invalid_token\"";
 
     if (u->scopes)
         text = gs_arena_printf(&x->arena, CHALLENGE ", error=\"insufficient_scope\", scope=\"%s\"",
                                u->scopes);
-    else if (r != REASON_BAD_TOKEN)
+    else if (r != REASON_BAD_TOKEN && r != REASON_NO_TOKEN)
         return;
     response->fields[response->count++] =
         (struct field){ GS_SLICE("www-authenticate"), u->offers_login

@@ -812,6 +812,13 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         x->head.is_grpc && h->status == 200 ? grpc_call_read_status(x, h) : REASON_NONE;
     unsigned status = grpc != REASON_NONE ? reason_grpc_equivalent(grpc) : h->status;
 
+    if ((h->status == 401 || h->status == 403) && x->attempt.mesh &&
+        head_find(h, GS_SLICE("gossamer-outcome"))) {
+        details_from_node(x, h);
+        x->result.is_refused_by_node = true;
+        result_refused(x);
+        return false;
+    }
     if (x->attempt.errors && status >= 400)
         x->attempt.caller_erred = preview_blames_caller(x->attempt.errors);
     /* Ollama responds with 500 to the pull of a mistyped name, and has many texts for that. */
@@ -846,11 +853,6 @@ attempt_judge_status(struct exchange *x, const struct head *h)
             return true;
     }
     x->result.reason = grpc;
-    if ((h->status == 401 || h->status == 403) && x->attempt.mesh &&
-        head_find(h, GS_SLICE("gossamer-outcome"))) {
-        details_from_node(x, h);
-        x->result.is_refused_by_node = true;
-    }
     return false;
 }
 

@@ -98,6 +98,8 @@ exchange_release_root(struct exchange *x)
 {
     if (!x->root)
         return;
+    if (x->route.rule && x->route.rule->name.len > 0)
+        x->rule_name = gs_arena_strdup(&x->arena, x->route.rule->name);
     snapshot_unpin(x->root, x->worker->index);
     if (x->first_root)
         snapshot_unpin(x->first_root, x->worker->index);
@@ -707,6 +709,8 @@ response_reset(struct side *to, enum reason why)
         attempt_lacked_memory(x);
     } else if (why == REASON_OWN_FAULT || why == REASON_MEMORY) {
         exchange_cut(x, why, NULL);
+    } else if (why == REASON_DENIED) {
+        exchange_cut(x, why, "denied: a policy on the instance's node has ended it");
     } else if (x->request_ended && (x->tunnel ? x->result.sent > 0 : x->result.status == 101)) {
         /* The client has already sent its FIN, and servers often reply to that with a reset. */
         exchange_cut(x, REASON_CLIENT_LEFT, NULL);

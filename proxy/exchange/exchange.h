@@ -191,7 +191,8 @@ struct exchange {
     struct head head;
     const char *caller;         /* the caller's name */
     const char *caller_version; /* NULL: unknown */
-    struct snapshot *root;      /* the pinned snapshot; NULL once no retry is possible */
+    const char *rule_name; /* a copy, made when `root` is released; NULL if the rule has no name */
+    struct snapshot *root; /* the pinned snapshot; NULL once no retry is possible */
     /* If a retry or a wait has replaced `root` with a newer snapshot, this pins the one that has
      * routed the request. route.rule and route.from point into that one. Otherwise it is NULL. */
     struct snapshot *first_root;
@@ -470,6 +471,7 @@ void result_begin(struct exchange *x);  /* call it when the attempt's endpoint i
 /* Records the endpoint's final response headers. `hidden` is a failure that the status alone does
  * not show, such as a refused key or an account without credit, or else REASON_NONE. */
 void result_response(struct exchange *x, unsigned status, enum reason hidden);
+void result_refused(struct exchange *x); /* instead, if a policy on the endpoint's node responds */
 void result_failure(struct exchange *x, enum reason r); /* no response, or an invalid one */
 /* Call it when a reused connection has closed before the response. Returns true if the connection
  * was probably just stale, and false if this counts as a failure of the endpoint. */

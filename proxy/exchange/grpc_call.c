@@ -106,6 +106,9 @@ grpc_call_on_trailers(struct exchange *x, const struct head *t)
      * failure, whichever grpc-status the node has derived from the reset. */
     if (outcome && mux_outcome_parse(outcome->value) == OUTCOME_UNKNOWN)
         x->result.reason = REASON_UPSTREAM_CUT;
+    else if (outcome && (x->result.reason == REASON_GRPC_PERMISSION_DENIED ||
+                         x->result.reason == REASON_GRPC_UNAUTHENTICATED))
+        x->result.reason = REASON_DENIED; /* a policy on that node has ended the call */
     return true;
 }
 

@@ -27,6 +27,7 @@
 #include "proxy/exchange/tunnel.h"
 #include "proxy/inference/placement.h"
 #include "proxy/pods/pod_path.h"
+#include "proxy/telemetry/breakdown.h"
 #include "proxy/upstream/latency.h"
 
 /* How long shows_success() remembers a failed task. That is longer than any ejection. */
@@ -34,6 +35,7 @@
 /* If a caller keeps an endpoint waiting this long, the endpoint may give up on the request, so a
  * failure may be the caller's fault. */
 #define SLOW_CALLER_MS 1000
+#define GAVE_UP_MS 1000 /* a caller that leaves a stream after this much silence has given up */
 
 /* The endpoint that a result applies to. The pointers are valid until the end of the event. */
 struct subject {
@@ -468,12 +470,44 @@ result_ignore(struct exchange *x)
     x->result.is_expected = true;
 }
 
+/* Has a caller that leaves a stream given up? SDKs also close a stream as soon as they have its
+ * answer, but then they do so right after an event. */
+static bool
+has_given_up(const struct exchange *x)
+{
+    return x->result.sent == 0 || (x->llm && llm_is_unfinished(x)) ||
+           x->worker->loop->now_ms - x->time.moved_ms >= GAVE_UP_MS;
+}
+
+/* The status by which a request is counted. A stream gets its 200 long before its answer, so a
+ * caller that gives up in between is counted as if it had no response. */
+static unsigned
+counted_status(const struct exchange *x, enum reason r)
+{
+    if (r == REASON_CLIENT_LEFT && x->result.is_event_stream && has_given_up(x))
+        return 0;
+    return agents_status(x, r);
+}
+
+/* The reason by which a request is counted. If the instance's node has refused the request, this
+ * node has only passed its response on. */
+static enum reason
+counted_reason(const struct exchange *x)
+{
+    bool is_from_node = x->result.details && x->result.reason == REASON_NONE;
+
+    return is_from_node ? x->attempt.node_reason : x->result.reason;
+}
+
 void
 result_count(struct exchange *x)
 {
     struct worker *w = x->worker;
-    uint64_t until = x->time.answered_ns ?: w->loop->now_ns;
-    enum reason r = x->result.reason;
+    uint64_t total_us = (w->loop->now_ns - x->time.started_ns) / 1000;
+    enum reason r = counted_reason(x);
+    unsigned status = counted_status(x, r);
+    uint64_t latency_us =
+        x->time.answered_ns ? (x->time.answered_ns - x->time.started_ns) / 1000 : total_us;
     enum request_result result;
 
     if (!x->cell)
@@ -482,18 +516,14 @@ result_count(struct exchange *x)
         counter_add(&w->counters.refused[x->result.reason], x->result.reason != REASON_NONE);
         return;
     }
-    result =
-        stat_cell_response(x->cell, agents_status(x, r), r, (until - x->time.started_ns) / 1000,
-                           (w->loop->now_ns - x->time.started_ns) / 1000);
+    result = stat_cell_response(x->cell, status, r, latency_us, total_us);
+    if ((x->call || x->rule_name || x->head.is_grpc) && !x->route.inbound)
+        breakdown_count(x, result, status > 0 ? latency_us : total_us);
     count_first_attempt(x, result == RESULT_FAILURE);
     if (x->result.score != NO_SCORE)
         count_score(x->cell, x->result.score);
     if (x->retries.used_up) /* this is counted in addition to x->result.reason */
         stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
-    if (x->result.details && r == REASON_NONE) { /* another node made the response */
-        r = x->attempt.node_reason;
-        stat_add(&x->cell->reasons[r], 1);
-    }
     count_http(x->cell, x, r, x->retries.used_up);
     stat_active(x->cell, -1);
     stat_table_use(w->stats, x->stat, -1);
@@ -502,10 +532,9 @@ result_count(struct exchange *x)
 static bool
 is_unrelated_to_version(enum reason r)
 {
-    return r == REASON_LIMIT || r == REASON_MEMORY || r == REASON_DRAINING || r == REASON_MOVED ||
+    return reason_is_refusal(r) || r == REASON_DRAINING || r == REASON_MOVED ||
            r == REASON_PEER_REFUSED || r == REASON_MISDIRECTED || r == REASON_DETECTED ||
-           r == REASON_OWN_FAULT || r == REASON_TASK_UNKNOWN || r == REASON_NO_SLOT ||
-           r == REASON_SLOT_TAKEN || r == REASON_SLOT_TIMEOUT;
+           r == REASON_OWN_FAULT || r == REASON_TASK_UNKNOWN;
 }
 
 static bool
@@ -638,6 +667,22 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         x->attempt.undecided = at;
 }
 
+/* The instance has not seen the request, so this is neither a fault nor a success. Only its score
+ * falls, because the policy of another instance may admit the caller. */
+void
+result_refused(struct exchange *x)
+{
+    const struct endpoint *e = x->attempt.endpoint;
+
+    if (x->canary) {
+        canary_on_response(x, 0, 0);
+        canary_ignore(x);
+    }
+    balance_observe_error(x->worker, e, latency_ns(x));
+    if (exchange_is_balanced(x))
+        balance_count(x->worker, worker_endpoint(x->worker, e), BALANCE_CLIENT_ERROR);
+}
+
 /* Records the gRPC error that the response's trailers report. Returns true if it is a fault of the
  * endpoint, or would be one if the caller's deadline had not passed. */
 static bool
@@ -694,7 +739,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
     bool is_broken = r == REASON_UPSTREAM_CUT || r == REASON_RESPONSE_TIMEOUT;
     unsigned grpc = r != REASON_NONE ? reason_grpc_equivalent(r) : 0;
 
-    if (r == REASON_DEADLINE || (grpc > 0 && decide_by_trailers(x, at, grpc)))
+    if (r == REASON_DEADLINE || result == RESULT_REFUSED || result == RESULT_CHALLENGED ||
+        (grpc > 0 && decide_by_trailers(x, at, grpc)))
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
         if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
@@ -745,7 +791,7 @@ result_end(struct exchange *x, enum reason r)
         return;
     r = agents_reason(x, r);
     count_http(a->cell, x, r, false);
-    (void)stat_cell_response(a->cell, agents_status(x, r), r,
+    (void)stat_cell_response(a->cell, counted_status(x, r), r,
                              ((x->time.answered_ns ?: now_ns) - a->started_ns) / 1000,
                              (now_ns - a->started_ns) / 1000);
     stat_active(a->cell, -1);

@@ -104,8 +104,7 @@ server_close(struct server_conn *c, enum reason why, bool abort)
     gs_defer_cancel(&c->next);
     if (c->switched) /* a server may send an error message just before its reset */
         stream_flush(c->conn.stream);
-    if (server_resets_at_once(why))
-        stream_end_on_exit(c->conn.stream, STREAM_EOF);
+    server_prepare_reset(c->conn.stream, why);
     if (abort)
         stream_abort(c->conn.stream);
     else

@@ -61,15 +61,16 @@ struct server_conn {
     struct h1 codec;
 };
 
-/* When a client's connection is reset for this reason, should its queued output be dropped? Usually
- * that output is sent before the reset. But a client that policy forbids must get no more bytes.
- * And a connection that is closed to make room for new ones (REASON_LIMIT) must free its descriptor
- * now. */
-static inline bool
-server_resets_at_once(enum reason why)
+/* Call this before a client's connection is reset. Usually its queued output is sent before the
+ * reset. But a client that policy forbids must get no more bytes. And a connection that is closed
+ * to make room for new ones (REASON_LIMIT) must free its descriptor now. */
+static inline void
+server_prepare_reset(struct stream *s, enum reason why)
 {
-    return why == REASON_DENIED || why == REASON_PLAINTEXT || why == REASON_BAD_TOKEN ||
-           why == REASON_LIMIT;
+    s->forbidden = why == REASON_DENIED || why == REASON_PLAINTEXT || why == REASON_BAD_TOKEN ||
+                   why == REASON_NO_TOKEN;
+    if (s->forbidden || why == REASON_LIMIT)
+        stream_end_on_exit(s, STREAM_EOF);
 }
 
 /* server.c */

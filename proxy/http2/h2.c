@@ -298,6 +298,8 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             hs->reset_code = (uint8_t)(1 + (frame->rst_stream.error_code < UINT8_MAX
                                                 ? frame->rst_stream.error_code
                                                 : NGHTTP2_INTERNAL_ERROR));
+        if (hs && hs->reset_code == 1 + H2_CODE_INADEQUATE_SECURITY)
+            hs->base.forbidden = true;
         break;
     case NGHTTP2_PING:
         on_ping(m, &frame->ping);

@@ -238,6 +238,7 @@ bool h2_wire_has_window(const struct h2_stream *hs);
 #define H2_CODE_INTERNAL 0x2
 #define H2_CODE_CANCEL 0x8
 #define H2_CODE_ENHANCE_YOUR_CALM 0xb
+#define H2_CODE_INADEQUATE_SECURITY 0xc /* stands for stream.forbidden */
 
 /* ---- h2_stream.c ---- */
 

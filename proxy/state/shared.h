@@ -100,9 +100,9 @@ struct proxy {
     /* What this node has learned about each service from its replies (enum call_trait), by service
      * id. SERVICES_MAX entries; see agents/calls/call.c. */
     _Atomic uint32_t *traits;
-    /* Hashes of the names of the MCP tools that were called; NULL until the first tool call. See
-     * agents/calls/tools.c. */
-    struct mcp_names *_Atomic mcp_names;
+    /* Hashes of the names of the MCP tools, and of the gRPC methods, that were called. Each is NULL
+     * until the first such call. See telemetry/breakdown.c. */
+    struct counted_names *_Atomic counted_names[STAT_PART_KINDS];
     struct relayed relayed;
     pthread_mutex_t spent_lock;
     struct totals spent;        /* what was spent on models since the last proxy_take_spent() */

@@ -123,8 +123,7 @@ reset(struct tcp_conn *c, enum reason why)
         return;
     stop(c, why);
     stream_flush(c->conn.stream);
-    if (server_resets_at_once(why))
-        stream_end_on_exit(c->conn.stream, STREAM_EOF);
+    server_prepare_reset(c->conn.stream, why);
     stream_abort(c->conn.stream);
 }
 

@@ -12,7 +12,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
 
-#include "proxy/agents/calls/tools.h"
+#include "proxy/agents/calls/call.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
@@ -189,7 +189,8 @@ keep(struct access_log *l, const struct access_entry *e, struct gs_slice json)
     k->kind = e->spent_ns ? slow_kind(e->caller, e->stat) : kind_of(e);
     k->stat = e->stat;
     k->silent_to = e->silent_to ? e->silent_to->id : NO_ID;
-    k->is_failure = result_classify(e->status, e->reason) == RESULT_FAILURE || e->attempts > 1;
+    k->is_failure = result_classify(e->status, e->reason) == RESULT_FAILURE || e->attempts > 1 ||
+                    reason_info(e->reason)->status >= 500; /* such as an overflow */
     k->has_service = e->to != NULL;
     (void)snprintf(k->id, sizeof(k->id), "%.*s", (int)e->id.len, e->id.len > 0 ? e->id.ptr : "");
     memcpy(k->json, json.ptr, json.len);
@@ -519,7 +520,7 @@ entry_of(const struct exchange *x, enum access_state state, struct access_try *l
                                   .usage = x->usage,
                                   .account = x->route.account,
                                   .placement = x->placement,
-                                  .tool = tools_name(x) };
+                                  .tool = call_tool(x) };
 }
 
 static void

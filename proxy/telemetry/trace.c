@@ -6,7 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/spans.h>
 
-#include "proxy/agents/calls/tools.h"
+#include "proxy/agents/calls/call.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/inference/placement.h"
 #include "proxy/telemetry/details.h"
@@ -289,6 +289,8 @@ put_error(const struct draft *d, const struct access_try *t)
 
     if (!gs_slice_eq(t->flag, GS_SLICE("-")))
         put_slice(d, "gossamer.response_flags", t->flag);
+    if (reason_is_refusal(t->reason))
+        result = result_classify(reason_info(t->reason)->status, REASON_NONE);
     if (result != RESULT_FAILURE && (result != RESULT_CLIENT_ERROR || d->span->kind == SPAN_SERVER))
         return;
     d->span->error = t->reason != REASON_NONE ? reason_info(t->reason)->text : "";
@@ -336,8 +338,8 @@ record(struct exchange *x, const struct access_try *t, enum span_kind kind,
         put_rpc(&d, &x->head, t);
     else
         put_http(&d, &x->head, t->status);
-    if (tools_name(x))
-        put_tool(&d, tools_name(x));
+    if (call_tool(x))
+        put_tool(&d, call_tool(x));
     else if (kind == SPAN_CLIENT &&
              (x->usage ||
               (!x->head.idempotent && api_path_of(x->head.path)->kind == LLM_PATH_MODEL)))

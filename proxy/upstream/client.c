@@ -466,7 +466,7 @@ static enum reason
 close_reason(const struct client_conn *c)
 {
     if (c->progress == RESPONSE_HEADERS)
-        return REASON_UPSTREAM_CUT;
+        return c->up.mesh && c->up.stream->forbidden ? REASON_DENIED : REASON_UPSTREAM_CUT;
     if (c->progress == RESPONSE_STARTED)
         return REASON_UPSTREAM_BROKE;
     return stream_was_unread(c->up.stream, c->written_before) ? REASON_UPSTREAM_UNREAD

@@ -148,7 +148,7 @@ def test_rules_and_limits_by_mcp_tool(mesh):
             **target, "action": action, "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": [name]}]}]})
 
     def by_tool():
-        return {r["tool"]: (r["requests"], r["client_errors"]) for r in near.json("stat", "tools", "--by", "tool")["stat"]}
+        return {r["tool"]: (r["requests"], r["refused"]) for r in near.json("stat", "tools", "--by", "tool")["stat"]}
 
     app = mesh.app("a")
     far, near = mesh.node([service("tools", v1=app)]), mesh.node()

@@ -94,6 +94,7 @@ def test_the_grpc_example(copy, tmp_path):
     assert calls[2].keys() == {"v1", "v2"} and abs(calls[2]["v2"] - 20) <= 2, calls
     assert abs(calls[3]["v2"] - 100) <= 2 and calls[4] == {"v2": 200}, calls
     assert re.search(r"greeter.* 9[45]\.\d+ ?%", dict(outputs)["gossamer stat"]), outputs
+    assert re.search(r"greeter +Greeter/Flaky +200 +2[01] ", dict(outputs)["gossamer stat greeter --by route"]), outputs
     assert "unavailable:" in dict(outputs)["gossamer stat greeter -o wide"]
 
 

@@ -2,13 +2,14 @@
 import contextlib
 import json
 import os
+import re
 import subprocess
 
 import pytest
 
 from lib.gossamer import manifest, route, routes, service, subsets
 from lib.http1 import Client, Cut, request
-from lib.wait import BIN, DEADLINE_S, environment, wait_for
+from lib.wait import BIN, CLOCK_SHIFT, DEADLINE_S, environment, wait_for
 
 
 def edges(n):
@@ -40,6 +41,36 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     assert {r["node"] for r in bare.json("stat")["stat"]} == {"n1", "n2", "n3"}
     assert {r["node"] for r in bare.json("stat", "--local")["stat"]} == {"n3"}
     assert "default/agent" in bare.cli("edges", "--watch")[0]
+
+
+def test_a_quiet_service_stays_in_the_tables(mesh):
+    """The node first runs with a clock that is two hours behind, and then with one that is ten minutes behind."""
+    n = mesh.node([service(name, v1=mesh.app(name)) for name in ("nightly", "hourly", "tools")], start=False)
+    for host, age_s in ("nightly", 7200), ("hourly", 600), ("tools", 0):
+        n.env = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-age_s * 1000),
+                 "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        n.start()
+        mesh.wait_endpoints(host, {app.address: "healthy" for app in mesh.apps if app.name == host})
+        assert n.ask(host=host).status == 200
+        wait_for("the count", lambda: n.json("stat", host)["stat"])
+        if age_s > 0:
+            n.stop()
+    for command in "stat", "edges":
+        rows = re.findall(r"(tools|hourly|nightly) +(\w+) +1 +0 +100.00% +(\S+)", n.cli(command)[0])
+        assert rows == [("tools", "1m", "1/min"), ("hourly", "1h", "1/h"), ("nightly", "24h", "12/d")], rows
+
+
+def test_stat_keeps_a_named_rule_apart(mesh):
+    tools, agent = mesh.node([service("tools", v1=mesh.app("tools"))]), mesh.node()
+    mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
+    to_tools = {"route": [{"destination": {"host": "tools"}}]}
+    mesh.apply(agent, routes("tools", {"name": "polls", "match": [{"uri": {"prefix": "/status"}}], **to_tools}, to_tools))
+    for node in tools, agent:
+        assert [node.ask(target=t).status for t in ("/status/500", "/", "/")] == [500, 200, 200]
+    wait_for("the routes", lambda: [(r["route"], r["requests"], r["failed"]) for r in tools.json("stat", "--by", "route")["stat"]]
+             == [("other", 4, 0), ("polls", 2, 2)])
+    assert [line.split()[1:5] for line in agent.cli("stat", "--by", "route")[0].splitlines()[1:3]] == [
+        ["other", "4", "0", "100.00%"], ["polls", "2", "2", "0.00%"]]
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="the rule is only for root")

@@ -14,13 +14,16 @@ from lib.wait import wait_for
 
 @pytest.fixture
 def stub(mesh):
-    """stub(document, ...) returns the options of a command. Its requests get these responses in turn."""
+    """stub(document, ...) returns the options of a command. Its requests get these responses in turn.
+
+    `stat` and `edges` then also ask for the last hour and day, which have nothing more.
+    """
     responses, paths = [], []
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             paths.append(self.path)
-            body = json.dumps(responses.pop(0)).encode()
+            body = json.dumps(responses.pop(0) if responses else {"stat": [], "edges": []}).encode()
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
     def give(*documents):
@@ -74,10 +77,10 @@ def test_ports_and_refusals_are_not_hidden(stub, command):
     assert [(r["PORT"], r["4XX"]) for r in table(cli(command, *stub({command: rows}))[0])] == [("80", "5"), ("81", "0")]
 
 
-@pytest.mark.parametrize("command, longer", [("stat", "since=1h"), ("edges", "since=1h"), ("why", "why")])
+@pytest.mark.parametrize("command, longer", [("stat", ["since=1h", "since=24h"]), ("edges", ["since=1h", "since=24h"]), ("why", ["why"])])
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
-    assert len(stub.paths) == 2 and stub.paths[1].endswith(longer)
+    assert all(path.endswith(end) for path, end in zip(stub.paths[1:], longer, strict=True))
     cli(command, "--since", "20m", *stub({command: []}))
     assert len(stub.paths) == 1 and "since=20m" in stub.paths[0]
 

@@ -474,7 +474,7 @@ def test_stat_accepts_a_row_without_a_tool(mesh):
 
     with socketserver.UnixStreamServer(str(mesh.folder / "old"), Node) as node:
         threading.Thread(target=node.handle_request, daemon=True).start()
-        assert "tools" in cli("stat", "--by", "tool", "--socket", node.server_address)[0]
+        assert "tools" in cli("stat", "--by", "tool", "--since", "1m", "--socket", node.server_address)[0]
 
 
 def test_a_session_of_mcp_with_sse(mesh):

@@ -154,7 +154,7 @@ def fits(shown, got):
 
 def shortened(value, key=""):
     if isinstance(value, dict):
-        return {k: shortened(v, k) for k, v in value.items() if k not in ("recent", "recent_failed", "milli_rps")}  # these fade
+        return {k: shortened(v, k) for k, v in value.items() if k not in ("recent", "recent_failed", "micro_rps")}  # these fade
     if isinstance(value, list):
         return [shortened(item) for item in value[:1 if value and isinstance(value[0], dict) else None]]
     if not isinstance(value, str):

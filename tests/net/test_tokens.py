@@ -135,6 +135,9 @@ def test_a_client_is_led_to_its_login(mesh):
         assert r.status == 404 and not r.get("gossamer-metadata")
         r = node.call_tool("save", fields=reader)
         assert r.status == 403 and 'error="insufficient_scope", scope="write read", resource_metadata=' in r.get("www-authenticate")
+    wait_for("the counts", lambda: [(r["requests"], r["challenged"], r["refused"], r["success_rate"])
+                                    for r in b.api("GET", "history")["history"]] == [(14, 4, 2, 0.8)])
+    assert "does not log in" not in json.dumps(b.api("GET", "check"))
     assert "needs no token" in b.cli("explain", "GET", f"http://tools{METADATA}")[0]
     assert "with the scopes: write read" in a.cli("explain", "POST", "http://tools/", "-H", "mcp-name: save", "-H", ": ".join(reader[0]))[0]
 

@@ -42,7 +42,7 @@ REQUEST = {"time": "2099-01-01T00:00:00.000Z", "at": "n1", "direction": "outboun
            "endpoint": "127.0.0.1:9", "node": "n2", "service": f"default/{MARK}-#:80", "ms": 1, "tool": {"misshapen": 1},
            "tries": [{"endpoint": "127.0.0.1:9", "node": "n2", "status": 0, "flag": "UF"}]}
 TRAFFIC = {"service": f"{MARK}-#", "namespace": "default", "subset": "", "direction": "outbound", "node": "n1",
-           "port": 80, "requests": 2, "recent": 2, "milli_rps": 1, "latency": "93:1,95:1,", "total": "93:1,95:1,",
+           "port": 80, "requests": 2, "recent": 2, "micro_rps": 1000, "latency": "93:1,95:1,", "total": "93:1,95:1,",
            "codes": {"200": 1, "503": 1}, "flags": {"UF": 1}, "callers": {"node/#": 2}}
 EVENT = {"time": 4e9, "event": "member.up", "name": f"{MARK}-#", "address": "127.0.0.1:9", "incarnation": 1, "at": "n1", "was": {"misshapen": 1}}
 DECISION = {"namespace": "default", "service": f"{MARK}-#", "port": 80, "policy": "default/#", "rule": "rules[0]",

@@ -321,6 +321,39 @@ on_entry(void *h, uint64_t time_s, const struct history_key *key, const struct t
 }
 
 static void
+expect_widened(void *count, uint64_t time_s GS_UNUSED, const struct history_key *key GS_UNUSED,
+               const struct tally *t)
+{
+    assert_int_equal(t->count, 3);
+    assert_int_equal(tally_get(t, TALLY_LATENCY + 207), 1);
+    assert_int_equal(tally_get(t, TALLY_TOTAL), 2);
+    assert_int_equal(tally_get(t, TALLY_FIRST_TOKEN + 5), 3);
+    ++*(size_t *)count;
+}
+
+/* In a frame of type 1, each histogram has 208 buckets. */
+static void
+older_histograms_are_converted(void **state)
+{
+    struct tally_item items[] = { { 64 + 207, 1 }, { 64 + 208, 2 }, { 64 + 2 * 208 + 5, 3 } };
+    size_t count = 0;
+    GS_BUF_LOCAL(tally, 100);
+    GS_BUF_LOCAL(payload, 100);
+    GS_BUF_LOCAL(file, 100);
+
+    (void)state;
+    tally_encode(&(struct tally){ items, GS_COUNT(items) }, &tally);
+    tally_put_number(&payload, START_S);
+    tally_put_bytes(&payload, gs_slice((const char[2 + HISTORY_TOOL]){ 0 }, 2 + HISTORY_TOOL));
+    tally_put_bytes(&payload, gs_buf_slice(&tally));
+    tally_put_number(&file, 1);
+    tally_put_bytes(&file, gs_buf_slice(&payload));
+    tally_put_number(&file, (uint32_t)gs_hash(payload.ptr, payload.len, 1));
+    assert_true(frames_read(gs_buf_slice(&file), &(struct frames_sink){ expect_widened }, &count));
+    assert_int_equal(count, 1);
+}
+
+static void
 a_torn_file_keeps_its_whole_frames(void **state)
 {
     struct history *h = history_new();
@@ -450,13 +483,13 @@ tools_and_requests_are_never_added_up(void **state)
     } cases[] = { { 0, "[{\"direction\":\"outbound\"}]" },
                   { TRAFFIC_BY_TOOL, "[{\"tool\":\"t\",\"direction\":\"outbound\",\"requests\":5,"
                                      "\"failed\":2,\"tool_errors\":1," } };
-    const struct stat_tool tool = { .results = { [RESULT_SUCCESS] = 3, [RESULT_FAILURE] = 2 },
+    const struct stat_part tool = { .results = { [RESULT_SUCCESS] = 3, [RESULT_FAILURE] = 2 },
                                     .errors = 1 };
     struct tally calls = { 0 };
     struct sample s = { .key.texts[HISTORY_TOOL] = GS_SLICE("t"), .tally = &calls };
 
     (void)state;
-    tally_read_tool(&calls, &tool);
+    tally_read_part(&calls, STAT_TOOL, &tool);
     for (size_t i = 0; i < GS_COUNT(cases); i++) {
         struct traffic *t = traffic_new(cases[i].options | TRAFFIC_ALL_SERVICES | TRAFFIC_FOR_NODE);
         struct json_out j;
@@ -560,6 +593,7 @@ main(void)
         cmocka_unit_test(a_flood_leaves_earlier_failures),
         cmocka_unit_test(slow_examples_are_shared_by_services_and_callers),
         cmocka_unit_test(a_torn_file_keeps_its_whole_frames),
+        cmocka_unit_test(older_histograms_are_converted),
         cmocka_unit_test(times_are_read),
         cmocka_unit_test(many_rows_are_written_in_parts),
         cmocka_unit_test(periods_are_whole_steps),

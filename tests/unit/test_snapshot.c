@@ -338,11 +338,11 @@ test_labels_are_capped(void **state)
     for (uint32_t i = 0; i < 2 * STAT_LABELS_MAX; i++)
         (void)cell_of(t, 1 + i / 2, names[i % 2]);
     assert_string_equal(cell_of(t, 1, names[2])->caller, "other");
-    for (uint32_t i = 0; i < STAT_TOOL_CELLS_MAX; i++)
-        assert_string_equal(stat_table_tool(t, cell_of(t, i, names[0]), "a")->name, "a");
-    assert_string_equal(stat_table_tool(t, cell_of(t, 0, names[0]), "b")->name, "other");
+    for (uint32_t i = 0; i < STAT_PARTS_MAX; i++)
+        assert_string_equal(stat_table_part(t, cell_of(t, i, names[0]), STAT_TOOL, "a")->name, "a");
+    assert_string_equal(stat_table_part(t, cell_of(t, 0, names[0]), STAT_TOOL, "b")->name, "other");
     stat_table_clear(t, 0);
-    assert_string_equal(stat_table_tool(t, cell_of(t, 0, names[0]), "b")->name, "b");
+    assert_string_equal(stat_table_part(t, cell_of(t, 0, names[0]), STAT_TOOL, "b")->name, "b");
     stat_table_free(t);
 }
 

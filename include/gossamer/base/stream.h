@@ -103,6 +103,9 @@ struct stream {
     uint8_t closing;      /* closed or aborted; only sink.closed follows */
     /* The sink has found its own state to be wrong, and has called stream_fail(). */
     uint8_t failed;
+    /* The stream is reset because a policy forbids it. A sink may set this before stream_abort(). A
+     * stream between two nodes passes it on, so that the other node does not blame its endpoint. */
+    uint8_t forbidden;
 };
 
 /* The socket of a closed stream, which is kept open until its peer has taken the last output. */

@@ -73,12 +73,17 @@
 #define STAT_CALLERS_MAX 32
 /* Models that have counters of their own, for each caller that STAT_CALLERS_MAX allows. */
 #define STAT_MODELS_MAX 32
-#define STAT_TOOLS_MAX 64 /* MCP tools that are counted under their own name, per service. */
-/* Services that each have their own STAT_TOOLS_MAX names; further services share the names of
- * another. The table takes 130 KiB. */
-#define STAT_TOOL_SERVICES_MAX 256
-/* Counters per worker, one for each combination of tool, caller and version. They take 4 MiB. */
-#define STAT_TOOL_CELLS_MAX 4096
+/* MCP tools that are counted under their own name, per service. The same limit applies to its gRPC
+ * methods. */
+#define STAT_NAMES_MAX 64
+/* Services that each have their own STAT_NAMES_MAX names; further services share the names of
+ * another. The table takes 130 KiB for tools, and as much for methods. */
+#define STAT_NAMED_SERVICES_MAX 256
+/* Counters per worker, one for each combination of tool, caller and version. They take 4 MiB. The
+ * same limit applies to routes. */
+#define STAT_PARTS_MAX 4096
+/* Bytes for the name of a routing rule, and for that of a gRPC method, in the traffic counters. */
+#define STAT_ROUTE_BYTES 128
 /* Counters for callers and for models together, per worker. They take 11 MiB. */
 #define STAT_LABELS_MAX 4096
 #define TRAFFIC_ROWS_MAX 16384 /* rows of one `gossamer stat`: about 20 MiB while it runs */

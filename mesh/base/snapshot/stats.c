@@ -285,9 +285,9 @@ struct stat_table {
     /* The number of cells and per-model counters, which STAT_LABELS_MAX limits. The first cell of
      * each list in `numbers` is not counted. */
     _Atomic uint32_t labels;
-    /* The number of counters for MCP tools. They have their own limit, so that they cannot use up
-     * the room for callers. */
-    _Atomic uint32_t tools;
+    /* The number of counters for MCP tools, and for routes. Each kind has its own limit, so that it
+     * cannot use up the room for callers. */
+    _Atomic uint32_t parts[STAT_PART_KINDS];
     struct stat_cell *_Atomic unlinked;
     struct {
         struct stat_cell *_Atomic first;
@@ -461,23 +461,24 @@ stat_table_model(struct stat_table *t, struct stat_cell *c, const char *name)
     return m;
 }
 
-struct stat_tool *
-stat_table_tool(struct stat_table *t, struct stat_cell *c, const char *name)
+struct stat_part *
+stat_table_part(struct stat_table *t, struct stat_cell *c, enum stat_part_kind kind,
+                const char *name)
 {
-    struct stat_tool *tool;
+    struct stat_part *part;
 
-    for (tool = c->tools; tool; tool = tool->next) {
-        if (strcmp(tool->name, name) == 0)
-            return tool;
+    for (part = c->parts[kind]; part; part = part->next) {
+        if (strcmp(part->name, name) == 0)
+            return part;
     }
-    if (t->tools >= STAT_TOOL_CELLS_MAX && strcmp(name, STAT_OTHER) != 0)
-        return stat_table_tool(t, c, STAT_OTHER);
-    t->tools++;
-    tool = gs_zalloc(sizeof(*tool));
-    (void)snprintf(tool->name, sizeof(tool->name), "%s", name);
-    tool->next = c->tools;
-    atomic_store(&c->tools, tool);
-    return tool;
+    if (t->parts[kind] >= STAT_PARTS_MAX && strcmp(name, STAT_OTHER) != 0)
+        return stat_table_part(t, c, kind, STAT_OTHER);
+    t->parts[kind]++;
+    part = gs_zalloc(sizeof(*part) + strlen(name) + 1);
+    memcpy(part->name, name, strlen(name));
+    part->next = c->parts[kind];
+    atomic_store(&c->parts[kind], part);
+    return part;
 }
 
 bool
@@ -529,10 +530,12 @@ free_cell(struct stat_table *t, struct stat_cell *c)
         gs_free(m->sampled);
         gs_free(m);
     }
-    for (struct stat_tool *tool; (tool = c->tools); t->tools--) {
-        c->tools = tool->next;
-        gs_free(tool->sampled);
-        gs_free(tool);
+    for (enum stat_part_kind k = 0; k < STAT_PART_KINDS; k++) {
+        for (struct stat_part *part; (part = c->parts[k]); t->parts[k]--) {
+            c->parts[k] = part->next;
+            gs_free(part->sampled);
+            gs_free(part);
+        }
     }
     gs_free(c->sampled);
     gs_free(c);
@@ -584,6 +587,18 @@ count_code(struct stat_cell *c, unsigned status)
     }
 }
 
+static _Atomic uint64_t *
+counter_of(struct stat_cell *c, enum request_result result)
+{
+    _Atomic uint64_t *const counters[] = { [RESULT_CLIENT_ERROR] = &c->client_errors,
+                                           [RESULT_CANCELLED] = &c->cancelled,
+                                           [RESULT_REFUSED] = &c->refused,
+                                           [RESULT_CHALLENGED] = &c->challenged,
+                                           [RESULT_FAILURE] = &c->failed };
+
+    return counters[result];
+}
+
 enum request_result
 stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t latency_us,
                    uint64_t total_us)
@@ -592,19 +607,15 @@ stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t
 
     GS_ASSERT(r < REASON_COUNT);
     stat_add(&c->requests, 1);
-    if (result == RESULT_FAILURE)
-        stat_add(&c->failed, 1);
-    else if (result == RESULT_CLIENT_ERROR)
-        stat_add(&c->client_errors, 1);
-    else if (result == RESULT_CANCELLED)
-        stat_add(&c->cancelled, 1);
+    if (result != RESULT_SUCCESS)
+        stat_add(counter_of(c, result), 1);
     if (status > 0)
         count_code(c, status);
     if (r != REASON_NONE)
         stat_add(&c->reasons[r], 1);
-    if (status > 0)
-        gs_hist_add(&c->latency, latency_us);
-    /* Unlike `latency`, `total` also includes requests that got no response. */
+    /* A request without a response counts with the time that it has waited. Otherwise a service
+     * would look the faster, the more of its callers give up. */
+    gs_hist_add(&c->latency, status > 0 ? latency_us : total_us);
     gs_hist_add(&c->total, total_us);
     return result;
 }

@@ -10,7 +10,6 @@
 
 #include "proxy/agents/calls/cards.h"
 #include "proxy/agents/calls/siblings.h"
-#include "proxy/agents/calls/tools.h"
 #include "proxy/exchange/request.h"
 
 /* While a task's state stays the same, a stream updates its handle at most this often. */
@@ -403,7 +402,7 @@ static void
 fail(struct exchange *x, enum reason r, const char *before, const char *after)
 {
     const struct method *m = x->call->request.method;
-    const char *tool = tools_name(x);
+    const char *tool = call_tool(x);
 
     x->result.reason = r;
     x->result.details = gs_arena_printf(&x->arena, "%sthe %s %s %s%s", before,
@@ -679,6 +678,14 @@ call_on_end(struct exchange *x)
          "the response for ", " ended without a result");
 }
 
+const char *
+call_tool(const struct exchange *x)
+{
+    if (!x->call || !protocol_is_tool_call(&x->call->request))
+        return NULL;
+    return x->call->request.tool[0] ? x->call->request.tool : STAT_OTHER;
+}
+
 /* A stream gets its 200 long before its answer. A caller that leaves in between has cancelled the
  * call, so the 200 must not count as a success. */
 unsigned
@@ -749,6 +756,4 @@ call_end(struct exchange *x)
     if (x->result.reason == REASON_UPSTREAM_CUT && x->call->recorded_ms != 0 && is_home(x))
         (void)handles_put(x->worker->proxy->handles, handle_of(x, x->call->task, counted_flags(x)),
                           0);
-    if (tools_name(x))
-        tools_count(x);
 }

@@ -100,6 +100,9 @@ void call_on_data(struct exchange *x, struct gs_slice bytes); /* of the response
 void call_on_end(struct exchange *x);                         /* the response is complete */
 void call_end(struct exchange *x);                            /* the exchange has ended */
 
+/* The name of the tool that the request calls, or NULL if it is no tool call or is not read yet.
+ * The name needs no escapes in any output. */
+const char *call_tool(const struct exchange *x);
 /* The status by which to judge a call that ends with r; 0: the caller left before the answer. */
 unsigned call_status(const struct exchange *x, enum reason r);
 /* Suppose that the response stream breaks off before its first byte. Returns true if, for this

@@ -2,7 +2,7 @@
  * model_read.c. A body that the exchange no longer has counts as unreadable. */
 #include "proxy/agents/calls/mcp_hold.h"
 
-#include "proxy/agents/calls/tools.h"
+#include "proxy/agents/calls/call.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/body.h"
@@ -102,7 +102,7 @@ mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
 const struct mcp_call *
 mcp_hold_read_late(struct exchange *x, unsigned reads)
 {
-    const char *tool = tools_name(x);
+    const char *tool = call_tool(x);
 
     if (x->body.state == BODY_KEPT || !x->request_ended || mcp_hold_bytes(&x->head, reads) == 0)
         return mcp_hold_read(x, &x->head, reads);

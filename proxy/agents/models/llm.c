@@ -727,7 +727,8 @@ needs_estimate(const struct exchange *x)
 static struct model_use
 use_of(const struct exchange *x)
 {
-    struct model_use u = { x->llm->tokens.model, tokens_billed(&x->llm->tokens) };
+    struct model_use u = { x->llm->tokens.model, tokens_billed(&x->llm->tokens),
+                           .tier = x->llm->tokens.tier };
 
     if (needs_estimate(x)) {
         u.estimated.n[PRICE_INPUT] = estimate_of(x, TOKENS_INPUT);
@@ -888,6 +889,12 @@ bool
 llm_is_answered(const struct exchange *x)
 {
     return x->llm->tokens.is_answered;
+}
+
+bool
+llm_is_unfinished(const struct exchange *x)
+{
+    return x->llm->is_model && !tokens_has_ended(&x->llm->tokens);
 }
 
 static void

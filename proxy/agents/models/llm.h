@@ -29,6 +29,9 @@ bool llm_on_data(struct exchange *x, struct gs_slice bytes);
 void llm_prefetch(const struct exchange *x);
 /* Needs x->llm. Has the event with the final usage passed? */
 bool llm_is_answered(const struct exchange *x);
+/* Needs x->llm. Is this a model's answer, of which neither an end nor a finish reason has
+ * passed? */
+bool llm_is_unfinished(const struct exchange *x);
 void llm_end(struct exchange *x); /* needs x->llm; counts the call, and sets x->usage */
 /* Charges the exchange's cost to its budgets. It needs x->route.charge, and must come before
  * llm_end(). If a response is not recognized as a model's and reports no token usage, its cost is

@@ -89,6 +89,8 @@ end_call(struct connection *c, enum ending ending)
 
     o->ending = ending;
     o->status = c->response.status;
+    o->is_refused =
+        gs_slice_contains(message_field(&c->response, "proxy-status"), "connection_limit_reached");
     o->ended_ns = machines.now_ns;
     all.run->ended++;
     all.on[agent_of(c->call)->machine].open--;

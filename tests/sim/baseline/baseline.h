@@ -102,6 +102,7 @@ enum ending { OPEN, SERVED, ERROR_STATUS, CUT, GAVE_UP, LOST_SESSION };
 struct outcome {
     enum ending ending;
     unsigned status;
+    bool is_refused; /* the response says that a limit of the mesh was reached */
     uint64_t began_ns, ended_ns;
     uint64_t arrived_ns; /* at a server, for the first time; 0: never */
     uint32_t arrivals;

@@ -1,4 +1,5 @@
 /* run.c - sets up the machines for a workload, with or without nodes, and runs it to its end. */
+#include "mesh/config/json.h"
 #include "tests/sim/baseline/baseline.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
@@ -91,6 +92,44 @@ run_traffic(struct run *r)
     mesh_run(NULL, 2 * SECOND);
 }
 
+/* ---- `stat` must show what the agents have got ---- */
+
+/* The member of `stat` that counts this call besides "requests", or NULL if it was served. */
+static const char *
+count_of_outcome(const struct outcome *o)
+{
+    if (o->ending == SERVED || o->ending == LOST_SESSION)
+        return NULL;
+    if (o->ending == GAVE_UP)
+        return "cancelled";
+    if (o->is_refused)
+        return "refused";
+    return o->ending == ERROR_STATUS && o->status < 500 ? "client_errors" : "failed";
+}
+
+static void
+compare_with_stat(struct mesh *m, const struct run *r)
+{
+    static const char *const names[] = { "requests", "failed", "refused", "cancelled",
+                                         "client_errors" };
+    const char *response = operator_get(&m->nodes[0], "/api/v1/stat?mesh=true&by=service");
+    GS_ARENA_LOCAL(arena, 4096);
+    const struct tree *rows =
+        tree_list(tree_from_json(gs_slice_str(strchr(response, '{')), &arena), "stat");
+
+    for (size_t i = 0; i < GS_COUNT(names); i++) {
+        double seen = 0, shown = 0;
+
+        GS_EACH(const struct outcome, o, r->outcomes, r->plan->call_count)
+            seen += i == 0 || strcmp(count_of_outcome(o) ?: "", names[i]) == 0;
+        GS_VEC_EACH_POINTER(const struct tree, row, rows)
+            shown += tree_is(row, "direction", "outbound") ? tree_number(row, names[i]) : 0;
+        if (shown != seen)
+            mesh_fail(m, PATH_EXPECTED, "stat has %.0f %s, but the agents have seen %.0f", shown,
+                      names[i], seen);
+    }
+}
+
 /* ---- the two runs ---- */
 
 void
@@ -155,6 +194,8 @@ run_mesh(struct run *r, const struct plan *p, FILE *trace)
     GS_EACH(const struct planned_call, c, p->calls, p->call_count)
         m->nodes[p->agents[c->agent].machine].raw_requests++;
     run_traffic(r);
+    converge_within(m, 60 * SECOND);
+    compare_with_stat(m, r);
     mesh_end(m);
     memcpy(r->failure, m->why, sizeof(r->failure));
     mesh_free(m);

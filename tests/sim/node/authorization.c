@@ -218,6 +218,26 @@ a_new_policy_closes_what_it_forbids(struct mesh *m)
         expect(m, !good[i]->ended && waiting[i]->status == 403);
         line_close(good[i]);
     }
+    expect(m, node_stat(&m->nodes[0]).refused == 6 && node_stat(&m->nodes[0]).failed == 0);
+}
+
+/* The policy is on the other node, which can only reset the streams. */
+static void
+a_denial_ejects_nothing(struct mesh *m)
+{
+    struct line *streams[8];
+
+    converge_within(m, 10 * SECOND);
+    put(m, whole_split(0, 100));
+    for (size_t i = 0; i < GS_COUNT(streams); i++)
+        streams[i] = request_from(m, 0, "dribble:400", "");
+    put(m, POLICY(""));
+    mesh_run(m, 100 * MS);
+    for (size_t i = 0; i < GS_COUNT(streams); i++) {
+        expect(m, streams[i]->ended && status_from(m, 0) == 403);
+        line_close(streams[i]);
+    }
+    expect(m, !node_ejects(&m->nodes[0], &m->instances[1]));
 }
 
 static bool
@@ -269,6 +289,7 @@ const struct scenario_of_path authorization_scenarios[] = {
     { "authz.the_identity_follows_the_listener", the_identity_follows_the_listener, TWO },
     { "authz.the_principal_has_the_service_account", the_principal_has_the_service_account, TWO },
     { "authz.accounts_share_a_connection", accounts_share_a_connection, TWO },
+    { "authz.a_denial_ejects_nothing", a_denial_ejects_nothing, TWO },
     { "authz.another_user_listens", another_user_listens, TWO },
     { "authz.no_rule_leads_around_it", no_rule_leads_around_it, TWO },
     { "authz.a_new_policy_closes_what_it_forbids", a_new_policy_closes_what_it_forbids, TWO },

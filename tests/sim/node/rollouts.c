@@ -615,6 +615,20 @@ a_refusing_canary_costs_little(struct mesh *m)
     expect_few_failures(m, "404");
 }
 
+/* A policy denies the callers of the canary, on their own node and on others. */
+static void
+refusals_count_for_no_version(struct mesh *m)
+{
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, apply(&m->nodes[0], "{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, "
+                                  "metadata: { name: none }, "
+                                  "spec: { selector: { matchLabels: { version: v2 } } } }") == 200);
+    for (int i = 0; i < 1000; i++)
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i % NODES] });
+    mesh_run(m, 15 * SECOND);
+    expect(m, node_stat(&m->nodes[0]).refused > 20 && are_all(m, ALL, "running"));
+}
+
 static void
 too_many_fields_count_for_no_version(struct mesh *m)
 {
@@ -752,6 +766,7 @@ const struct scenario_of_path rollout_scenarios[] = {
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 20, .instances = 2 * NODES } },
     { "rollout.a_hanging_canary_costs_little", a_hanging_canary_costs_little, FIVE },
     { "rollout.a_refusing_canary_costs_little", a_refusing_canary_costs_little, FIVE },
+    { "rollout.refusals_count_for_no_version", refusals_count_for_no_version, FIVE },
     { "rollout.too_many_fields_count_for_no_version", too_many_fields_count_for_no_version, FIVE },
     { "rollout.the_brake_blames_no_common_outage", the_brake_blames_no_common_outage, FIVE,
       .seeds = 3 },

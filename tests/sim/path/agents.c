@@ -236,10 +236,11 @@ only_models_count_as_models(struct mesh *m)
 {
     expect(m,
            stream_once(m, "/mcp", "{\"method\":\"tools/list\"}", "data: {\"result\":{}}\n\n") == 0);
-    expect(m,
-           stream_once(m, "/news", "{}", "data: {\"text\":\"a\"}\n\n") == 0 && models_of(m) == 0);
+    /* The caller has waited in vain for the rest of this stream, so that wait is its latency. */
+    expect(m, stream_once(m, "/news", "{}", "data: {\"text\":\"a\"}\n\n") <= 10);
+    expect(m, node_stat(&m->nodes[0]).cancelled == 1 && models_of(m) == 0);
     expect(m, stream_once(m, "/v1/chat/completions", "{}",
-                          "data: {\"model\":\"m\",\"text\":\"a\"}\n\n") >= 9);
+                          "data: {\"model\":\"m\",\"text\":\"a\"}\n\n") >= 18);
     expect(m, models_of(m) == 1);
 }
 

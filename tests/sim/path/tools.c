@@ -20,7 +20,7 @@ sum_of(const struct mesh *m, const char *name)
             const struct stat_cell *c = stat_table_peek(proxy_stat_table(n->proxy, 0), id);
 
             for (; c; c = stat_cell_next(c)) {
-                for (const struct stat_tool *t = c->tools; t; t = t->next) {
+                for (const struct stat_part *t = c->parts[STAT_TOOL]; t; t = t->next) {
                     if (name && strcmp(t->name, name) != 0)
                         continue;
                     for (size_t i = 0; i < GS_COUNT(sum.results); i++)
@@ -119,8 +119,8 @@ names_are_capped(struct mesh *m)
     (void)call(m, MCP_CALL("t0"), "tool_result");
     (void)call(m, MCP_CALL("<b>"), "tool_result");
     mesh_run(m, SECOND);
-    expect(m, sum_of(m, NULL).names - sum_of(m, STAT_OTHER).names == STAT_TOOLS_MAX);
-    expect(m, sum_of(m, STAT_OTHER).results[RESULT_SUCCESS] == 101 - STAT_TOOLS_MAX);
+    expect(m, sum_of(m, NULL).names - sum_of(m, STAT_OTHER).names == STAT_NAMES_MAX);
+    expect(m, sum_of(m, STAT_OTHER).results[RESULT_SUCCESS] == 101 - STAT_NAMES_MAX);
     expect(m, sum_of(m, "t0").results[RESULT_SUCCESS] == 2);
 }
 
@@ -137,7 +137,7 @@ invented_names_displace_no_tool(struct mesh *m)
     (void)call(m, MCP_CALL("add"), "tool_error");
     mesh_run(m, SECOND);
     expect(m, sum_of(m, "add").results[RESULT_SUCCESS] == 1 && sum_of(m, "add").errors == 1);
-    expect(m, sum_of(m, STAT_OTHER).errors == (100 - STAT_TOOLS_MAX / 2) / 2);
+    expect(m, sum_of(m, STAT_OTHER).errors == (100 - STAT_NAMES_MAX / 2) / 2);
 }
 
 static void
@@ -145,7 +145,7 @@ a_broken_tool_among_many_has_its_name(struct mesh *m)
 {
     char text[128];
 
-    for (int i = 0; i < STAT_TOOLS_MAX - 1; i++) {
+    for (int i = 0; i < STAT_NAMES_MAX - 1; i++) {
         (void)snprintf(text, sizeof(text), MCP_CALL("t%d"), i);
         (void)call(m, text, "tool_result");
     }
