@@ -12,11 +12,13 @@
  * TRIES_MAX times in all.
  *
  * Unless a limited node asks, that response also names problems that the responding node sees.
- * "failing" has the destinations to which its requests fail, and "stray_cards" has the services
- * whose A2A agent card names a host that bypasses the mesh. "doubtful" has the objects that may
- * have been deleted while it was away. */
+ * "failing" has the destinations to which its requests fail. "refused" and "overflowed" have the
+ * callers that it refuses. "troubled" may lead to a second question (check_recent.c). "stray_cards"
+ * has the services whose A2A agent card names a host that bypasses the mesh. "doubtful" has the
+ * objects that may have been deleted while it was away. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/limits/http.h>
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/server.h"
@@ -62,7 +64,7 @@ respond(struct checking *k)
     if (!is_banned)
         check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
-    check_traffic_put(&lines, n, k->found.digests);
+    check_traffic_put(&lines, n, &k->found);
     if (!wrong_key)
         check_alone_put(&lines, n, &k->view, k->found.ports);
     check_membership_put(&lines, n, &k->view);
@@ -82,6 +84,7 @@ respond(struct checking *k)
     core_view_fini(&k->view);
     survey_free(k->found.digests);
     survey_free(k->found.ways_back);
+    survey_free(k->found.calls);
     ports_free(k->found.ports);
     gs_free(k);
 }
@@ -95,6 +98,28 @@ on_part(void *arg)
         respond(k);
 }
 
+static struct survey *
+ask_site(struct checking *k, const char *path, void (*done)(void *arg))
+{
+    return survey_start(&k->node->peers, &(struct survey_options){ .path = path,
+                                                                   .wait_ms = DIGEST_WAIT_MS,
+                                                                   .only_own_site = true,
+                                                                   .done = done,
+                                                                   .arg = k });
+}
+
+static void
+ask_calls(struct checking *k)
+{
+    GS_BUF_LOCAL(path, PEER_QUERY_SMALL_BYTES);
+
+    (void)gs_buf_put_str(&path, "/api/v1/digest?calls=");
+    if (check_recent_choose(k->node, k->found.digests, &k->found.troubled, &path))
+        k->found.calls = ask_site(k, gs_buf_cstr(&path), on_part);
+    else
+        on_part(k);
+}
+
 static void
 on_digests(void *arg)
 {
@@ -104,7 +129,7 @@ on_digests(void *arg)
         check_differing(k->node, k->found.digests) > 0)
         gs_loop_arm(k->node->loop, &k->again, TRY_AGAIN_MS);
     else
-        on_part(k);
+        ask_calls(k);
 }
 
 static void
@@ -113,12 +138,7 @@ ask_digests(struct gs_timer *t)
     struct checking *k = GS_CONTAINER(t, struct checking, again);
 
     survey_free(k->found.digests);
-    k->found.digests =
-        survey_start(&k->node->peers, &(struct survey_options){ .path = "/api/v1/digest",
-                                                                .wait_ms = DIGEST_WAIT_MS,
-                                                                .only_own_site = true,
-                                                                .done = on_digests,
-                                                                .arg = k });
+    k->found.digests = ask_site(k, "/api/v1/digest", on_digests);
 }
 
 static void
@@ -156,22 +176,43 @@ api_check(struct node *n, struct admin_call *c, const struct admin_request *r GS
     core_view_get(&n->peers, &k->view, on_view);
 }
 
+static void
+send_calls(const struct node *n, struct admin_call *c, struct gs_slice services)
+{
+    GS_BUF_LOCAL(calls, PEER_QUERY_SMALL_BYTES);
+
+    check_recent_write_calls(n, services, &calls);
+    json_kstr(admin_json(c), "calls", gs_buf_cstr(&calls));
+    admin_json_send(c);
+}
+
 void
 api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct check_names failures[CHECK_RESULTS] = { 0 }, cards = { 0 }, doubtful = { 0 };
+    struct check_names refusals[CHECK_RESULTS] = { 0 };
     char digest[CHECK_DIGEST_TEXT];
+    struct gs_slice services;
     struct json_out *j;
 
+    if (!r->limited && admin_query(r, "calls", &services)) {
+        send_calls(n, c, services);
+        return;
+    }
     check_digest(n, digest);
     if (!r->limited) {
         check_find_failures(n, failures);
+        check_find_refusals(n, refusals);
         check_find_stray_cards(n, &cards);
         check_find_doubtful(n, &doubtful);
     }
     j = admin_json(c);
     json_kstr(j, "digest", digest);
     json_kstr(j, "failing", check_names_text(&failures[CHECK_ERROR]));
+    json_kstr(j, "refused", check_names_text(&refusals[CHECK_WARNING]));
+    json_kstr(j, "overflowed", check_names_text(&refusals[CHECK_ERROR]));
+    if (!r->limited)
+        check_recent_put_troubled(n, j);
     json_kstr(j, "stray_cards", check_names_text(&cards));
     json_kstr(j, "doubtful", check_names_text(&doubtful));
     admin_json_send(c);

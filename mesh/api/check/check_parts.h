@@ -5,6 +5,7 @@
 #include <gossamer/base/slice.h>
 
 #include "mesh/api/check/check_lines.h"
+#include "mesh/api/check/check_recent.h"
 
 struct core_view;
 struct gs_id;
@@ -18,10 +19,13 @@ struct check_answers {
     struct survey *digests;   /* the other nodes' responses to GET /api/v1/digest */
     struct ports *ports;      /* the results of testing the other nodes' ports from here */
     struct survey *ways_back; /* a few other nodes' results of testing this node's ports */
+    struct recent_services troubled;
+    struct survey
+        *calls; /* the other nodes' recent calls to those services; NULL if there are none */
 };
 
 /* Copies a text field from the JSON response of another node. `out` is empty if there is none. */
-#define CHECK_FIELD_TEXT 256
+#define CHECK_FIELD_TEXT 384
 void check_read_field(const struct survey_answer *a, const char *key, char out[CHECK_FIELD_TEXT]);
 
 void check_node_put(struct check_lines *l, const struct node *n);
@@ -52,8 +56,11 @@ void check_network_put(struct check_lines *l, const struct node *n,
 bool check_is_cut_off(const struct ports *ports, const struct gs_id *id);
 /* Adds the services whose A2A agent card names a host that bypasses the mesh. */
 void check_find_stray_cards(const struct node *n, struct check_names *out);
-void check_traffic_put(struct check_lines *l, const struct node *n, const struct survey *digests);
+void check_traffic_put(struct check_lines *l, const struct node *n,
+                       const struct check_answers *found);
 
+/* Fewer failures are ignored, so that a monitoring probe that runs `check` does not flap. */
+#define CHECK_FAILURES_MIN 3
 struct check_count {
     uint64_t requests, failed;
 };
@@ -61,6 +68,9 @@ enum check_result check_judge(struct check_count minute, struct check_count seco
 /* Judges the recent requests of this node's callers. Each destination is added to the list for its
  * result: ok, warning or error. */
 void check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
+/* The same for the callers on this node that the mesh has refused. */
+void check_find_refusals(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
+void check_refusals_put(struct check_lines *l, const struct node *n, const struct survey *digests);
 
 /* check_digest() hashes the versions of the policy objects that this node routes by. Two nodes have
  * the same digest if they use the same policy. */

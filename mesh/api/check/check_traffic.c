@@ -2,9 +2,10 @@
  * reports endpoints without successful responses, agent cards that bypass the mesh, and limits of
  * the proxy that were reached.
  *
- * Each node judges the requests of its own callers, for each subset. Fewer than FAILURES_MIN
- * failures in a minute are ignored, so that a monitoring probe that runs `check` does not flap. An
- * error also needs failures in the last 10 to 20 s, so it ends at most 20 s after its cause. */
+ * Each node judges the requests of its own callers, for each subset. A finding needs
+ * CHECK_FAILURES_MIN failures in a minute; check_recent.c covers the services that are too quiet
+ * for that. An error also needs failures in the last 10 to 20 s, so it ends at most 20 s after its
+ * cause. */
 #include "mesh/api/check/check_parts.h"
 
 #include <inttypes.h>
@@ -19,23 +20,6 @@
 #include "mesh/history/stat_window.h"
 
 #define GROUP "data plane"
-#define FAILURES_MIN 3
-/* `gossamer check` reports an error if at least this percentage of the requests has failed in the
- * last 10 to 20 seconds. */
-#define ERROR_PERCENT 5
-/* `gossamer check` reports a warning if at least this percentage of the requests has failed in the
- * last minute. */
-#define WARNING_PERCENT 1
-
-enum check_result
-check_judge(struct check_count minute, struct check_count seconds)
-{
-    if (minute.failed < FAILURES_MIN)
-        return CHECK_OK;
-    if (seconds.failed > 0 && seconds.failed * 100 >= seconds.requests * ERROR_PERCENT)
-        return CHECK_ERROR;
-    return minute.failed * 100 >= minute.requests * WARNING_PERCENT ? CHECK_WARNING : CHECK_OK;
-}
 
 struct subset_count {
     const struct history_key *key;
@@ -271,8 +255,10 @@ put_limits(struct check_lines *l, const struct node *n)
 }
 
 void
-check_traffic_put(struct check_lines *l, const struct node *n, const struct survey *digests)
+check_traffic_put(struct check_lines *l, const struct node *n, const struct check_answers *found)
 {
+    const struct survey *digests = found->digests;
+    size_t findings = l->errors + l->warnings;
     struct check_names here[CHECK_RESULTS] = { 0 }, elsewhere = { 0 };
     char text[CHECK_FIELD_TEXT];
     struct survey_answer a;
@@ -295,7 +281,9 @@ check_traffic_put(struct check_lines *l, const struct node *n, const struct surv
         check_put(l, GROUP, "requests", CHECK_WARNING, "gossamer why",
                   "some requests from this node failed in the last minute: %s",
                   check_names_text(&here[CHECK_WARNING]));
-    if (here[CHECK_ERROR].count + here[CHECK_WARNING].count + elsewhere.count == 0)
+    check_recent_put(l, n, found);
+    check_refusals_put(l, n, digests);
+    if (l->errors + l->warnings == findings)
         check_put(l, GROUP, "requests", CHECK_OK, NULL, "requests are not failing");
     put_endpoints(l, n);
     put_cards(l, n, digests);

@@ -37,6 +37,82 @@ failing_requests(struct mesh *m)
     expect(m, !reports(m, 1, ERROR) && !reports(m, 2, ERROR));
 }
 
+/* No node has more than one failure in a minute. */
+static void
+a_quiet_outage(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    expect(m, ask(m, &(struct ask){ 0 })->status == 200);
+    instance_mood(&m->instances[0], "500");
+    for (uint32_t i = 0; i < 3; i++) {
+        mesh_run(m, 150 * SECOND);
+        expect(m, !reports(m, 0, "service-"));
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[i] })->status == 500);
+    }
+    mesh_run(m, 200 * SECOND);
+    expect(m, reports(m, 0, "\"service-outage\"," ERROR ",\"message\":\"3 calls to default/tools"));
+    instance_mood(&m->instances[0], "ok");
+    expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 200);
+    expect(m, !reports(m, 0, ERROR) && reports(m, 2, "3 of the last 5 calls to default/tools"));
+}
+
+static void
+timeouts_that_recur(struct mesh *m)
+{
+    const struct ask gives_up = { .how = "hang", .leaves_ms = 5000, .node = &m->nodes[1] };
+
+    converge_within(m, 5 * SECOND);
+    for (int i = 0; i < 50; i++) /* a worker ends its long polls */
+        ask_start(m, &gives_up);
+    mesh_run(m, 130 * SECOND);
+    expect(m, !reports(m, 0, "service-timeouts"));
+    for (int i = 0; i < 30; i++)
+        expect(m, ask(m, &(struct ask){ 0 })->status == 200);
+    for (int i = 0; i < 3; i++) {
+        expect(m, !reports(m, 0, "service-timeouts"));
+        ask_start(m, &gives_up);
+        mesh_run(m, 30 * SECOND);
+    }
+    expect(m, reports(m, 0, "callers keep giving up on default/tools"));
+    expect(m, strstr(operator_get(&m->nodes[2], "/api/v1/edges?since=60s"), "\"p99_ms\":5242."));
+}
+
+/* Node 0 has the instance, so it refuses the call of node 1 too. */
+static void
+refusals_are_no_success(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    expect(m, apply(&m->nodes[0], "{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, "
+                                  "metadata: { name: none }, spec: {} }") == 200);
+    for (uint32_t i = 0; i < 2; i++)
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[i] })->status == 403);
+    expect(m,
+           strstr(operator_get(&m->nodes[2], "/api/v1/history"),
+                  "\"requests\":2,\"failed\":0,\"client_errors\":0,\"cancelled\":0,\"refused\":2"));
+    expect(m, strstr(operator_response(), "\"success_rate\":0,"));
+    expect(m, reports(m, 2, "on n1, 1 of 1 from node/n1 to default/tools (denied)"));
+    expect(m, !reports(m, 2, ERROR));
+    mesh_run(m, 620 * SECOND);
+    expect(m, !reports(m, 2, "requests-refused"));
+}
+
+static void
+only_repeated_challenges_are_reported(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 200);
+    expect(m,
+           apply(&m->nodes[0], "{ apiVersion: security.istio.io/v1, kind: RequestAuthentication, "
+                               "metadata: { name: login }, spec: { jwtRules: [{ issuer: me, "
+                               "jwksUri: 'https://0.test/keys', presence: REQUIRED }] } }") == 200);
+    for (int i = 0; i < 5; i++) {
+        mesh_run(m, 30 * SECOND);
+        expect(m, !reports(m, 2, "requests-refused"));
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 401);
+    }
+    expect(m, reports(m, 2, "5 of 6 from node/n1 to default/tools (it does not log in)"));
+}
+
 static void
 unusable_instances(struct mesh *m)
 {
@@ -212,6 +288,10 @@ a_full_disk_changes_nothing(struct mesh *m)
 
 const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(failing_requests),
+    CASE(a_quiet_outage),
+    CASE(timeouts_that_recur),
+    CASE(refusals_are_no_success),
+    CASE(only_repeated_challenges_are_reported),
     CASE(unusable_instances),
     CASE(blocked_ports),
     CASE(a_hung_peer),
