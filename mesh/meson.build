@@ -48,6 +48,7 @@ mesh_sources = files(
     'api/why.c',
     'budgets/api.c',
     'budgets/budgets.c',
+    'budgets/events.c',
     'budgets/command.c',
     'budgets/keepers.c',
     'budgets/mesh_clock.c',

@@ -281,6 +281,7 @@ struct spending_row {
     /* The total of what resets have cleared from the account. It grows with each reset that clears
      * anything. */
     uint64_t cleared;
+    uint64_t charged; /* the part of `used` that is not just reserved by requests in flight */
 };
 
 /* Iterates over the accounts of the budget `id` in the window w, sorted by caller. With of_values
@@ -288,6 +289,11 @@ struct spending_row {
  * *at to start. */
 bool spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of_values,
                    struct spending_row *row, size_t *at);
+/* Iterates over the accounts of header values in the order of their changes, beginning after
+ * *position, which is 0 at first. *id gets the account's budget, and *start_ms the beginning of its
+ * window. */
+bool spending_next_changed(struct spending *s, uint64_t *position, uint64_t *id, uint64_t *start_ms,
+                           struct spending_row *row);
 /* Clears a caller's account. The reset is stored in the account like the usage of a process (a
  * share), so it reaches other nodes in the records of spending_write_kept(), or in reports. */
 void spending_reset(struct spending *s, uint64_t id, struct spending_window w, const char *caller);

@@ -187,31 +187,13 @@ list_asked(const struct node *n, const struct admin_request *r, struct gs_slice 
     return list_all(n, service, ns, value, gs_slice_eq(r->method, GS_SLICE("POST")));
 }
 
-static const char *
-unit_of(const struct listed *l)
-{
-    return l->budget->is_money ? "cost" : l->budget->counts_tokens ? "tokens" : "requests";
-}
-
-/* Formats n in the unit of the budget. */
-static const char *
-amount_text(const struct listed *l, uint64_t n, char out[static MONEY_TEXT])
-{
-    const uint64_t most = UINT64_MAX / NANOS_PER_MILLIONTH;
-
-    if (l->budget->is_money)
-        return prices_text((n < most ? n : most) * NANOS_PER_MILLIONTH, out);
-    (void)snprintf(out, MONEY_TEXT, "%" PRIu64, n);
-    return out;
-}
-
 static void
 put_amount(struct json_out *j, const char *key, const struct listed *l, uint64_t n)
 {
     char text[MONEY_TEXT];
 
     json_key(j, key);
-    json_raw(j, gs_slice_str(amount_text(l, n, text)));
+    json_raw(j, gs_slice_str(budgets_amount_text(l->budget, n, text)));
 }
 
 static struct gs_slice
@@ -235,7 +217,7 @@ put_row(const struct listed *l, struct json_out *j)
     json_kslice(j, "caller", caller_of(l));
     if (l->budget->per_header.len > 0)
         json_kslice(j, "value", value_of(&l->row).len > 0 ? value_of(&l->row) : GS_SLICE("(none)"));
-    json_kstr(j, "unit", unit_of(l));
+    json_kstr(j, "unit", budgets_unit(l->budget));
     put_amount(j, "used", l, l->row.used);
     put_amount(j, "allowed", l, l->budget->allowance);
     put_amount(j, "estimated", l, l->row.estimated);
@@ -650,7 +632,8 @@ put_series(struct gs_buf *o, const char *name, const struct listed *l, uint64_t 
     metrics_label(o, ",policy", l->budget->object);
     metrics_label(o, ",limit", l->budget->name);
     metrics_label(o, ",caller", caller_of(l));
-    (void)gs_buf_printf(o, ",unit=\"%s\"} %s\n", unit_of(l), amount_text(l, value, text));
+    (void)gs_buf_printf(o, ",unit=\"%s\"} %s\n", budgets_unit(l->budget),
+                        budgets_amount_text(l->budget, value, text));
 }
 
 static void

@@ -19,6 +19,7 @@
  * The accounts of users are not in records. They go to the keepers: see take_report(). */
 #include "mesh/budgets/budgets.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
@@ -122,15 +123,6 @@ struct claimant {
     const struct gs_id *id;
 };
 
-static const struct rate_limit *
-find_budget(const struct claimant *c, uint64_t id)
-{
-    const struct model_budgets *all = &c->budgets->in_effect;
-    size_t at = GS_VEC_LOWER_BOUND(all, item, item->id < id);
-
-    return at < all->count && all->items[at].id == id ? &all->items[at] : NULL;
-}
-
 /* Can the budget with this id apply to a caller on the limited node? Of a budget's conditions, only
  * the caller and its namespace depend on the invite. The node chooses labels and headers freely.
  * A budget that is not in effect gets no share, or a node could plant one before the policy. */
@@ -138,7 +130,7 @@ static bool
 may_charge(void *claimant, uint64_t id)
 {
     const struct claimant *c = claimant;
-    const struct rate_limit *l = find_budget(c, id);
+    const struct rate_limit *l = budgets_find(c->budgets, id);
     bool may_match = l && l->match_count == 0;
 
     for (uint32_t i = 0; l && !may_match && i < l->match_count; i++)
@@ -188,6 +180,7 @@ prepare_reports(struct keepers *k)
 
     if (spending_take_value_news(b->node->spending)) {
         b->fast_until_ms = b->node->loop->now_ms + FAST_FOR_MS;
+        budget_events_look_soon(b);
         mesh_clock_on_use(&b->clock);
         arm_once(b, &b->sweep, SWEEP_MS);
     }
@@ -205,7 +198,7 @@ write_report(struct keepers *k, uint64_t *position, struct gs_buf *out)
 static uint64_t
 allowance_of(void *claimant, uint64_t id)
 {
-    const struct rate_limit *l = find_budget(claimant, id);
+    const struct rate_limit *l = budgets_find(((struct claimant *)claimant)->budgets, id);
 
     return l ? l->allowance : UINT64_MAX;
 }
@@ -246,6 +239,8 @@ take_report(struct keepers *k, struct keepers_report *r)
     b->malformed +=
         !spending_take_report(k->node->spending, r->bytes, &from, &r->heard, &r->response);
     backlog->count += spending_counters(k->node->spending).value_changes - before;
+    if (spending_counters(k->node->spending).value_changes > before)
+        budget_events_look_soon(b);
     mesh_clock_check(&b->clock);
     arm_once(b, &b->sweep, SWEEP_MS);
     return true;
@@ -289,6 +284,7 @@ publish(struct budgets *b)
 
     gs_loop_disarm(b->node->loop, &b->publish);
     b->published_ms = b->node->loop->now_ms;
+    budget_events_look_soon(b);
     spending_write_own(b->node->spending, &b->node->config->invite, &value);
     write_record(b, 0, &value);
 }
@@ -312,6 +308,7 @@ on_news(void *arg)
         keepers_hurry(&b->keepers);
     if (news == SPENDING_NO_NEWS || !b->wake)
         return;
+    budget_events_look_soon(b);
     if (b->published_ms == 0 || due_ms <= loop->now_ms)
         publish(b);
     else
@@ -557,6 +554,7 @@ on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
         b->malformed++;
         return;
     }
+    budget_events_look_soon(b);
     if (is_own && is_limited(b))
         spending_inherit(b->node->spending, r->value, terms, &b->node->id);
     /* If a record's `source` is NULL, it was written by another process of this node, and is not in
@@ -635,6 +633,7 @@ budgets_on_flush(void *self, const struct model_flush_result *f)
         return;
     gs_arena_reset(&b->arena);
     model_budgets(b->node->model, &b->arena, &b->in_effect);
+    budget_events_look_soon(b); /* an allowance may have been lowered */
     b->has_users = false;
     for (size_t i = 0; i < b->in_effect.count; i++)
         b->has_users |= b->in_effect.items[i].per_header.len > 0;
@@ -664,6 +663,7 @@ budgets_new(struct node *n)
     if (n->config->kubernetes.api_policy_only)
         spending_distrust(n->spending);
     mesh_clock_init(&b->clock, n, on_clock);
+    budget_events_init(&b->events);
     gs_timer_init(&b->publish, on_publish);
     gs_timer_init(&b->keep, on_keep);
     gs_timer_init(&b->save, on_save);
@@ -753,6 +753,7 @@ budgets_on_drained(void *self)
     b->wake = NULL;
     gs_loop_disarm(loop, &b->save);
     gs_loop_disarm(loop, &b->sweep);
+    gs_loop_disarm(loop, &b->events.timer);
     return is_recent && (b->written & 1) ? SPREAD_MS : 0;
 }
 
@@ -766,6 +767,7 @@ budgets_free(void *self)
     spending_free(b->node->spending);
     gs_free(b->writers.items);
     gs_free(b->backlogs.items);
+    budget_events_fini(&b->events);
     gs_free(b->in_effect.items);
     gs_arena_fini(&b->arena);
     gs_free(b);

@@ -2,10 +2,15 @@
  * through gossip. It runs on the control thread. */
 #pragma once
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include <gossamer/gossip.h>
 #include <gossamer/model.h>
+#include <gossamer/prices.h>
 #include <gossamer/spending.h>
 
+#include "mesh/budgets/events.h"
 #include "mesh/budgets/keepers.h"
 #include "mesh/budgets/mesh_clock.h"
 #include "mesh/identity/identity.h"
@@ -24,6 +29,7 @@ struct budgets {
     GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
     struct model_budgets in_effect;
     struct gs_arena arena; /* has the texts and matches of in_effect */
+    struct budget_events events;
     struct identity_watch identity;
     struct gs_wake *wake; /* NULL before budgets_start(), and again once the process has stopped */
     struct gs_timer publish, keep, save, sweep;
@@ -54,6 +60,34 @@ void budgets_stop(void *self);
 void budgets_hand_over(void *self);
 uint64_t budgets_on_drained(void *self);
 void budgets_free(void *self);
+
+/* Finds a budget in `in_effect`. */
+static inline const struct rate_limit *
+budgets_find(const struct budgets *b, uint64_t id)
+{
+    const struct model_budgets *all = &b->in_effect;
+    size_t at = GS_VEC_LOWER_BOUND(all, item, item->id < id);
+
+    return at < all->count && all->items[at].id == id ? &all->items[at] : NULL;
+}
+
+static inline const char *
+budgets_unit(const struct rate_limit *l)
+{
+    return l->is_money ? "cost" : l->counts_tokens ? "tokens" : "requests";
+}
+
+/* Formats n in the unit of the budget, and returns out. */
+static inline const char *
+budgets_amount_text(const struct rate_limit *l, uint64_t n, char out[static MONEY_TEXT])
+{
+    const uint64_t most = UINT64_MAX / NANOS_PER_MILLIONTH;
+
+    if (l->is_money)
+        return prices_text((n < most ? n : most) * NANOS_PER_MILLIONTH, out);
+    (void)snprintf(out, MONEY_TEXT, "%" PRIu64, n);
+    return out;
+}
 
 /* Publishes the shares (what one process has charged to one account) that no other gossip record
  * has, for example after a budget was reset. */

@@ -30,6 +30,16 @@ struct events {
 static const struct {
     const char *event, *text;
 } sentences[] = {
+    { "budget.many",
+      "More users are running out of the budget {limit} of {policy}: see gossamer limits" },
+    { "budget.nearly_used",
+      "{value} has used {used} of {allowed} in the budget {limit} of {policy}" },
+    { "budget.nearly_used",
+      "{caller} has used {used} of {allowed} in the budget {limit} of {policy}" },
+    { "budget.nearly_used", "{used} of {allowed} are used in the budget {limit} of {policy}" },
+    { "budget.used_up", "{value} has used up the budget {limit} of {policy} until {reset}" },
+    { "budget.used_up", "{caller} has used up the budget {limit} of {policy} until {reset}" },
+    { "budget.used_up", "The budget {limit} of {policy} is used up until {reset}" },
     { "clock.ahead", "A change from {origin} is {ahead_ms} ms in the future: check its clock" },
     { "config.rejected", "The configuration was rejected: {place}: {why}" },
     { "config.reloaded", "The configuration was reloaded" },

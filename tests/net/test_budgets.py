@@ -1,11 +1,13 @@
 """Budgets for the whole mesh. Their bounds, failures and clocks are tested in simulated time."""
 import gzip
 import json
+import os
 import re
+import subprocess
 
 from lib import http1
 from lib.gossamer import manifest, service
-from lib.wait import wait_for
+from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
 from test_providers import JSON, USAGE, response
 
 GRPC = [("Content-Type", "application/grpc")]
@@ -45,6 +47,27 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     assert "no usage of the caller" in a.cli("limits", "reset", "llm", "each", "typo", code=1)[1]
     assert "confirmed by 2 of 2 nodes" in a.cli("limits", "reset", "llm", "each")[0]
     assert call(b).status == 200
+
+
+def test_the_manuals_script_sends_each_event_to_a_chat_once(mesh):
+    app, a, b = start(mesh, 2)
+    chat, broken = mesh.app("chat"), mesh.app("broken")
+    broken.status = 500
+    c = mesh.node([service("tools", v1=mesh.app("old"), v2=broken)])
+    mesh.apply(a, budget(tokens=140))
+    for event in "budget.nearly_used", "budget.used_up":
+        assert call(a).status == 200
+        wait_for(event, lambda: all(n.logged(event, limit="each") for n in (a, b, c)))
+    a.cli("rollout", "start", "tools", "--to", "v2", "--steps", "50", "--no-wait")
+    wait_for("the rollback", lambda: [a.ask() for _ in range(50)] and a.logged("rollout.rolled_back") and b.logged("rollout.rolled_back"))
+    for _ in range(2):
+        subprocess.run([ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"], check=True, timeout=DEADLINE_S,
+                       env=environment(WEBHOOK_URL=f"http://{chat.address}/", GOSSAMER_SOCKET=str(b.socket),
+                                       PATH=f"{os.path.dirname(BIN)}:/usr/bin"))
+    assert [json.loads(r.body)["text"][:45] for r in chat.requests] == [
+        "The mesh has used 120 of 140 (tokens) in the ", "The mesh has used up the budget each of defau",
+        "Version v2 of default/tools was rolled back: "]
+    assert "The budget each of default/llm is used up until" in b.cli("events")[0]
 
 
 def test_only_an_error_is_free(mesh):

@@ -86,3 +86,6 @@
 /* Token buckets of rate limits per node, of 32 bytes each. Limits per header value have a second
  * table of the same size. gossamer_rate_limit_overflows_total rises when a table is too full. */
 #define RATE_BUCKETS 65536
+/* In each window of a budget by user, this many users get an event at 80 %, and as many when they
+ * have used it up. One further event reports that there are more. */
+#define SPENDING_EVENTS_MAX 20

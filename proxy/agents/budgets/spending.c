@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 #include <gossamer/prices.h>
 #include <gossamer/limits/spending.h>
 
@@ -461,6 +462,21 @@ spending_settle(struct spending_charge *c, struct spending_cost cost)
 
 /* ---- for operators ---- */
 
+static void
+read_row(const struct account *a, struct spending_row *row)
+{
+    const struct share *reset = accounts_find_share(a, RESET);
+
+    *row = (struct spending_row){ .used = accounts_used(a),
+                                  .estimated = accounts_since_reset(a, ESTIMATED),
+                                  .refused = accounts_since_reset(a, REFUSED),
+                                  .charged = accounts_since_reset(a, CHARGED) };
+    for (unsigned i = 0; reset && i < NUMBERS; i++)
+        row->cleared += reset->n[i];
+    GS_ASSERT(a->key.len - PREFIX_BYTES < sizeof(row->caller)); /* leaves room for a NUL */
+    memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
+}
+
 /* *at is the position in the list that the previous call has reached. Other threads may add or drop
  * accounts between two calls, so it is only a hint. If it is out of date, the position is found
  * again by the key of the last row. */
@@ -472,7 +488,6 @@ spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of
     char bytes[KEY_BYTES_MAX];
     struct gs_slice last = accounts_key(id, w, row->caller, bytes);
     const struct account *a;
-    const struct share *reset;
     size_t next = *at;
 
     pthread_mutex_lock(&s->lock);
@@ -480,19 +495,29 @@ spending_next(struct spending *s, uint64_t id, struct spending_window w, bool of
         next = accounts_index(list, last) + (*at > 0 && accounts_find(s, last));
     a = next < list->count ? list->items[next] : NULL;
     if (a && gs_slice_starts(a->key, gs_slice_head(last, PREFIX_BYTES))) {
-        reset = accounts_find_share(a, RESET);
-        *row = (struct spending_row){ "", accounts_used(a), accounts_since_reset(a, ESTIMATED),
-                                      accounts_since_reset(a, REFUSED) };
-        for (unsigned i = 0; reset && i < NUMBERS; i++)
-            row->cleared += reset->n[i];
-        GS_ASSERT(a->key.len - PREFIX_BYTES < sizeof(row->caller)); /* leaves room for a NUL */
-        memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
+        read_row(a, row);
         *at = next + 1;
     } else {
         a = NULL;
     }
     pthread_mutex_unlock(&s->lock);
     return a != NULL;
+}
+
+bool
+spending_next_changed(struct spending *s, uint64_t *position, uint64_t *id, uint64_t *start_ms,
+                      struct spending_row *row)
+{
+    const struct change *c;
+
+    pthread_mutex_lock(&s->lock);
+    if ((c = accounts_next_change(&s->changes, position))) {
+        *id = gs_get_be(c->account->bytes, 8);
+        *start_ms = gs_get_be(c->account->bytes + 8, 4) * HOUR_MS;
+        read_row(c->account, row);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return c != NULL;
 }
 
 void

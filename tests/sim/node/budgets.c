@@ -570,6 +570,50 @@ a_ban_voids_the_shares_of_an_invite(struct mesh *m)
     .where = ONLY_EVERYWHERE, .seeds = 1,                                                          \
     .setup = { WHOLE, .nodes = 3, .instances = 1, .identity = "mode: mesh",                        \
                .invites = (const char *const[]){ NULL, NULL, "n2 1 default/tools" } }
+static unsigned
+count_events(struct mesh *m, uint32_t node, const char *event)
+{
+    unsigned count = 0;
+
+    for (const char *at = operator_get(&m->nodes[node], "/api/v1/events"); (at = strstr(at, event));
+         at++)
+        count++;
+    return count;
+}
+
+static void
+each_event_comes_once_in_a_window(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 5000, reset: daily"));
+    for (unsigned day = 1; day <= 2; day++) {
+        for (uint32_t i = 1; i <= 7; i++) {
+            expect(m, is_admitted(m, i % 2) == (i <= 5));
+            run_for(m, 2 * SECOND);
+            expect(m, count_events(m, 2, "budget.nearly_used") == day - (i < 4));
+            expect(m, count_events(m, 2, "budget.used_up") == day - (i < 5));
+        }
+        whole_restart(&m->nodes[2]);
+        run_for(m, 20 * SECOND);
+        expect(m, !is_admitted(m, 2) && count_events(m, 2, "budget.") == 2 * day);
+        for (uint32_t i = 0; i < m->node_count; i++)
+            m->nodes[i].machine->clock_ns += DAY;
+        run_for(m, 70 * SECOND);
+    }
+    end(m);
+}
+
+static void
+the_events_of_users_have_a_cap(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 1000, reset: daily, per: { baggage: user.id }"));
+    for (world.user = 1; world.user <= 2 * SPENDING_EVENTS_MAX; world.user++)
+        expect(m, is_admitted(m, 0));
+    run_for(m, 5 * SECOND);
+    expect(m, count_events(m, 1, "budget.used_up") == SPENDING_EVENTS_MAX);
+    expect(m, count_events(m, 1, "budget.many") == 1 && count_events(m, 1, "\"u1\"") == 1);
+    end(m);
+}
+
 #define ON(count)                                                                                  \
     .where = ONLY_EVERYWHERE,                                                                      \
     .setup = { WHOLE, .nodes = count, .instances = 1, .identity = "mode: off" }
@@ -580,6 +624,8 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
     { "spending.reservations_refuse_only_for_now", reservations_refuse_only_for_now, ON(1) },
     { "spending.old_processes_are_counted", old_processes_are_counted, ON(1) },
+    { "spending.each_event_comes_once_in_a_window", each_event_comes_once_in_a_window, ON(3) },
+    { "spending.the_events_of_users_have_a_cap", the_events_of_users_have_a_cap, ON(2) },
     { "spending.usage_outlives_nodes", usage_outlives_nodes, ON(3) },
     { "spending.a_reset_or_a_new_window_clears_it", a_reset_or_a_new_window_clears_it, ON(3) },
     { "spending.a_wrong_clock_gives_no_allowance", a_wrong_clock_gives_no_allowance, ON(3) },
