@@ -15,7 +15,7 @@ import pytest
 from chromium import Browser, Demo
 from lib import http1
 from lib.dashboard import Dashboard
-from lib.gossamer import Mesh, cli, routes, service, subsets, write_key
+from lib.gossamer import Mesh, cli, manifest, routes, service, subsets, write_key
 from lib.wait import CLOCK_SHIFT, wait_for
 from test_cost import LARGE, SMALL, ask, billing, budgets, in_currency, pricing
 
@@ -114,6 +114,35 @@ def test_a_month_of_cost(page, mesh):
         page.click("[data-key=Models] a", "small-2026")
         page.wait(".command code", "gossamer cost --since 30d --model small-2026")
         wait_for("only that model", lambda: page.texts("[data-key=Models] tbody a") == ["small-2026"])
+
+
+def test_a_denied_caller_a_used_up_budget_and_a_quiet_service(page, mesh):
+    """The node's first run, with a clock that is 20 minutes behind, has the only call to `reports`.
+    With SCREENSHOT=FILE, the graph and the pages of two services are saved."""
+    node = mesh.node([service(name, v1=mesh.app(name)) for name in ("reports", "billing")], start=False,
+                     external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}],
+                     env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "-1200000"}).start()
+    wait_for("the service", lambda: node.ask(host="reports").status == 200)
+    node.stop()
+    node.env = {}
+    node.start()
+    mesh.apply(node, budgets({"name": "all", "requests": 3}),
+               manifest("AuthorizationPolicy", "billing", {"targetRefs": [{"group": "", "kind": "Service", "name": "billing"}]}))
+    assert {node.ask(host="billing").status for _ in range(5)} == {403}
+    assert [ask(node, "small").status for _ in range(4)] == [200, 200, 200, 429]
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait(".problem", "100% refused")
+        page.wait(".problem", "25% refused")
+        page.wait(".edge[data-key$='default/reports']", "3 req/h")
+        assert overlapping_texts(page) == []
+        for name, selector, text in (("graph", ".edge", "refused"), ("service/default/llm", ".causes", "429 RL: budget used up"),
+                                     ("service/default/reports", "[data-key='Last hour']", "1 request"),
+                                     ("service/default/llm", "[data-key=Changes]", "has used up the budget all")):
+            page.go(f"#/{name}")
+            page.wait(selector, text)
+            if "SCREENSHOT" in os.environ:
+                page.screenshot(f"{os.environ['SCREENSHOT']}.{name.split('/')[-1]}.png")
 
 
 def test_six_targets_and_twenty_callers(page, mesh):

@@ -22,7 +22,7 @@ export function outcome(item) {
 export function attemptsOf(request) {
   const { endpoint, node, version, flag } = request;
   const all = request.tries?.length > 0 ? request.tries
-    : [{ endpoint, node, version, flag, status: request.status, start_ms: 0, duration_ms: request.ms }];
+    : [{ endpoint, node, version, flag, status: request.status, reason: request.why, start_ms: 0, duration_ms: request.ms }];
   return all.map((attempt, i) => {
     const own = attempt.reason ?? (attempt.status >= 400 ? 'the service sent this status' : undefined);
     const isFinal = i === all.length - 1 && levelOf(request) !== 'ok';

@@ -9,8 +9,13 @@ const HIDDEN = new Set(['record.arrived', 'member.update', 'gossip.address', 'no
 
 const isShown = (e) => !HIDDEN.has(e.event) && e.kind !== 'RolloutDecision';
 const rolloutOf = (e) => `The rollout of ${e.service} to ${e.version}`;
+const budgetOf = (e) => `the budget ${e.limit} of ${e.policy}`;
+const spenderOf = (e) => e.value || e.caller || 'The mesh';
 
 const KNOWN = new Map(Object.entries({
+  'budget.nearly_used': (e) => ['degraded', `${spenderOf(e)} has used 80% of ${budgetOf(e)}`],
+  'budget.used_up': (e) => ['failing', `${spenderOf(e)} has used up ${budgetOf(e)}`],
+  'budget.many': (e) => ['degraded', `More users are running out of ${budgetOf(e)}`],
   'member.up': (e) => ['ok', `Node ${e.name} is alive`],
   'member.suspect': (e) => ['degraded', `Node ${e.name} does not respond`],
   'member.down': (e) => ['failing', `Node ${e.name} is dead`],
@@ -50,9 +55,9 @@ export function mergeEvents(events) {
   const latest = new Map();
   for (const event of events.filter(isShown).sort((a, b) => a.time - b.time)) {
     const [level, text] = describe(event);
-    const key = `${text} ${event.version}`;
+    const key = `${text} ${event.version} ${event.reset}`;
     const same = latest.get(key);
-    if (same && (event.event === 'policy.arrived' || event.time - same.time < SAME_WITHIN_S)) {
+    if (same && (event.event === 'policy.arrived' || event.reset || event.time - same.time < SAME_WITHIN_S)) {
       same.nodes.add(event.at);
     } else {
       merged.push({ ...event, level, text, nodes: new Set([event.at]) });

@@ -23,8 +23,12 @@ export function count(n, noun, plural = `${noun}s`) {
   return `${whole(n)} ${n === 1 ? noun : plural}`;
 }
 
+// Rare calls are shown by the minute, hour or day. rate_text() of the commands has the same rule.
 export function rate(perSecond, protocol) {
-  return `${short(perSecond)} ${protocol === 'tcp' ? 'conn/s' : 'req/s'}`;
+  const noun = protocol === 'tcp' ? 'conn' : 'req';
+  if (perSecond === 0 || perSecond >= 0.1) return `${short(perSecond)} ${noun}/s`;
+  const [seconds, unit] = [[60, 'min'], [3600, 'h']].find(([s]) => perSecond * s >= 0.8) ?? [86400, 'd'];
+  return `${Math.max(Math.round(perSecond * seconds), 1)} ${noun}/${unit}`;
 }
 
 // Only all is 100%, and only nothing is 0%.

@@ -7,7 +7,8 @@ import { Layout } from './layout.js';
 import { here, link, periodOptions, route, serviceLink } from './route.js';
 import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure, styleFor } from './shapes.js';
 import { Topology, neighbourhood } from './topology.js';
-import { SEVERITY, byHealth, figures, groupBy, idOf, isTrouble, services, success, sum } from './traffic.js';
+import { OLDER_EVERY_MS, SEVERITY, byHealth, figures, groupBy, idOf, isTrouble, olderFigures, services, success, sum,
+  withQuiet } from './traffic.js';
 import { Viewport } from './viewport.js';
 import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
   from './widgets.js';
@@ -43,7 +44,8 @@ function headline(boxes) {
     problems.slice(0, PROBLEMS_SHOWN).map((b) => h('a.problem',
       { class: b.health.level, href: serviceLink(b), 'data-key': b.id },
       icon(b.health.level), b.kind === 'provider'
-        ? [h('strong', b.service), `${b.name}: ${b.health.text}`] : [h('strong', b.title), b.health.text])),
+        ? [h('strong', b.service), `${b.name}: ${b.health.text}`] : [h('strong', b.title), b.health.text],
+      b.row?.quiet && ` in the last ${b.row.quiet}`)),
     more > 0 && h('a.more', { href: link(['services'], { ns: route.params.ns }) }, `${more} more`),
   ];
 }
@@ -86,7 +88,7 @@ function select(mesh) {
 
 function legend(detailed) {
   return h('div.legend',
-    status('failing', '5% or more failed'), status('degraded', 'degraded'),
+    status('failing', '5% or more not served'), status('degraded', 'degraded'),
     detailed ? [h('span.status', icon('lock'), 'encrypted, or within one node'), h('span', 'Edges: rate, success · p95 latency')]
       : h('span', 'Search, or select a namespace, to see figures'));
 }
@@ -101,6 +103,8 @@ export function graphView() {
   const narrow = () => isLarge() && route.params.ns;
   const whole = new Feed(1000, () => questions(), () => targets.tick());
   const part = new Feed(1000, () => catalog.data && narrow() && questions(route.params.ns));
+  const older = new Feed(OLDER_EVERY_MS, () => catalog.data && (!isLarge() || narrow())
+    && olderFigures({ namespace: narrow(), by: 'caller' }));
   const targets = new Feed(15000, () => whole.data && [...groupBy(whole.data[2].history, idOf).values()]
     .slice(0, PROVIDED_MAX).map(([{ namespace, service }]) => api('endpoints', { namespace, service })));
   const topology = new Topology();
@@ -115,7 +119,10 @@ export function graphView() {
     const [callers, versions, providers] = whole.data.map(({ history }, i) => (ns
       ? [...history.filter((row) => row.namespace !== ns), ...part.data[i].history] : history));
     const endpoints = (targets.data ?? []).flatMap((response) => response.endpoints);
-    return { callers, versions, providers, targets: endpoints.filter((e) => e.node === '(external)') };
+    // A service that was removed does not come back for its old requests.
+    const all = withQuiet(callers, older.data, (row) => `${row.caller} ${idOf(row)}`)
+      .filter((row) => !row.quiet || services().has(idOf(row)));
+    return { callers: all, versions, providers, targets: endpoints.filter((e) => e.node === '(external)') };
   }
 
   function drawCanvas(graph) {
@@ -152,7 +159,7 @@ export function graphView() {
   function draw(root) {
     if (!toolbar.isConnected) root.replaceChildren(toolbar, h('div.stage', viewport.element, overlay), controls);
     whole.everyMs = narrow() ? 15000 : isLarge() ? 3000 : 1000;
-    const from = [whole.data, part.data, targets.data, catalog.data, location.hash,
+    const from = [whole.data, part.data, older.data, targets.data, catalog.data, location.hash,
       root.clientWidth, root.clientHeight];
     if (from.every((value, i) => value === drawnFrom[i])) return;
     drawnFrom = from;

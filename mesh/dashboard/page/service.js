@@ -12,8 +12,9 @@ import { rolloutPanel } from './rollout.js';
 import { NO_PERIOD, here, link, period, periodOptions, route, serviceLink } from './route.js';
 import { SplitEditor } from './split.js';
 import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
-import { byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, isTrouble,
-  limitedShare, providerName, serviceHealth, services, success, sum, sumBy } from './traffic.js';
+import { OLDER_EVERY_MS, byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, idOf,
+  isTrouble, limitedShare, olderFigures, providerName, serviceHealth, services, sinceOf, success, sum, sumBy,
+  withQuiet } from './traffic.js';
 import { empty, healthStatus, icon, limitNote, loading, panel, periodText, status, table, trafficColumns }
   from './widgets.js';
 
@@ -37,8 +38,10 @@ function figureRow(total, service) {
   return h('dl.figures',
     figure('Rate', total && rate(total.rps, service.protocol)),
     figure('Success', timed && success(total)),
-    figure('Total', total && count(total.requests, noun)),
+    figure(total?.quiet ? `Last ${total.quiet}` : 'Total', total && count(total.requests, noun)),
     figure('Failed', total && count(total.failed, noun)),
+    [['Refused', total?.refused], ['Asked to log in', total?.challenged], ['Cancelled', total?.cancelled]]
+      .map(([name, n]) => n > 0 && figure(name, count(n, noun))),
     ['p50', 'p95', 'p99'].map((p) => figure(`${p} latency`, timed && duration(total[`${p}_ms`]))),
     figure('Transferred', total && bytes(total.received_bytes + total.sent_bytes)));
 }
@@ -48,7 +51,7 @@ function causesOf(requests) {
   const outbound = requests.filter((r) => r.direction === 'outbound');
   const failed = (outbound.length > 0 ? outbound : requests)
     .flatMap((r) => attemptsOf(r).map((a) => ({ ...a, time: timeOf(r) })))
-    .filter((a) => levelOf(a) === 'failing' || a.status === 429);
+    .filter((a) => levelOf(a) === 'failing' || a.status === 429 || a.flag === 'UAEX');
   return [...groupBy(failed, (a) => `${a.endpoint} ${outcome(a)} ${a.why}`).values()]
     .map((all) => ({ ...all.at(-1), count: all.length }))
     .sort((a, b) => b.count - a.count);
@@ -93,7 +96,7 @@ function chartSpecs(service, rows) {
   const ifUsed = (valueOf) => (row) => (row?.requests ? valueOf(row) ?? null : null);
   return [
     { title: 'Rate', value: (row) => row?.rps ?? null, format: (y) => rate(y, service.protocol) },
-    { title: rows[0].direction === 'target' ? 'Failed or got 429' : 'Failed',
+    { title: rows[0].direction === 'target' ? 'Failed or got 429' : 'Not served',
       value: ifUsed((row) => failedShare(row) + limitedShare(row)), format: percent, atLeast: 0.01 },
     { title: has('first_token_p95_ms') ? 'p95 total time' : 'p95 latency',
       value: ifUsed((row) => row.p95_ms), format: duration },
@@ -195,10 +198,17 @@ function toolPanel(service, rows) {
   return trafficPanel('MCP tools', sumBy(rows, (row) => row.tool), [
     { title: 'Tool', cell: ({ name }) => h('strong', name) },
     { title: 'Total', number: true, cell: ({ row }) => count(row.requests, 'call') },
-    // A call that was denied, or got another 4xx, has had no result.
+    // A call that got a 4xx has had no result.
     { ...successColumn, cell: ({ row }) => successColumn.cell({ row: { ...row, failed: row.failed + row.client_errors } }) },
     { title: 'Tool errors', number: true, cell: ({ row }) => count(row.tool_errors, 'call') },
     { ...latencyColumn, title: 'p95 time to result' },
+  ]);
+}
+
+function routePanel(service, rows) {
+  return trafficPanel('Routes', sumBy(rows, (row) => row.route), [
+    { title: 'Rule or gRPC method', cell: ({ name }) => h('strong', { title: name }, name.replace(/[^ /]*\.(?=[^ ./]*\/)/, '')) },
+    ...trafficColumns(() => service.protocol),
   ]);
 }
 
@@ -235,14 +245,19 @@ function heading({ namespace, service, ports }, health) {
 
 export function serviceView(namespace = '', name = '') {
   const filter = { namespace, service: name };
-  const traffic = new Feed(1000, () => [undefined, 'version', 'caller', 'provider', 'model', 'tool']
-    .map((by) => figures({ ...filter, by, direction: by === 'provider' && 'target' })));
+  // If the service is quiet, the page shows its last hour or day instead of the last minute.
+  const latest = new Feed(1000, () => figures(filter));
+  const older = new Feed(OLDER_EVERY_MS, () => olderFigures(filter));
+  const totalOf = () => latest.data && sum(withQuiet(latest.data.history, older.data, idOf));
+  const longer = () => sinceOf(totalOf()) && { since: sinceOf(totalOf()) };
+  const traffic = new Feed(1000, () => ['version', 'caller', 'provider', 'model', 'tool', 'route']
+    .map((by) => figures({ ...filter, ...longer(), by, direction: by === 'provider' && 'target' })));
   const series = new Feed(5000, () => {
     const { since, step } = chartWindow();
     return [{ by: 'version' }, { by: 'provider', direction: 'all' }]
       .map((by) => api('history', { ...filter, since, step: `${step}s`, ...by }));
   });
-  const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? { since: '70s' } }));
+  const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? longer() ?? { since: '70s' } }));
   const endpoints = new Feed(2000, () => api('endpoints', filter));
   const loads = new Feed(2000, () => endpoints.data?.endpoints.some(isServing) && api('load'));
   const budgets = new Feed(2000, () => api('limits', filter));
@@ -261,7 +276,7 @@ export function serviceView(namespace = '', name = '') {
   function changes(objects) {
     const keys = new Set(objects.map(keyOf));
     const isPolicy = (e) => keys.has(`${e.kind}/${e.ns}/${e.name}`) || (e.ns === namespace && e.name === name);
-    const isEndpoint = (e) => e.ns === namespace && e.service === name;
+    const isEndpoint = (e) => (e.ns === namespace && e.service === name) || keys.has(`RateLimit/${e.policy}`);
     const all = events.data?.events ?? [];
     return mergeEvents(all.filter((e) => (e.event === 'policy.arrived' ? isPolicy(e) : isEndpoint(e))));
   }
@@ -308,11 +323,12 @@ export function serviceView(namespace = '', name = '') {
   }
 
   function draw(root) {
-    if (!traffic.data) return patch(root, loading());
-    const [totals, versionRows, callers, providers, models, tools] = traffic.data.map((response) => response.history);
+    if (!traffic.data || !latest.data) return patch(root, loading());
+    traffic.everyMs = longer() ? OLDER_EVERY_MS : 1000;
+    const [versionRows, callers, providers, models, tools, routes] = traffic.data.map((response) => response.history);
     const known = services().get(`${namespace}/${name}`);
     const service = known ?? { ...filter, subsets: [], ports: [] };
-    const total = sum(totals);
+    const total = totalOf();
     if (!known && !total && !firstTraffic()) {
       return patch(root, empty(`There is no service ${name} in the namespace ${namespace}`,
         'It may have been removed. ', h('a', { href: link(['services']) }, 'List the services')));
@@ -336,6 +352,7 @@ export function serviceView(namespace = '', name = '') {
         byProvider.size > 0 && providerPanel(service, byProvider),
         [...versions.keys()].some(Boolean) && versionPanel(service, versions, total),
         policy.data && split.draw(service, objects, instances),
+        routes.some((row) => row.route !== 'other') && routePanel(service, routes),
         tools.length > 0 && toolPanel(service, tools),
         callerPanel(service, callers),
         tokenPanel(models),

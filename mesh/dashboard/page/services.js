@@ -4,7 +4,8 @@ import { Feed } from './api.js';
 import { h, patch } from './dom.js';
 import { command, count } from './format.js';
 import { periodOptions, route, serviceLink } from './route.js';
-import { SEVERITY, figures, groupBy, idOf, providerName, serviceHealth, services, sumBy } from './traffic.js';
+import { OLDER_EVERY_MS, SEVERITY, figures, groupBy, idOf, olderFigures, providerName, serviceHealth, services, sumBy,
+  withQuiet } from './traffic.js';
 import { empty, healthStatus, limitNote, loading, matchesSearch, namespaceChoice, periodText, searchBox,
   table, trafficColumns } from './widgets.js';
 
@@ -16,11 +17,12 @@ export function servicesView() {
     figures({ namespace: route.params.ns, by: 'version' }),
     figures({ namespace: route.params.ns, by: 'provider', direction: 'target' }),
   ]);
+  const older = new Feed(OLDER_EVERY_MS, () => olderFigures({ namespace: route.params.ns }));
 
   function items() {
-    const totals = sumBy(traffic.data[0].history, idOf);
+    const totals = sumBy(withQuiet(traffic.data[0].history, older.data, idOf), idOf);
     const versions = groupBy([...traffic.data[1].history, ...traffic.data[2].history], idOf);
-    const outside = [...totals].filter(([id]) => !services().has(id));
+    const outside = [...totals].filter(([id, row]) => !services().has(id) && !row.quiet);
     return [...services(), ...outside]
       .filter(([, s]) => (!route.params.ns || s.namespace === route.params.ns) && matchesSearch(s.service))
       .map(([id, s]) => {
@@ -39,6 +41,7 @@ export function servicesView() {
     { title: 'Versions', optional: true, cell: (s) => s.subsets?.join(', ') || null },
     { title: 'Endpoints now', number: true, cell: (s) => s.ports && `${s.healthy} of ${s.endpoints} healthy` },
     ...trafficColumns((s) => s.protocol),
+    { title: 'Period', optional: true, cell: (s) => s.row?.quiet && `last ${s.row.quiet}` },
   ];
 
   function draw(root) {

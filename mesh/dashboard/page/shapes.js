@@ -3,7 +3,7 @@
 import { cssValue, svg } from './dom.js';
 import { duration, percent, rate } from './format.js';
 import { here, serviceLink } from './route.js';
-import { failedShare, healthOf, isTrouble, limitedShare, success } from './traffic.js';
+import { failedShare, healthOf, isTrouble, limitedShare, success, unserved, unservedText } from './traffic.js';
 import { glyph } from './widgets.js';
 
 const PAD = 12;
@@ -40,9 +40,9 @@ export function labelSize() {
 
 export function measure(box, style) {
   if (!style.labels) return { width: textWidth(box.title, FONT.compact) + 2 * PAD, height: style.head };
-  const lines = box.versions.map((v) => textWidth(`${v.name}  100%  88.8% failed`, FONT.small) + 8);
+  const lines = box.versions.map((v) => textWidth(`${v.name}  100%  88.8% refused`, FONT.small) + 8);
   if (box.loop) lines.push(textWidth('calls itself  88.8k conn/s', FONT.small));
-  const below = !style.subtitles ? '' : box.kind === 'caller' ? 'workload' : '88.8% got 429';
+  const below = !style.subtitles ? '' : box.kind === 'caller' ? 'workload' : '88.8% cancelled';
   const width = Math.max(textWidth(box.title, FONT.name) + 18, textWidth(below, FONT.small) + 18, ...lines);
   return { width: width + 2 * PAD, height: style.head + (lines.length ? lines.length * LINE + 9 : 0) };
 }
@@ -125,7 +125,8 @@ function curve(points) {
 function edgeFigures({ row, health, protocol }, silence) {
   if (!row) return [silence];
   if (!row.requests) return [`${row.open_connections || row.active} open`];
-  const isHidden = isTrouble(health) && failedShare(row) <= limitedShare(row); // the success rate would not show it
+  // The success rate would not show a 429 or a retry, nor that the trouble is no failure of the service.
+  const isHidden = health.text && (failedShare(row) <= limitedShare(row) || unserved(row)[0][0] !== 'failed');
   return [rate(row.rps, protocol), isHidden ? health.text : `${success(row)} · ${duration(row.p95_ms)}`];
 }
 
@@ -135,9 +136,11 @@ export function drawEdge(edge, plan, { label, silence, faded }) {
   const tip = points.at(-1);
   const back = Math.sign(points.at(-2).x - tip.x) * 7;
   const [first, second] = edgeFigures(edge, silence);
+  const shares = unservedText(edge.row);
   const summary = [first,
-    edge.row?.requests && `${percent(failedShare(edge.row))} failed, p95 ${duration(edge.row.p95_ms)}`,
-    edge.row?.secured && 'encrypted or within one node', second === edge.health.text && second].filter(Boolean).join(', ');
+    edge.row?.requests && `${shares.join(', ') || '0% failed'}, p95 ${duration(edge.row.p95_ms)}`,
+    edge.row?.quiet && `in the last ${edge.row.quiet}`, edge.row?.secured && 'encrypted or within one node',
+    second === edge.health.text && !shares.includes(second) && second].filter(Boolean).join(', ');
   return svg('a.edge', {
     class: `${edge.health.level}${faded ? ' faded' : ''}${planned ? '' : ' across'}`, href: serviceLink(edge.to),
     tabindex: -1, 'data-key': edge.id,

@@ -4,7 +4,7 @@ import { Feed, api, now, setNow } from './api.js';
 import { h, patch } from './dom.js';
 import { ago, clock, count, minute } from './format.js';
 import { NO_PERIOD, period, periodOptions, route, setParams } from './route.js';
-import { failures, sumBy } from './traffic.js';
+import { failures, sumBy, unserved } from './traffic.js';
 import { choice, icon } from './widgets.js';
 
 // All in seconds. A range has 60 or 72 steps, and a label at each multiple of `label`.
@@ -54,7 +54,7 @@ export function firstTraffic() {
 function describe({ since, until, row }) {
   const what = !row ? ['no recorded requests'] : [
     count(row.requests, 'request'),
-    failures(row) > 0 && `${failures(row).toLocaleString('en-US')} failed`,
+    ...unserved(row).map(([name, n]) => `${n.toLocaleString('en-US')} ${name}`),
     row.retries > 0 && count(row.retries, 'retry', 'retries')];
   return `${clock(since)} to ${clock(until)}: ${what.filter(Boolean).join(', ')}`;
 }

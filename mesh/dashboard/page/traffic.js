@@ -7,7 +7,8 @@ import { period } from './route.js';
 const FAILING_SHARE = 0.05;
 const DEGRADED_SHARE = 0.001;
 
-const COUNTS = ['requests', 'failed', 'cancelled', 'client_errors', 'tool_errors', 'retries', 'first_attempts',
+const COUNTS = ['requests', 'failed', 'cancelled', 'refused', 'challenged', 'client_errors',
+  'tool_errors', 'retries', 'first_attempts',
   'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
   'open_connections', 'active', 'usage_unknown', 'usage_partial', 'estimated_input_tokens',
   'estimated_output_tokens'];
@@ -16,6 +17,24 @@ const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
 
 // The URL of the figures for the selected period.
 export const figures = (params) => api('history', { ...period(), ...params });
+
+// An agent may call a service once an hour, and that must not look as if nobody called it. So the live page
+// also asks for longer periods, although less often.
+const OLDER = [['1h', 'hour'], ['24h', 'day']];
+export const OLDER_EVERY_MS = 30000;
+export const olderFigures = (params) => !period() && OLDER.map(([since]) => figures({ ...params, since }));
+
+// Adds the rows from olderFigures() whose key has none in a shorter period. Their `quiet` is 'hour' or 'day'.
+export function withQuiet(rows, older, keyOf) {
+  const all = [...rows];
+  (period() ? [] : older ?? []).forEach(({ history }, i) => {
+    const shown = new Set(all.map(keyOf));
+    all.push(...history.filter((row) => !shown.has(keyOf(row))).map((row) => ({ ...row, quiet: OLDER[i][1] })));
+  });
+  return all;
+}
+
+export const sinceOf = (row) => OLDER.find(([, name]) => name === row?.quiet)?.[0];
 
 export const idOf = (s) => `${s.namespace}/${s.service}`;
 
@@ -36,7 +55,10 @@ const collator = new Intl.Collator('en', { numeric: true });
 export const byText = (textOf) => (a, b) => collator.compare(textOf(a), textOf(b));
 
 // One row for several, or null for none. Quantiles cannot be added, so the highest is used.
-export function sum(rows = []) {
+// Rows of different periods cannot be added either, so only those of the shortest one count.
+export function sum(all = []) {
+  const periods = [undefined, 'hour', 'day'].map((quiet) => all.filter((row) => row.quiet === quiet));
+  const rows = periods.find((some) => some.length > 0) ?? [];
   if (rows.length <= 1) return rows[0] ?? null;
   const total = { ...rows[0], secured: rows.every((r) => r.secured) };
   for (const name of COUNTS) total[name] = rows.reduce((n, r) => n + (r[name] ?? 0), 0);
@@ -56,10 +78,18 @@ export function sumBy(rows, keyOf) {
   return new Map([...groupBy(rows, keyOf)].map(([key, group]) => [key, sum(group)]));
 }
 
-// As in `gossamer stat`, a request that its caller cancelled is not a success.
-export const failures = (row) => (row ? row.failed + row.cancelled : 0);
-export const failedShare = (row) => (row?.requests ? failures(row) / row.requests : 0);
-export const success = (row) => percent(1 - failedShare(row));
+// As in `gossamer stat`, a request that the mesh has refused or its caller has cancelled is not a success.
+// The challenge with which a login begins is left out, because the client then repeats its request.
+const UNSERVED = ['failed', 'refused', 'cancelled'];
+const judged = (row) => (row ? row.requests - row.challenged : 0);
+export const failures = (row) => UNSERVED.reduce((n, name) => n + (row?.[name] ?? 0), 0);
+export const failedShare = (row) => (judged(row) > 0 ? failures(row) / judged(row) : 0);
+export const success = (row) => percent(row.requests > 0 && judged(row) === 0 ? 0 : 1 - failedShare(row));
+
+// The ways in which requests were not served, the most frequent first: [['refused', 12], ['failed', 1]].
+export const unserved = (row) => UNSERVED.map((name) => [name, row?.[name] ?? 0]).filter(([, n]) => n > 0)
+  .sort((a, b) => b[1] - a[1]);
+export const unservedText = (row) => unserved(row).map(([name, n]) => `${percent(n / judged(row))} ${name}`);
 
 // A provider's 429 is a 4xx in `gossamer stat`, but it makes the mesh fail over.
 export const limitedShare = (row) => (row?.direction === 'target' ? (row.codes[429] ?? 0) / (row.requests || 1) : 0);
@@ -75,12 +105,13 @@ export function byHealth(a, b) {
 // Returns { level, text, share }.
 export function healthOf(row) {
   if (!row?.requests) return { level: row?.open_connections || row?.active ? 'ok' : 'idle' };
+  if (judged(row) === 0) return { level: 'idle', text: 'needs login' };
   const [failed, limited] = [failedShare(row), limitedShare(row)];
   const share = failed + limited;
   const retried = row.first_attempts ? (row.first_failed - row.failed) / row.first_attempts : 0;
   if (share >= DEGRADED_SHARE) {
-    const text = limited > failed ? `${percent(limited)} got 429` : `${percent(failed)} failed`;
-    return { level: share >= FAILING_SHARE ? 'failing' : 'degraded', text, share };
+    const text = limited > failed ? `${percent(limited)} got 429` : unservedText(row)[0];
+    return { level: share >= FAILING_SHARE && row.quiet !== 'day' ? 'failing' : 'degraded', text, share };
   }
   if (retried >= FAILING_SHARE) return { level: 'degraded', text: `${percent(retried)} retried` };
   return { level: 'ok' };
