@@ -1,5 +1,5 @@
 # Counters start at zero after each restart or reload, so the rules use only rate() and increase().
-# Each `for` is longer than the range of its rule, so a single burst does not fire.
+# Where a rule has a `for`, that is longer than its range, so a single burst does not fire.
 groups:
   - name: gossamer
     rules:
@@ -38,6 +38,41 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.service }}{{ with or $labels.subset $labels.version }} ({{ . }}){{ end }} fail.'
           description: Run `gossamer why` on any node.
+
+      # A quiet service may get one call in ten minutes, which is too few for the rule above.
+      - alert: GossamerQuietServiceFailing
+        expr: |
+          sum by (namespace, service) (increase(gossamer_requests_failed_total{direction="outbound"}[30m])) >= 3
+          and sum by (namespace, service) (increase(gossamer_requests_failed_total{direction="outbound"}[30m]))
+            >= 0.9 * sum by (namespace, service) (increase(gossamer_requests_total{direction="outbound"}[30m]))
+          and sum by (namespace, service) (increase(gossamer_requests_total{direction="outbound"}[30m])) < 60
+        labels: { severity: critical }
+        annotations:
+          summary: 'Nearly all requests to {{ $labels.namespace }}/{{ $labels.service }} have failed in the last 30 minutes.'
+          description: Run `gossamer why --service {{ $labels.service }} -n {{ $labels.namespace }}` on any node.
+
+      # The challenge with which a login begins is not counted as refused. A caller that is denied from
+      # its first request on has a counter that begins above zero, which increase() would miss.
+      - alert: GossamerRequestsRefused
+        expr: |
+          sum by (namespace, service, caller) (
+            (gossamer_requests_refused_total{direction="outbound"} unless gossamer_requests_refused_total offset 10m)
+            or increase(gossamer_requests_refused_total{direction="outbound"}[10m])
+          ) >= 3
+        labels: { severity: warning }
+        annotations:
+          summary: 'The mesh refuses requests from {{ $labels.caller }} to {{ $labels.namespace }}/{{ $labels.service }}.'
+          description: Run `gossamer why --service {{ $labels.service }} -n {{ $labels.namespace }}` on any node. It names the policy, limit or budget.
+
+      - alert: GossamerCallersGiveUp
+        expr: |
+          sum by (namespace, service) (rate(gossamer_requests_cancelled_total{direction="outbound"}[2m]))
+            / sum by (namespace, service) (rate(gossamer_requests_total{direction="outbound"}[2m])) > 0.05
+        for: 150s
+        labels: { severity: warning }
+        annotations:
+          summary: 'Callers keep giving up on {{ $value | humanizePercentage }} of the requests to {{ $labels.namespace }}/{{ $labels.service }}.'
+          description: Run `gossamer why --service {{ $labels.service }} -n {{ $labels.namespace }}` on any node.
 
       - alert: GossamerNoUsableEndpoint
         expr: max by (namespace, service, port) (gossamer_service_endpoints_usable) == 0

@@ -131,6 +131,40 @@ tests:
         exp_samples:
           - { labels: '{subset="v2"}', value: 1 }
 
+  - name: timeouts fire if they recur for a minute, but not for one burst
+    interval: 30s
+    input_series:
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="agent"}
+        values: 0+4x50
+      - series: gossamer_requests_cancelled_total{direction="outbound", namespace="default", service="agent"}
+        values: 0x19 2 4 6x28
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="polls"}
+        values: 0+4x19 180+4x30
+      - series: gossamer_requests_cancelled_total{direction="outbound", namespace="default", service="polls"}
+        values: 0x19 100x30
+    promql_expr_test:
+      - expr: count by (alertname, service) (count_over_time(ALERTS{alertstate="firing", service!=""}[25m]))
+        eval_time: 25m
+        exp_samples: [{ labels: '{alertname="GossamerCallersGiveUp", service="agent"}', value: 1 }]
+
+  - name: refusals and the outage of a quiet service fire, but a login does not
+    interval: 1m
+    input_series:
+      - series: gossamer_requests_refused_total{direction="outbound", namespace="default", service="billing", caller="default/reports"}
+        values: _x25 5x10
+      - series: gossamer_requests_challenged_total{direction="outbound", namespace="default", service="tools", caller="default/chat"}
+        values: 0+1x35
+      - series: gossamer_requests_total{direction="outbound", namespace="default", service="nightly"}
+        values: 7x9 8x9 9x9 10x9
+      - series: gossamer_requests_failed_total{direction="outbound", namespace="default", service="nightly"}
+        values: 0x9 1x9 2x9 3x9
+    promql_expr_test:
+      - expr: count by (alertname, service) (ALERTS{alertstate="firing", service!=""})
+        eval_time: 31m
+        exp_samples:
+          - { labels: '{alertname="GossamerRequestsRefused", service="billing"}', value: 1 }
+          - { labels: '{alertname="GossamerQuietServiceFailing", service="nightly"}', value: 1 }
+
   - name: a rollback fires once for all nodes, and for 30 minutes
     interval: 1m
     input_series:

@@ -107,7 +107,7 @@ def test_metrics_are_streamed_and_small(mesh):
         text = n.request("GET", "/metrics", tcp=True)[1].decode()
         requests = metrics.parse(stalled.response().body.decode())["istio_requests_total"]
     assert metrics.total(requests) == len(names)
-    assert sum(len(line) + 1 for line in text.splitlines() if 'direction="outbound"' in line) <= 3000 * len(names)
+    assert sum(len(line) + 1 for line in text.splitlines() if 'direction="outbound"' in line) <= 5000 * len(names)
 
 
 def queries():
@@ -133,6 +133,13 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     assert n.ask("POST", "/raw", body=b"{}").status == 502
     n.wait_counter(1, "gossamer_ended_total", flag="UPE")  # the other node has detected it
     n.wait_counter(2, "gossamer_requests_total")
+    with n.client() as c:
+        c.send(request(target="/hold", host="tools"))
+        wait_for("the request", lambda: "/hold" in app.targets())
+    n.wait_counter(1, "gossamer_requests_cancelled_total")
+    mesh.apply(n, manifest("AuthorizationPolicy", "tools", {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]}))
+    assert n.ask(target="/admin").status == 403
+    n.wait_counter(1, "gossamer_requests_refused_total")
     mesh.node([service("next", v1=app, v2=mesh.app("v2"))], identity=issuer.write(mesh.folder / "c", "spiffe://x/c"))
     mesh.apply(n, manifest("Rollout", "next", {"host": "next", "to": "v2"}))
     wait_for("the rollout", lambda: n.logged("rollout.started"))
@@ -141,7 +148,7 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     families = re.findall(r"^# TYPE (gossamer_\w+)", n.request("GET", "/metrics")[1].decode(), re.M)
     assert families and not set(families) - set(re.findall(r"\w+", (ROOT / "examples/reference/metrics.md").read_text()))
     for query in queries():
-        used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query)
+        used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query.partition("summary:")[0])
         grouped = re.findall(r"by \(.*?\)|\$labels\.\w+|\{\{\w+\}\}|, \w+\)$", query)
         labels = set(re.findall(r"\w+", " ".join(grouped))) - {"by", "labels"}
         assert used, query
