@@ -226,7 +226,7 @@ EXAMPLES = {
   hosts: [api.example.com]
   resolution: DNS
   ports: [{ name: https, number: 443, protocol: TLS }]"""),
-    "WeightOverride": ("change the weights of a route that Kubernetes owns", "kubernetes", """
+    "WeightOverride": ("change the weights of a route without editing it", "kubernetes", """
   rules:
     - { basis: h5d1f0c7a92b3e846, weights: { v1: 90, v2: 10 } }"""),
     "Note": ("store a text on all nodes", "", """
@@ -388,6 +388,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
     "gossamer_service_retries_total": TRAFFIC + RETRY_CAUSE,
     "gossamer_(requests_(failed|cancelled)|service_retries_denied|tcp_(connection|received|sent).*)_total": TRAFFIC,
     "gossamer_re(quest|sponse)_duration_seconds": TRAFFIC,
+    "gossamer_response_score.*": TRAFFIC,
     "gossamer_llm_tokens_total": TRAFFIC + "model type(input,output,cached)",
     "gossamer_llm_relayed_tokens_total": TRAFFIC + "model type(relayed)",
     "gossamer_llm_uncounted_responses_total": TRAFFIC + "model type(unknown,partial)",

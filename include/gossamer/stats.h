@@ -291,7 +291,7 @@ struct stat_sum {
 #include <gossamer/counts.def>
 #undef COUNT
     uint64_t plaintext, active, retries[RETRY_CAUSES], bytes[STAT_BYTES];
-    uint64_t tcp[STAT_TCP_COUNTS];
+    uint64_t tcp[STAT_TCP_COUNTS], scores[SCORES];
     struct {
         uint32_t status;
         uint64_t count;

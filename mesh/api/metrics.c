@@ -173,6 +173,21 @@ write_models(struct metrics_row *r, unsigned which)
     }
 }
 
+/* Services that never reported a score get no series. */
+static void
+write_scores(struct metrics_row *r, unsigned which)
+{
+    const uint64_t *scores = r->key->sum.scores;
+
+    if (scores[which] == 0)
+        return;
+    if (which == SCORE_COUNT) {
+        metrics_begin(r, "_sum");
+        gs_buf_printf(r->out, "} %.15g\n", (double)scores[SCORE_SUM] / STAT_SCORE_ONE);
+    }
+    metrics_count(r, which == SCORE_COUNT ? "_count" : "", scores[which]);
+}
+
 /* Services that never had a TCP connection get no series. */
 static void
 write_tcp(struct metrics_row *r, unsigned which)
@@ -201,6 +216,11 @@ static const struct metrics_streamed families[] = {
       write_durations, false },
     { "gossamer_request_duration_seconds", "summary", "Time to the end of the response.",
       write_durations, true },
+    { "gossamer_response_score", "summary",
+      "Scores from 0 to 1 that responses have reported in x-gossamer-score.", write_scores,
+      SCORE_COUNT },
+    { "gossamer_response_scores_invalid_total", "counter",
+      "Values of x-gossamer-score that were no number from 0 to 1.", write_scores, SCORE_INVALID },
     { "gossamer_tcp_connections_opened_total", "counter", "TCP connections that were established.",
       write_tcp, STAT_TCP_OPENED },
     { "gossamer_tcp_connections_closed_total", "counter",

@@ -178,6 +178,8 @@ tally_write_cell(const struct tally *t, struct stat_cell *c)
     stat_add(&c->tcp[STAT_TCP_RECEIVED], tally_get(t, TALLY_TCP_RECEIVED));
     stat_add(&c->tcp[STAT_TCP_SENT], tally_get(t, TALLY_TCP_SENT));
     stat_add(&c->tcp[STAT_TCP_CLOSED_MS], tally_get(t, TALLY_CLOSED_MS));
+    for (unsigned i = 0; i < SCORES; i++)
+        stat_add(&c->scores[i], tally_get(t, TALLY_SCORES + i));
     for (unsigned i = 0; i < RETRY_CAUSES; i++)
         stat_add(&c->retries[i], tally_get(t, TALLY_RETRIES + i));
     for (enum reason r = REASON_NONE + 1; r < REASON_COUNT; r++)

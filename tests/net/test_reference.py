@@ -203,6 +203,7 @@ def test_each_route_responds_as_shown(mesh):
 
 # Their series need an event that this mesh does not have. They are written by the same code as others that it does have.
 WITHOUT_SERIES = {"gossamer_requests_cancelled_total", "gossamer_service_retries_denied_total", "gossamer_llm_relayed_tokens_total"}
+WITHOUT_SERIES |= {"gossamer_response_score", "gossamer_response_scores_invalid_total"}  # test_rollouts.py has them
 
 
 def documented_labels():

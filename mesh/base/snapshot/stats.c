@@ -673,6 +673,8 @@ stat_sum_add(struct stat_sum *s, const struct stat_cell *c)
         s->bytes[i] += atomic_load_explicit(&c->bytes[i], memory_order_relaxed);
     for (unsigned i = 0; i < STAT_TCP_COUNTS; i++)
         s->tcp[i] += atomic_load_explicit(&c->tcp[i], memory_order_relaxed);
+    for (unsigned i = 0; i < SCORES; i++)
+        s->scores[i] += atomic_load_explicit(&c->scores[i], memory_order_relaxed);
     s->active += atomic_load_explicit(&c->active, memory_order_relaxed);
     for (unsigned i = 0; i < STAT_CODES; i++) {
         uint32_t status = atomic_load_explicit(&c->codes[i].status, memory_order_relaxed);
