@@ -414,6 +414,7 @@ run(struct invocation *in)
     s->c.arena = &in->ask.arena;
     for (int i = 0; i < in->count && code == CLI_GO_ON; i++)
         code = ask_service(s, in->operands[i], in->count > 1 ? in->operands[i] : NULL);
+    compare_choose_baseline(&s->c);
     if (code == CLI_GO_ON && s->c.versions.count > 0 && s->c.unattributed == 0 &&
         compare_usage(&s->c, 0) == &s->c.versions.items[0].own)
         code = ask_anonymous(s, in->operands[0]);
@@ -428,10 +429,11 @@ run(struct invocation *in)
 const struct command cmd_compare = {
     .name = "compare",
     .summary = "show whether a version is better or worse",
-    .help = "Show the versions of a service side by side, over the last hour by default. Each\n"
-            "difference from the first version has a 95 % interval and a verdict. Calls to models\n"
-            "count for the version that made them. The score is the mean of the response header\n"
-            "or trailer x-gossamer-score. With several services, each one is a version.",
+    .help = "Show the versions of a service side by side, over the last hour by default. The\n"
+            "version with the most requests comes first, and is the baseline. Each difference\n"
+            "from the baseline has a 95 % interval and a verdict. Calls to models count for the\n"
+            "version that made them. The score is the mean of the response header or trailer\n"
+            "x-gossamer-score. With several services, each one is a version.",
     .operands = { "SERVICE[.NS]...", 1, SERVICES_COMPARED_MAX },
     CLI_OPTIONS(options),
     .run = run,

@@ -14,6 +14,10 @@
  * request makes equally many calls to models, the counts may not match exactly. We tolerate a
  * difference of this many requests, but of no more than 1 %. */
 #define IN_FLIGHT 3
+/* After an even split, chance decides which version has had more requests. So that the baseline
+ * does not change from one call to the next, a version with this share of the highest count is
+ * tied. */
+#define TIED_SHARE 0.9
 
 void
 compare_fini(struct comparison *c)
@@ -147,6 +151,24 @@ compare_add_calls(struct comparison *c, const struct tree *row, const char *as)
         add_usage(&found->calls, row);
     else
         c->unattributed += number_of(row, "model_responses");
+}
+
+void
+compare_choose_baseline(struct comparison *c)
+{
+    struct version_figures baseline;
+    double most = 0;
+    size_t at = 0;
+
+    if (c->versions.count == 0)
+        return;
+    GS_VEC_EACH(const struct version_figures, v, &c->versions)
+        most = fmax(most, v->requests);
+    while (c->versions.items[at].requests < TIED_SHARE * most)
+        at++;
+    baseline = c->versions.items[at];
+    memmove(c->versions.items + 1, c->versions.items, at * sizeof(baseline));
+    c->versions.items[0] = baseline;
 }
 
 /* ---- changes of the shares ---- */

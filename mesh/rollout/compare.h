@@ -1,6 +1,6 @@
 /* compare.h - compares the versions of a service by their success, latency, tokens, cost and score.
  * The input is rows of /api/v1/history?samples=true, and each version is compared with the first
- * one. The functions are pure. */
+ * one, the baseline. The functions are pure. */
 #pragma once
 
 #include <gossamer/base/arena.h>
@@ -64,6 +64,9 @@ void compare_add_requests(struct comparison *c, const struct tree *row, const ch
 /* Adds a row of the calls that the service itself has made, grouped by caller_version. Add these
  * rows after all requests. */
 void compare_add_calls(struct comparison *c, const struct tree *row, const char *as);
+/* Moves the version with the most requests to the front. Among versions with about equally many, it
+ * takes the first by name. Call it after all rows were added. */
+void compare_choose_baseline(struct comparison *c);
 
 /* `rows` has the requests, grouped by time step and version. Returns the time of the last step in
  * which a version's share of the requests changed, or 0 if no share changed. */

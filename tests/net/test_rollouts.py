@@ -131,9 +131,9 @@ def test_compare_marks_estimated_tokens(mesh):
     caller.cli("split", "tools", "v1=50", "2.0=50")
     for _ in range(40):
         caller.ask("POST", "/raw/v1/embeddings", body=b"a " * 200)
-    assert re.search(r"input tokens per request +~100.0 +100.0 ", other.cli("compare", "tools")[0])
+    assert re.search(r"input tokens per request +(~100.0 +100.0|100.0 +~100.0) ", other.cli("compare", "tools")[0])
     assert re.search(r"cost per.* [\d,]+\.00 USD", other.cli("compare", "tools")[0])
-    assert [v["tokens_estimated"] for v in other.json("compare", "tools")["versions"]] == [True, False]
+    assert {v["version"]: v["tokens_estimated"] for v in other.json("compare", "tools")["versions"]} == {"v1": False, "2.0": True}
 
 
 def test_compare_reads_scores_from_headers_and_trailers(mesh):
