@@ -254,6 +254,7 @@ mesh_sources = files(
     'rollout/interval.c',
     'rollout/judge.c',
     'rollout/runs.c',
+    'rollout/scores.c',
     'takeover/links.c',
     'takeover/message.c',
     'takeover/new.c',

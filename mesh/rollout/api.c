@@ -116,8 +116,12 @@ write_decisions(struct status *s, const struct rollout *r, struct json_out *j)
 static void
 write_judged(const struct status *s, const struct rollout *r, struct json_out *j)
 {
-    static const char *const keys[ROLLOUT_ROLES][2] = { { "stable_requests", "stable_failed" },
-                                                        { "canary_requests", "canary_failed" } };
+    static const char *const keys[ROLLOUT_ROLES][5] = {
+        { "stable_requests", "stable_failed", "stable_step_requests", "stable_scores",
+          "stable_score" },
+        { "canary_requests", "canary_failed", "canary_step_requests", "canary_scores",
+          "canary_score" },
+    };
     const struct decider *d = decider_of(s->node);
     char id[GS_ID_TEXT];
     struct judge_input in;
@@ -132,7 +136,13 @@ write_judged(const struct status *s, const struct rollout *r, struct json_out *j
     for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++) {
         json_ku64(j, keys[k][0], judge_total(&in, k, JUDGE_FINISHED));
         json_ku64(j, keys[k][1], judge_total(&in, k, JUDGE_FAILED));
+        json_ku64(j, keys[k][2], in.counts[in.step][k][JUDGE_FINISHED]);
+        if (judge_total(&in, k, JUDGE_SCORES) == 0)
+            continue;
+        json_ku64(j, keys[k][3], judge_total(&in, k, JUDGE_SCORES));
+        json_kdouble(j, keys[k][4], judge_mean_score(&in, k));
     }
+    json_ku64(j, "step_age_ms", in.age_ms);
     json_kdouble(j, "unnoticed_percent", 100 * judge_unnoticed(&in));
 }
 

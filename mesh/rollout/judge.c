@@ -1,6 +1,6 @@
 /* judge.c - first looks for harm: more failures, 4xx responses, slow requests or hanging requests
- * than the canary's share explains. Without harm, it checks whether the step has lasted long
- * enough, and has had enough requests, to pass. Start reading at judge(). */
+ * than the canary's share explains, or lower scores. Without harm, it checks whether the step has
+ * lasted long enough, and has had enough requests, to pass. Start reading at judge(). */
 #include "mesh/rollout/judge.h"
 
 #include <inttypes.h>
@@ -11,6 +11,7 @@
 #include <gossamer/limits/services.h>
 
 #include "mesh/rollout/interval.h"
+#include "mesh/rollout/scores.h"
 
 #define ALPHA 0.01 /* the chance of a false alarm about failures, in a whole rollout */
 /* The chance of a false alarm in each of the other tests: 4xx responses, slow requests and hanging
@@ -25,6 +26,14 @@
 /* A step waits if we are confident that the canary's rate of failed or still open requests exceeds
  * the stable version's rate by at least this much. 0.002 is 0.2 percentage points. */
 #define DOUBT_MIN 0.002
+#define ALPHA_SCORES 0.005 /* the chance of a false alarm about scores, in a whole rollout */
+/* A step waits while the evidence for lower scores is at least this. A rollback needs
+ * 1 / ALPHA_SCORES. */
+#define SCORES_DOUBT 5
+/* A canary is taken to have stopped reporting only if at least this many of its responses should
+ * have had a score. The number is small, because some services score only a sample of their
+ * answers. A false alarm costs little: the step waits until the next scores arrive. */
+#define SCORES_EXPECTED_MIN 3
 
 enum span { WHOLE, STEP, RECENT, BRAKED, SPANS };
 static const struct {
@@ -216,6 +225,135 @@ find_harm_in(const struct judge_input *in, enum span span, struct verdict *v)
     return true;
 }
 
+/* ---- scores ---- */
+
+static double
+mean_score(const struct judge_input *in, enum span span, enum rollout_role role)
+{
+    double count = count_in(in, span, role, JUDGE_SCORES);
+
+    return count > 0 ? fmin(count_in(in, span, role, JUDGE_SCORE_SUM) / STAT_SCORE_ONE / count, 1)
+                     : NAN;
+}
+
+double
+judge_mean_score(const struct judge_input *in, enum rollout_role role)
+{
+    return mean_score(in, WHOLE, role);
+}
+
+static struct scores
+scores_at(const struct judge_input *in, uint32_t step, enum rollout_role role)
+{
+    const uint64_t *counts = in->counts[step][role];
+
+    return (struct scores){ .count = (double)counts[JUDGE_SCORES],
+                            .sum = (double)counts[JUDGE_SCORE_SUM] / STAT_SCORE_ONE,
+                            .squares = (double)counts[JUDGE_SCORE_SQUARES] / STAT_SCORE_ONE };
+}
+
+/* Returns the evidence that the canary's scores are lower. `span` is WHOLE or STEP. */
+static double
+score_evidence(const struct judge_input *in, enum span span)
+{
+    struct score_gap gap = { 0 };
+
+    for (uint32_t i = first_step(in, span); i <= in->step; i++)
+        scores_add_step(&gap, scores_at(in, i, ROLLOUT_STABLE), scores_at(in, i, ROLLOUT_CANARY));
+    return scores_evidence(&gap);
+}
+
+/* Appends both means to v->reason, for example "v2 has a mean score of 0.702 in 140 responses,
+ * against 0.913 in 2660 of v1". It appends nothing if neither version has reported a score. */
+static void
+describe_scores(const struct judge_input *in, enum span span, struct verdict *v)
+{
+    double stable = count_in(in, span, ROLLOUT_STABLE, JUDGE_SCORES);
+    double canary = count_in(in, span, ROLLOUT_CANARY, JUDGE_SCORES);
+    enum rollout_role first = canary > 0 ? ROLLOUT_CANARY : ROLLOUT_STABLE;
+    size_t len = strlen(v->reason);
+    char other[96] = "but no score to compare came from";
+
+    if (stable + canary == 0)
+        return;
+    if (stable > 0 && canary > 0)
+        (void)snprintf(other, sizeof(other), "against %.3f in %.0f of",
+                       mean_score(in, span, ROLLOUT_STABLE), stable);
+    (void)snprintf(v->reason + len, sizeof(v->reason) - len,
+                   "%s%s%.*s has a mean score of %.3f in %.0f responses, %s %.*s",
+                   len > 0 ? "; " : "", spans[span].text, GS_SLICE_FMT(in->versions[first]),
+                   mean_score(in, span, first), canary > 0 ? canary : stable, other,
+                   GS_SLICE_FMT(in->versions[!first]));
+}
+
+static bool
+find_lower_scores(const struct judge_input *in, struct verdict *v)
+{
+    for (enum span span = WHOLE; span <= STEP; span++) {
+        if (score_evidence(in, span) * ALPHA_SCORES * spans[span].alpha >= 1) {
+            describe_scores(in, span, v);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns true if the step must wait because the canary's scores seem lower, although the evidence
+ * is not enough for a rollback. */
+static bool
+are_scores_in_doubt(const struct judge_input *in, struct verdict *v)
+{
+    if (score_evidence(in, WHOLE) < SCORES_DOUBT)
+        return false;
+    describe_scores(in, WHOLE, v);
+    add_reason(v, "that needs more data, or an operator's decision", GS_SLICE(""));
+    return true;
+}
+
+/* Returns how many of a version's responses had a score. Failed requests usually have none, so they
+ * are left out. */
+static struct share
+scored_share(const struct judge_input *in, enum span span, enum rollout_role role)
+{
+    double scores = count_in(in, span, role, JUDGE_SCORES);
+    double served =
+        count_in(in, span, role, JUDGE_FINISHED) - count_in(in, span, role, JUDGE_FAILED);
+
+    return (struct share){ scores, fmax(served, scores) };
+}
+
+/* A release may break the code that computes the score, or report only its good scores. Its mean
+ * then proves nothing. Returns true if the canary reports scores less than half as often as either
+ * version has in this rollout, so that only an operator can promote it. */
+static bool
+lacks_scores(const struct judge_input *in, struct verdict *v)
+{
+    double usual = 0;
+
+    for (enum rollout_role role = 0; role < ROLLOUT_ROLES; role++) {
+        struct share all = scored_share(in, WHOLE, role);
+
+        usual = fmax(usual, all.count / fmax(all.of, 1));
+    }
+    for (enum span span = STEP; span <= RECENT; span++) {
+        struct share canary = scored_share(in, span, ROLLOUT_CANARY);
+        double expected = usual * canary.of;
+
+        if (expected < SCORES_EXPECTED_MIN || canary.count >= expected / 2)
+            continue;
+        (void)snprintf(v->reason, sizeof(v->reason),
+                       "%sonly %.0f of %.0f responses of %.*s had a valid x-gossamer-score, where "
+                       "about %.0f were expected; if that is intended, use gossamer rollout "
+                       "promote",
+                       spans[span].text, canary.count, canary.of,
+                       GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]), expected);
+        return true;
+    }
+    return false;
+}
+
+/* ---- verdicts ---- */
+
 static bool
 find_harm(const struct judge_input *in, struct verdict *v)
 {
@@ -225,6 +363,8 @@ find_harm(const struct judge_input *in, struct verdict *v)
         if (find_harm_in(in, span, v))
             return true;
     }
+    if (find_lower_scores(in, v))
+        return true;
     if (in->down_ms < JUDGE_DOWN_MS)
         return false;
     (void)snprintf(v->reason, sizeof(v->reason), "%.*s has had no healthy instance for %s",
@@ -292,7 +432,8 @@ must_wait(const struct judge_input *in, struct verdict *v)
         (void)snprintf(v->reason, sizeof(v->reason), "this step lasts for another %s",
                        scalar_duration_text((in->step_ms - in->age_ms + 999) / 1000 * 1000, time));
     else if (is_in_doubt(in, JUDGE_FAILED, "failed", v) ||
-             is_in_doubt(in, JUDGE_OPEN, "are still open", v))
+             is_in_doubt(in, JUDGE_OPEN, "are still open", v) || lacks_scores(in, v) ||
+             are_scores_in_doubt(in, v))
         return true;
     else if (in->counts[in->step][ROLLOUT_CANARY][JUDGE_FAILED] * 2 > finished)
         (void)snprintf(v->reason, sizeof(v->reason),
@@ -326,6 +467,7 @@ judge(const struct judge_input *in)
                        "a rate up to %.2f points higher could have gone unnoticed",
                        100 * judge_unnoticed(in));
         add_reason(&v, text, GS_SLICE(""));
+        describe_scores(in, WHOLE, &v);
     }
     GS_ASSERT(v.action != JUDGE_ROLL_BACK || in->health[ROLLOUT_STABLE] == VERSION_HEALTHY);
     return v;

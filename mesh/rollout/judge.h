@@ -13,6 +13,9 @@
  * An outage of both versions makes the product so small that it would hide later harm. So the judge
  * also tests the current step alone, and the last seconds alone, with a much smaller alpha.
  *
+ * If both versions report scores, it tests those in the same way, with an average of products that
+ * is unlikely ever to grow large unless the canary's mean is lower. See scores.h.
+ *
  * Source: Robbins, "Statistical methods related to the law of the iterated logarithm" (1970). */
 #pragma once
 
@@ -33,6 +36,11 @@ enum judge_count {
     JUDGE_OPEN,
     JUDGE_FAILED,
     JUDGE_CLIENT_ERRORS,
+    /* How many responses had a score, the sum of those scores, and the sum of their squares. In
+     * both sums, STAT_SCORE_ONE stands for 1. */
+    JUDGE_SCORES,
+    JUDGE_SCORE_SUM,
+    JUDGE_SCORE_SQUARES,
     /* The first of STAT_MARKS counters of slow requests. JUDGE_MARKS + i is the counter for
      * stat_cell.marks[i]. */
     JUDGE_MARKS,
@@ -65,6 +73,8 @@ struct verdict {
 struct verdict judge(const struct judge_input *in);
 
 uint64_t judge_total(const struct judge_input *in, enum rollout_role role, enum judge_count which);
+/* Returns a version's mean score in all steps, from 0 to 1, or NaN if it has reported none. */
+double judge_mean_score(const struct judge_input *in, enum rollout_role role);
 /* Returns by how much the canary's failure rate could exceed that of the stable version without the
  * counts showing it, from 0 to 1. That is the upper end of a 95 % interval for the difference. */
 double judge_unnoticed(const struct judge_input *in);

@@ -5,7 +5,7 @@
 
 #include "mesh/config/json.h"
 
-#define NUMBER_MAX (UINT64_C(1) << 40) /* so that the sum of all members cannot overflow */
+#define NUMBER_MAX (UINT64_C(1) << 48) /* so that the sum of all members cannot overflow */
 
 void
 runs_fini(struct runs *c)
@@ -76,6 +76,12 @@ add_tally(uint64_t *counts, const struct tally *t)
     counts[JUDGE_FINISHED] += tally_get(t, TALLY_REQUESTS);
     counts[JUDGE_FAILED] += tally_get(t, TALLY_FAILED);
     counts[JUDGE_CLIENT_ERRORS] += tally_get(t, TALLY_CLIENT_ERRORS);
+    counts[JUDGE_SCORES] += tally_get(t, TALLY_SCORES + SCORE_COUNT);
+    counts[JUDGE_SCORE_SUM] += tally_get(t, TALLY_SCORES + SCORE_SUM);
+    /* In the history, a square of 1 is STAT_SCORE_ONE squared. The sum of a busy step would then
+     * exceed NUMBER_MAX. Rounding up can only make the judge more careful. */
+    counts[JUDGE_SCORE_SQUARES] +=
+        (tally_get(t, TALLY_SCORES + SCORE_SQUARES) + STAT_SCORE_ONE - 1) / STAT_SCORE_ONE;
     for (unsigned i = 0; i < STAT_MARKS; i++)
         counts[JUDGE_MARKS + i] += tally_get(t, TALLY_MARKS + i);
 }

@@ -252,7 +252,14 @@ canary_replacement(const struct exchange *x)
 
 /* ---- counting ---- */
 
-enum event { EVENT_STARTED, EVENT_FINISHED, EVENT_FAILED, EVENT_CLIENT_ERROR, EVENT_MARKS };
+enum event {
+    EVENT_STARTED,
+    EVENT_FINISHED,
+    EVENT_FAILED,
+    EVENT_CLIENT_ERROR,
+    EVENT_SCORED,
+    EVENT_MARKS
+};
 #define EVENT_BITS (EVENT_MARKS + STAT_MARKS)
 _Static_assert(EVENT_BITS <= 32, "the rest of a word identifies the key");
 
@@ -435,6 +442,18 @@ is_due_to_version(const struct canary_watch *c, enum request_result result)
            (result != RESULT_CANCELLED || c->mark > 0);
 }
 
+/* Counts the score of the response, if it has a valid one. Of a session or hash key, only the first
+ * score counts, so that one busy session cannot decide the mean. */
+static void
+count_score(const struct canary_watch *c)
+{
+    uint16_t score = c->exchange->result.score;
+    _Atomic uint64_t unused = 0;
+
+    if (score != NO_SCORE && score != INVALID_SCORE && count_once(c, EVENT_SCORED, &unused))
+        result_count_score(c->cell, score);
+}
+
 void
 canary_end(struct exchange *x, enum request_result result)
 {
@@ -446,6 +465,7 @@ canary_end(struct exchange *x, enum request_result result)
         bool has_failed = result == RESULT_FAILURE || result == RESULT_CANCELLED;
 
         count_once(c, EVENT_FINISHED, &c->cell->requests);
+        count_score(c);
         if (has_failed && count_once(c, EVENT_FAILED, &c->cell->failed))
             update_brake(c, WORD_FAILURES, true);
         if (!has_failed && c->is_canary)

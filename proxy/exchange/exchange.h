@@ -463,6 +463,11 @@ const struct subset *retries_newest_subset(const struct exchange *x,
 bool result_waits_for_caller(const struct exchange *x);
 /* Reads x-gossamer-score from the headers or trailers of a response. */
 void result_read_score(struct exchange *x, const struct head *h);
+/* x->result.score holds a valid score plus 1, so that 0 can mean that there is none. */
+#define NO_SCORE 0
+#define INVALID_SCORE UINT16_MAX
+/* Adds a value of x->result.score, which must not be NO_SCORE, to the counters of a cell. */
+void result_count_score(struct stat_cell *c, uint64_t score);
 void result_count(struct exchange *x); /* counts the exchange when it has ended */
 /* Sets x->cell, the request's counters, although no endpoint may have been chosen. */
 void result_use_cell(struct exchange *x);

@@ -392,10 +392,6 @@ use_cell(struct exchange *x, const struct stat_key *key)
         stat_add(&c->random, 1);
 }
 
-/* x->result.score holds a valid score plus 1, so that 0 can mean that there is none. */
-#define NO_SCORE 0
-#define INVALID_SCORE UINT16_MAX
-
 void
 result_read_score(struct exchange *x, const struct head *h)
 {
@@ -412,8 +408,8 @@ result_read_score(struct exchange *x, const struct head *h)
                           : INVALID_SCORE;
 }
 
-static void
-count_score(struct stat_cell *c, uint64_t score)
+void
+result_count_score(struct stat_cell *c, uint64_t score)
 {
     if (score == INVALID_SCORE) {
         stat_add(&c->scores[SCORE_INVALID], 1);
@@ -521,7 +517,7 @@ result_count(struct exchange *x)
         breakdown_count(x, result, status > 0 ? latency_us : total_us);
     count_first_attempt(x, result == RESULT_FAILURE);
     if (x->result.score != NO_SCORE)
-        count_score(x->cell, x->result.score);
+        result_count_score(x->cell, x->result.score);
     if (x->retries.used_up) /* this is counted in addition to x->result.reason */
         stat_add(&x->cell->reasons[REASON_RETRIES_USED], 1);
     count_http(x->cell, x, r, x->retries.used_up);

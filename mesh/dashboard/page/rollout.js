@@ -15,6 +15,10 @@ function failedText(version, failed, requests) {
   return `${version}: ${failed} of ${count(requests, 'first attempt')} failed${share}`;
 }
 
+function scoreText(version, mean, scores) {
+  return `${version}: ${scores ? `mean score ${mean.toFixed(3)} in ${count(scores, 'response')}` : 'no score'}`;
+}
+
 export function rolloutPanel(r) {
   const step = (share, i) => h('li', { 'aria-current': isRunning(r) && i + 1 === r.step && 'step' }, `${share}%`);
   const note = [
@@ -28,6 +32,8 @@ export function rolloutPanel(r) {
         h('ul', { 'aria-label': 'Steps' }, r.steps.map(step))),
       r.canary_requests !== undefined && h('p.counts', failedText(r.canary, r.canary_failed, r.canary_requests),
         ' · ', failedText(r.stable, r.stable_failed, r.stable_requests)),
+      Boolean(r.canary_scores || r.stable_scores) && h('p.counts', scoreText(r.canary, r.canary_score, r.canary_scores),
+        ' · ', scoreText(r.stable, r.stable_score, r.stable_scores)),
       r.waiting && h('p', h('strong', 'Waiting: '), r.waiting),
       h('code.muted', command('rollout', 'status', `${r.service}.${r.namespace}`))),
     table([
