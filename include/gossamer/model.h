@@ -399,7 +399,7 @@ struct split_weight {
 gs_err split_weight_parse(struct gs_slice text, struct split_weight *out, struct gs_why *why)
     GS_MUST_CHECK;
 /* Computes the change with which `gossamer split` gives `host` these weights, in the arena. It
- * writes the route, or a WeightOverride if Kubernetes owns the route, and a DestinationRule if the
+ * writes the route, or a WeightOverride if a sync would undo an edit, and a DestinationRule if the
  * service has no subsets. `ns` is the namespace for a short host name. The caller sets out->force.
  * returns   GS_E_INVALID if no rule can be changed, a subset is undefined, or all weights are 0 */
 gs_err model_split_change(const struct model *m, struct gs_slice host, struct gs_slice ns,

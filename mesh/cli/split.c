@@ -57,7 +57,8 @@ const struct command cmd_split = {
             "A version that is not named gets none. This changes the weighted route\n"
             "of the service's VirtualService, or creates one. If an HTTPRoute or GRPCRoute\n"
             "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
-            "If Kubernetes owns the route, a WeightOverride applies until the route's own\n"
+            "If the route comes from Kubernetes or from apply --applyset, or if it has a\n"
+            "WeightOverride already, a WeightOverride applies until the route's own\n"
             "weights or destinations change. A split ends a running rollout.\n\n"
             "Other rules that lead to the same versions change too. A rule that pins certain\n"
             "callers to one version stays, and a warning names it.",

@@ -12,6 +12,7 @@
 #include "mesh/kubernetes/watch/parts.h"
 #include "mesh/instances/services.h"
 #include "mesh/instances/workloads.h"
+#include "mesh/model/records/override_name.h"
 
 #define GROUP "kubernetes"
 /* How long a watch may fail before the warning becomes an error. A restart of the API server takes
@@ -278,6 +279,39 @@ put_override(struct check_lines *l, const struct model_object *o)
               policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
 }
 
+/* A promotion is the ordinary end of a rollout, so its override is no reason for a warning. */
+static bool
+is_overridden_by_rollout(const struct model *m, const struct model_object *route)
+{
+    char name[POLICY_KEY_TEXT];
+    struct model_object by;
+
+    return model_find_object(m, POLICY_WEIGHT_OVERRIDE, route->ns,
+                             http_route_override_name(route->kind, route->name, name), &by) &&
+           by.object && policy_annotation(by.object, OVERRIDE_BY_ROLLOUT);
+}
+
+static void
+put_overrides(struct check_lines *l, const struct model *m)
+{
+    struct check_names rolled_out = { .count = 0 };
+    struct model_object o;
+
+    for (size_t at = 0; model_next_object(m, &at, &o);) {
+        if (!o.overridden || !o.from_cluster || !o.object)
+            continue;
+        if (is_overridden_by_rollout(m, &o))
+            check_names_add(&rolled_out, "%.*s/%.*s", GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name));
+        else
+            put_override(l, &o);
+    }
+    if (rolled_out.count > 0)
+        check_put(
+            l, GROUP, "rollout_weights", CHECK_OK, NULL,
+            "rollouts have set the weights of these routes, until they change in Kubernetes: %s",
+            check_names_text(&rolled_out));
+}
+
 static void
 put_ignored(struct check_lines *l, const struct kube *k)
 {
@@ -382,12 +416,8 @@ kube_put_findings(struct check_lines *l, const struct node *n)
 {
     struct check_names refused = { .count = 0 };
     const struct kube *k = kube_of(n);
-    struct model_object o;
 
-    for (size_t at = 0; model_next_object(n->model, &at, &o);) {
-        if (o.overridden && o.from_cluster && o.object)
-            put_override(l, &o);
-    }
+    put_overrides(l, n->model);
     put_confined(l, n->model);
     clusters_put_findings(l, n);
     if (!k || k->is_stopped)

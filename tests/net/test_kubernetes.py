@@ -524,6 +524,14 @@ def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api
     node.cli("rollout", "abort", "web")
     assert "an operator has aborted it" in message("RolledBack")
 
+    node.cli("rollout", "start", "web", "--to", "v2", "--no-wait")
+    wait_for("the second start", lambda: node.json("rollout", "status", "web")["rollouts"][0]["state"] == "running")
+    node.cli("rollout", "promote", "web")
+    node.cli("split", "web", "v2=100")  # as a pipeline pins the stable version
+    assert node.ask(host="web").body == b"two" and "override" not in findings(node)
+    node.cli("split", "web", "v1=50", "v2=50")
+    assert "override" in findings(node)
+
 
 def test_check_names_a_failing_service_once(mesh, api):
     node = mesh.node([service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],

@@ -74,7 +74,8 @@ a_virtual_service_is_created_if_there_is_none(void **state)
     (void)model_flush(w->model, 1000);
     assert_split(w, "web", "v1=90 v2=10",
                  "{\"apiVersion\":\"networking.istio.io/v1\",\"kind\":\"VirtualService\","
-                 "\"metadata\":{\"name\":\"web\",\"namespace\":\"default\"},\"spec\":{\"hosts\":"
+                 "\"metadata\":{\"name\":\"web\",\"namespace\":\"default\","
+                 "\"annotations\":{\"gossamer.dev/generated\":\"true\"}},\"spec\":{\"hosts\":"
                  "[\"web\"],\"http\":[{\"route\":[" D("v1", "90") "," D("v2", "10") "]}]}}",
                  NULL);
     assert_split(w, "web.default", "v1=100", "\"hosts\":[\"web\"]", NULL);
@@ -416,6 +417,48 @@ other_rules_follow_or_are_named(void **state)
     }
 }
 
+/* One transaction writes the promoted weights into the route, and deletes the override. */
+static void
+a_route_waits_for_the_transaction_of_its_override(void **state)
+{
+    struct deed both = { .generation = 2, .transaction = 7, .transaction_count = 2 },
+                deletion = both;
+    struct policy_object *promoted = NULL, *override;
+    GS_PROBLEMS_LOCAL(problems);
+    GS_ARENA_LOCAL(arena, 1024);
+    struct world w;
+
+    (void)state;
+    start_world(&w, VS("web", REST MIX("100", "0")));
+    assert_int_equal(changed_route(w.model, GS_SLICE("web"), GS_SLICE("default"),
+                                   &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena,
+                                   &promoted, &problems),
+                     GS_E_OK);
+    override = model_override(w.model, promoted, &arena);
+    deletion.deleted = true;
+    for (int record = 0; record < 3; record++) {
+        put_object(&w, record < 2 ? override : promoted,
+                   record == 0   ? once
+                   : record == 1 ? deletion
+                                 : both);
+        (void)model_flush(w.model, 1000);
+        assert_int_equal(find_routes(&w, "web", 80)->rules[0].backends[0].weight, 0);
+    }
+    world_fini(&w);
+}
+
+/* A pipeline pins the stable version before each release. */
+static void
+a_split_leaves_an_only_destination_as_it_is(void **state)
+{
+    struct world w;
+
+    (void)state;
+    start_world(&w, VS("web", REST TO("v1")));
+    assert_split(&w, "web", "v1=100", "\"subset\":\"v1\"}}]", NULL);
+    world_fini(&w);
+}
+
 /* v1 is unhealthy, and v2 is healthy. */
 static void
 requests_do_not_move_to_a_version_that_is_down(void **state)
@@ -640,6 +683,8 @@ main(void)
         TEST(an_object_of_another_host_is_not_overwritten),
         TEST(the_backends_of_an_http_route_are_changed),
         cmocka_unit_test(other_rules_follow_or_are_named),
+        cmocka_unit_test(a_route_waits_for_the_transaction_of_its_override),
+        cmocka_unit_test(a_split_leaves_an_only_destination_as_it_is),
         cmocka_unit_test(requests_do_not_move_to_a_version_that_is_down),
         cmocka_unit_test(the_search_through_earlier_matches_is_limited),
         cmocka_unit_test(shares_are_parsed),

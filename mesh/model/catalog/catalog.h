@@ -611,6 +611,15 @@ struct object *objects_override_target(const struct objects *s, struct gs_slice 
  * If a rule matches, r gets a new value in the arena, and o->overridden keeps the original. */
 void overrides_apply(const struct model *m, struct object *by, struct object *o,
                      struct model_record *r, struct gs_arena *a);
+/* Returns a copy of a route that need not be stored, with the weights of the WeightOverride `with`.
+ * The copy is in the arena, and borrows from the route. */
+const struct policy_object *overrides_preview(const struct model *m,
+                                              const struct policy_object *with,
+                                              const struct policy_object *route,
+                                              struct gs_arena *a);
+/* Removes the rules of the WeightOverride `with` that change no rule of the route. */
+void overrides_drop_unused(const struct model *m, struct policy_object *with,
+                           const struct policy_object *route, struct gs_arena *a);
 /* Fills r with the record of the route o as it was written, so that another override can be
  * applied. Returns false if o is NULL or deleted. */
 bool overrides_original(struct object *o, struct model_record *r, struct gs_arena *a);
@@ -618,6 +627,8 @@ bool overrides_original(struct object *o, struct model_record *r, struct gs_aren
  * WeightOverride refers to a rule by its basis. The result is empty if the route has no rule with
  * this index. */
 struct gs_slice overrides_basis(const struct policy_object *o, size_t rule, struct gs_arena *a);
+/* Returns one hash of the bases of all rules of the route. */
+struct gs_slice overrides_all_bases(const struct policy_object *o, struct gs_arena *a);
 /* Does the rule match on headers, the query or the caller? */
 bool overrides_selects_callers(const struct vs_rule *r);
 /* Returns true if the rule is *pinned*: it has a single destination, and it either matches only

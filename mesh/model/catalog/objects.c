@@ -437,6 +437,20 @@ awaits_transaction(const struct objects *s, const struct object *o, size_t *arri
            !is_complete(s, o->latest, arrived);
 }
 
+/* A WeightOverride changes the newest version of its route as soon as its record arrives. So the
+ * route must wait for the override's transaction. For example, one `apply` may write the promoted
+ * weights into a route and delete its override. If the deletion arrived first and took effect, the
+ * former version of the service would get all requests for a moment. */
+static bool
+awaits_override(const struct objects *s, const struct object *o)
+{
+    bool is_route = o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind);
+    const struct object *by = is_route && !o->latest->is_released ? find_override(s, o) : NULL;
+    size_t arrived;
+
+    return by && awaits_transaction(s, by, &arrived);
+}
+
 void
 model_on_caught_up(struct model *m)
 {
@@ -445,7 +459,8 @@ model_on_caught_up(struct model *m)
     begin_tallies(&m->objects);
     GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         /* model_on_ready() releases the objects without an active version. */
-        if (o->active && awaits_transaction(&m->objects, o, &arrived))
+        if (o->active && (awaits_transaction(&m->objects, o, &arrived) ||
+                          (!is_current(o) && awaits_override(&m->objects, o))))
             o->latest->is_released = true;
     }
     end_tallies(&m->objects);
@@ -526,6 +541,11 @@ must_wait(const struct objects *s, const struct object *o, struct gs_why *why)
         (void)snprintf(why->text, sizeof(why->text),
                        "waits for the rest of its transaction (%zu of %u objects arrived)", arrived,
                        o->latest->transaction_count);
+        return true;
+    }
+    if (awaits_override(s, o)) {
+        (void)snprintf(why->text, sizeof(why->text),
+                       "waits for the transaction of its WeightOverride");
         return true;
     }
     return !o->latest->is_released && !o->latest->rejected && subsets_hold_back(s, o, why);

@@ -80,6 +80,17 @@ overrides_basis(const struct policy_object *o, size_t i, struct gs_arena *a)
 }
 
 struct gs_slice
+overrides_all_bases(const struct policy_object *o, struct gs_arena *a)
+{
+    struct gs_slice basis;
+    uint64_t hash = 0;
+
+    for (size_t i = 0; (basis = overrides_basis(o, i, a)).len > 0; i++)
+        hash = gs_hash(basis.ptr, basis.len, hash);
+    return GS_ARENA_SLICE(a, "h%016" PRIx64, hash);
+}
+
+struct gs_slice
 overrides_backend_key(size_t i, struct gs_arena *a)
 {
     return GS_ARENA_SLICE(a, "backend-%zu", i);
@@ -193,6 +204,58 @@ apply_rule(const struct model *m, const struct override_rule *from, struct polic
             return true;
     }
     return false;
+}
+
+static void *
+copy_items(const void *items, size_t bytes, struct gs_arena *a)
+{
+    return bytes > 0 ? memcpy(gs_arena_alloc(a, bytes), items, bytes) : NULL;
+}
+
+/* Copies as much of a route as apply_rule() changes. Unlike policy_copy(), this keeps the places in
+ * the file, to which findings refer. */
+static struct policy_object *
+copy_rules(const struct policy_object *route, struct gs_arena *a)
+{
+    struct policy_object *o = copy_items(route, sizeof(*route), a);
+    struct virtual_service *vs = &o->vs;
+
+    if (policy_kind_has_parents(o->kind)) {
+        o->route.rules.items =
+            copy_items(o->route.rules.items, o->route.rules.count * sizeof(struct hr_rule), a);
+        return o;
+    }
+    vs->rules.items = copy_items(vs->rules.items, vs->rules.count * sizeof(struct vs_rule), a);
+    vs->tls.items = copy_items(vs->tls.items, vs->tls.count * sizeof(struct vs_rule), a);
+    vs->tcp.items = copy_items(vs->tcp.items, vs->tcp.count * sizeof(struct vs_rule), a);
+    return o;
+}
+
+const struct policy_object *
+overrides_preview(const struct model *m, const struct policy_object *with,
+                  const struct policy_object *route, struct gs_arena *a)
+{
+    struct policy_object *o = copy_rules(route, a);
+    uint32_t at;
+
+    GS_VEC_EACH(const struct override_rule, rule, &with->override.rules)
+        (void)apply_rule(m, rule, o, a, &at);
+    return o;
+}
+
+void
+overrides_drop_unused(const struct model *m, struct policy_object *with,
+                      const struct policy_object *route, struct gs_arena *a)
+{
+    struct policy_object *o = copy_rules(route, a);
+    size_t kept = 0;
+    uint32_t at;
+
+    GS_VEC_EACH(const struct override_rule, rule, &with->override.rules) {
+        if (apply_rule(m, rule, o, a, &at))
+            with->override.rules.items[kept++] = *rule;
+    }
+    with->override.rules.count = kept;
 }
 
 void

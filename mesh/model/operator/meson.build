@@ -18,6 +18,7 @@ model_operator_lib = static_library('model_operator', files(
     'maintain_target.c',
     'moves.c',
     'rollout.c',
+    'sets.c',
     'shares.c',
     'split.c',
     'split_rules.c',

@@ -1,13 +1,17 @@
 /* split.c - plans `gossamer split web v1=90 v2=10`. It changes the weights in a copy of the
- * service's VirtualService, HTTPRoute or GRPCRoute, or makes a new VirtualService. If Kubernetes
- * owns the route, the result is a WeightOverride instead. Start reading at split_plan(). */
+ * service's VirtualService, HTTPRoute or GRPCRoute, or makes a new VirtualService. If the route
+ * comes from Kubernetes or from files that will be applied again, the result is a WeightOverride
+ * instead. Start reading at split_plan(). */
 #include "mesh/model/operator/split.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include <gossamer/base/buf.h>
+#include <gossamer/limits/api.h>
+#include <gossamer/limits/policy.h>
 
+#include "mesh/model/operator/sets.h"
 #include "mesh/model/operator/versions.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
@@ -399,6 +403,10 @@ change_rules(struct splitting s, const struct policy_object *stored, struct poli
 
         if (i != at && !split_rules_follows(&all, r, s.weights, s.count, s.plan->stable))
             continue;
+        /* A pipeline may pin the version that is the rule's only destination anyway. A weight would
+         * change nothing, but the rule would then differ from its file. */
+        if (before == 1 && s.count == 1 && overrides_keeps_destinations(r, s.weights, s.count))
+            continue;
         if (s.m->o.api_policy_only && !overrides_keeps_destinations(r, s.weights, s.count)) {
             refuse_rules(&s, o,
                          "lacks a destination for one of these subsets, and with "
@@ -430,6 +438,27 @@ change(struct splitting *s, const struct analyze_object *owner)
 
 /* ---- a new VirtualService ---- */
 
+/* Sets an annotation of o, or removes it if the value is empty. It does nothing if o has no
+ * room. */
+static void
+annotate(struct policy_object *o, const char *name, struct gs_slice value, struct gs_arena *a)
+{
+    struct policy_pair *all = gs_arena_alloc(a, (o->metadata.annotations.count + 1) * sizeof(*all));
+    size_t count = 0;
+
+    GS_VEC_EACH(const struct policy_pair, p, &o->metadata.annotations) {
+        if (!gs_slice_eq(p->name, gs_slice_str(name)))
+            all[count++] = *p;
+    }
+    if (value.len > 0 && count < POLICY_LABELS_MAX)
+        all[count++] =
+            (struct policy_pair){ gs_slice_str(name), .value = value, .place.given = true };
+    o->metadata.place.given |= count > 0;
+    o->metadata.annotations.place.given = count > 0;
+    o->metadata.annotations.items = all;
+    o->metadata.annotations.count = count;
+}
+
 static struct policy_object *
 make(struct splitting *s)
 {
@@ -443,6 +472,7 @@ make(struct splitting *s)
         return NULL;
     }
     o->kind = POLICY_VIRTUAL_SERVICE;
+    annotate(o, SET_GENERATED, GS_SLICE("true"), s->arena);
     name_service(s, &name, &ns);
     o->ns = gs_arena_copy(s->arena, ns);
     o->name = gs_arena_copy(s->arena, name);
@@ -575,11 +605,6 @@ change_http_route(struct splitting *s, const struct policy_object *first)
         refuse_backends(s, first, weighted);
         return NULL;
     }
-    if (policy_source(found).len > 0 &&
-        found->name.len > OVERRIDE_NAME_MAX - strlen(".httproute")) {
-        refuse_rules(s, found, "has a name that is too long for a WeightOverride");
-        return NULL;
-    }
     copy = policy_copy(found, s->arena);
     GS_VEC_EACH(struct hr_rule, rule, &copy->route.rules) {
         if (has_backends(s, rule) && !change_backends(s, rule))
@@ -677,15 +702,12 @@ describe_backends(const struct hr_rule *r, struct override_rule *out, struct gs_
 }
 
 struct policy_object *
-model_override(const struct model *m, const struct policy_object *wanted, struct gs_arena *a)
+split_override(const struct policy_object *own, const struct policy_object *wanted,
+               struct gs_arena *a)
 {
-    const struct object *o = objects_named(&m->objects, wanted->kind, wanted->ns, wanted->name);
-    struct policy_object *own, *out = gs_arena_zalloc(a, sizeof(*out));
-    const struct object_version *v = o->latest && o->latest->object ? o->latest : o->active;
+    struct policy_object *out = gs_arena_zalloc(a, sizeof(*out));
     struct weight_override *w = &out->override;
 
-    GS_ASSERT(policy_decode(o->key, o->overridden ? o->overridden->value : v->value, a, &own,
-                            NULL) == GS_E_OK);
     *out = (struct policy_object){ POLICY_WEIGHT_OVERRIDE, wanted->ns,
                                    http_route_override_name(wanted->kind, wanted->name,
                                                             gs_arena_bytes(a, POLICY_KEY_TEXT)) };
@@ -710,6 +732,90 @@ model_override(const struct model *m, const struct policy_object *wanted, struct
     return w->rules.count > 0 ? out : NULL;
 }
 
+/* Returns the stored version of a route, without its override. */
+static const struct policy_object *
+own_version(const struct model *m, const struct policy_object *route, struct gs_arena *a)
+{
+    const struct object *o = objects_named(&m->objects, route->kind, route->ns, route->name);
+    const struct object_version *v = o->latest && o->latest->object ? o->latest : o->active;
+    struct policy_object *own;
+
+    GS_ASSERT(policy_decode(o->key, o->overridden ? o->overridden->value : v->value, a, &own,
+                            NULL) == GS_E_OK);
+    return own;
+}
+
+struct policy_object *
+model_override(const struct model *m, const struct policy_object *wanted, struct gs_arena *a)
+{
+    return split_override(own_version(m, wanted, a), wanted, a);
+}
+
+/* Keeps SPLIT_APPLIED_WEIGHTS on a route that is about to be edited, for as long as its weights
+ * differ from those that were applied. */
+static void
+note_applied_weights(const struct splitting *s, struct policy_object *route)
+{
+    const struct policy_pair *noted = policy_annotation(route, SPLIT_APPLIED_WEIGHTS);
+    struct gs_slice applied;
+
+    if (policy_annotation(route, SET_GENERATED))
+        return;
+    applied =
+        noted ? noted->value : overrides_all_bases(own_version(s->m, route, s->arena), s->arena);
+    annotate(route, SPLIT_APPLIED_WEIGHTS,
+             gs_slice_eq(applied, overrides_all_bases(route, s->arena)) ? GS_SLICE_NONE : applied,
+             s->arena);
+}
+
+/* Returns true if the new weights must go into a WeightOverride, because the next `apply` would
+ * undo an edit of the route. We know that of a route from Kubernetes or in a set. Other routes from
+ * files get an override only from a rollout: its result must last although no operator was there,
+ * whereas `split` is an operator's own edit, which `rollback` can undo. But once a route has an
+ * override, an edit would lose the file's weights, which the override needs. */
+static bool
+needs_override(const struct splitting *s, const struct policy_object *route)
+{
+    const struct object *stored =
+        objects_named(&s->m->objects, route->kind, route->ns, route->name);
+
+    if (!stored || !object_exists(stored))
+        return false;
+    if (policy_source(route).len > 0 || sets_name_of(route).len > 0 || stored->overridden)
+        return true;
+    return s->plan->stable.len > 0 && !policy_annotation(route, SET_GENERATED);
+}
+
+/* Returns why the route cannot have a WeightOverride, or NULL if it can. */
+static const char *
+why_no_override(const struct policy_object *route)
+{
+    if (route->kind == POLICY_VIRTUAL_SERVICE)
+        return vs_rule_at(&route->vs, OVERRIDE_RULES_MAX)
+                   ? "has too many rules for a WeightOverride"
+                   : NULL;
+    return route->name.len > OVERRIDE_NAME_MAX - strlen(".httproute")
+               ? "has a name that is too long for a WeightOverride"
+               : NULL;
+}
+
+/* Marks the override `o` if its weights are a rollout's. They still are after a split that changes
+ * nothing, such as the one with which a pipeline pins the stable version. */
+static void
+mark_override(const struct splitting *s, struct policy_object *o)
+{
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
+    const struct object *stored = objects_named(&s->m->objects, o->kind, o->ns, o->name);
+    struct policy_object marked = *o;
+    bool is_same;
+
+    annotate(&marked, OVERRIDE_BY_ROLLOUT, GS_SLICE("true"), s->arena);
+    is_same = stored && stored->latest && policy_encode(&marked, &value) == GS_E_OK &&
+              gs_slice_eq(gs_buf_slice(&value), stored->latest->value);
+    if (s->plan->stable.len > 0 || is_same)
+        *o = marked;
+}
+
 gs_err
 split_plan(const struct model *m, struct gs_slice host, struct gs_slice ns,
            const struct split_weight *weights, size_t count, struct split_plan *plan,
@@ -723,30 +829,35 @@ split_plan(const struct model *m, struct gs_slice host, struct gs_slice ns,
                            .problems = problems,
                            .plan = plan };
     const struct policy_object **list = gs_arena_zalloc(arena, 2 * sizeof(*list));
-    const struct policy_object *route = split_route(&s, ns);
+    struct policy_object *route = split_route(&s, ns);
     struct model_key *key = gs_arena_alloc(arena, sizeof(*key));
     size_t at = s.versions != NULL;
+    struct policy_object *override;
     struct model_object present;
 
     if (!route)
         return GS_E_INVALID;
+    if (needs_override(&s, route) && why_no_override(route)) {
+        refuse_rules(&s, route, why_no_override(route));
+        return GS_E_INVALID;
+    }
     if (!out)
         return GS_E_OK;
     list[0] = s.versions;
     list[at] = route;
     *out = (struct model_change){ list, at + 1, key, .force = out->force };
-    if (policy_source(route).len == 0)
+    if (!needs_override(&s, route)) {
+        note_applied_weights(&s, route);
         return GS_E_OK;
-    if (route->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&route->vs, OVERRIDE_RULES_MAX)) {
-        refuse_rules(&s, route, "has too many rules for a WeightOverride");
-        return GS_E_INVALID;
     }
     if (model_check_change(m, out, problems) != GS_E_OK)
         return GS_E_INVALID;
     *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, route->ns,
                                http_route_override_name(route->kind, route->name,
                                                         gs_arena_bytes(arena, POLICY_KEY_TEXT)) };
-    list[at] = model_override(m, route, arena);
+    list[at] = override = model_override(m, route, arena);
+    if (override)
+        mark_override(&s, override);
     out->object_count = at + (list[at] != NULL);
     out->delete_count = !list[at] && model_find_object(m, key->kind, key->ns, key->name, &present);
     return GS_E_OK;

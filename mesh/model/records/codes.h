@@ -24,6 +24,8 @@
 #define CODE_POLICY_ROLLOUT "GS0132"     /* a rollout cannot start or change */
 #define CODE_POLICY_TARGET "GS0130"      /* the target of a Maintenance is unknown or ambiguous */
 #define CODE_POLICY_NOBODY "GS0131"      /* no endpoint of a service is left for new requests */
+#define CODE_POLICY_SET "GS0140"   /* an object cannot join a set, or a set cannot be pruned */
+#define CODE_POLICY_OPENS "GS0141" /* pruning would open a service */
 
 /* Warnings */
 #define CODE_POLICY_UNREACHED "GS0201"  /* a rule or match that no request reaches */
@@ -47,6 +49,7 @@
 #define CODE_POLICY_TWICE "GS0230"     /* several Maintenances have the same target */
 #define CODE_POLICY_IDLE "GS0231"      /* a Maintenance without any effect */
 #define CODE_POLICY_TOKENS "GS0238"    /* tokens are verified but not required, or the reverse */
+#define CODE_POLICY_RETURNS "GS0245"   /* a change undoes a promotion or a split */
 
 /* Notes */
 #define CODE_POLICY_NOT_CAPTURED "GS0250" /* a host that is reachable only through the proxy port */

@@ -4,6 +4,9 @@
 
 #include <gossamer/policy.h>
 
+/* The annotation of a WeightOverride that a rollout has written, and not `gossamer split`. */
+#define OVERRIDE_BY_ROLLOUT "gossamer.dev/by-rollout"
+
 /* Returns the name of a route's WeightOverride. For a VirtualService, that is the route's own name.
  * For other routes the kind is appended, as in "web.httproute", because routes of different kinds
  * may share a name. */
