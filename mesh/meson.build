@@ -22,6 +22,7 @@ mesh_sources = files(
     'api/decisions.c',
     'api/edit.c',
     'api/edit_answer.c',
+    'api/edit_files.c',
     'api/events.c',
     'api/explain.c',
     'api/gather.c',

@@ -6,8 +6,8 @@
  *     DELETE /api/v1/objects/K/NS/N  one object
  *     POST   /api/v1/split           {"service", "namespace", "weights": [{"subset", "weight"}]}
  *
- * All take ?wait= &if_version= &force= &dry_run= &settle=. Unknown parameters are refused: a
- * misspelt one (?dryrun) would change something by mistake. */
+ * All take ?wait= &if_version= &force= &dry_run= &settle=, and apply also ?applyset= &prune=.
+ * Unknown parameters are refused: a misspelt one (?dryrun) would change something by mistake. */
 #include <gossamer/limits/services.h>
 
 #include "mesh/config/config.h"
@@ -25,12 +25,6 @@
 #define WAIT_MS_MAX 600000
 
 /* ---- parameters ---- */
-
-void
-edit_bad_field(struct edit *e, const char *name, const char *text)
-{
-    gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, name, "%s", text);
-}
 
 static bool
 read_if_version(struct edit *e, struct admin_call *c, const struct admin_request *r)
@@ -51,9 +45,10 @@ read_if_version(struct edit *e, struct admin_call *c, const struct admin_request
 struct edit *
 edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r, bool files)
 {
-    static const char *const names[] = { "wait",    "if_version", "force",
-                                         "dry_run", "settle",     "namespace",
-                                         "name",    "files",      "allow_unsupported" };
+    static const char *const names[] = { "wait",     "if_version", "force",
+                                         "dry_run",  "settle",     "namespace",
+                                         "name",     "files",      "allow_unsupported",
+                                         "applyset", "prune" };
     static const struct value_type time = { .kind = VALUE_DURATION, .max = WAIT_MS_MAX };
     const char *hint;
     const char *why = node_refuses(n, &hint);
@@ -69,7 +64,8 @@ edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r, 
         params_switch(c, r, "force", &e->force) && params_switch(c, r, "dry_run", &e->dry_run) &&
         params_switch(c, r, "allow_unsupported", &e->allow_unsupported) &&
         params_switch(c, r, "settle", &e->settle) &&
-        params_value(c, r, "wait", &time, &e->wait_ms) && read_if_version(e, c, r))
+        params_value(c, r, "wait", &time, &e->wait_ms) && read_if_version(e, c, r) &&
+        edit_read_set(e, r))
         return e;
     edit_free(e);
     return NULL;
@@ -162,6 +158,8 @@ api_delete(struct node *n, struct admin_call *c, const struct admin_request *r)
 
     if (!e)
         return;
+    if (e->set.len > 0)
+        edit_bad_field(e, "applyset", "is only for apply");
     read_files(e, r);
     keys = gs_arena_zalloc(&e->arena, (e->manifest.count + 1) * sizeof(*keys));
     for (size_t i = 0; i < e->manifest.count; i++) {

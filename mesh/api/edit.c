@@ -67,15 +67,6 @@ edit_free(struct edit *e)
     gs_free(e);
 }
 
-void
-edit_set_change(struct edit *e, const struct model_change *c)
-{
-    e->objects = c->objects;
-    e->object_count = c->object_count;
-    e->deletes = c->deletes;
-    e->delete_count = c->delete_count;
-}
-
 static struct admin_call *
 take_call(struct edit *e)
 {
@@ -159,11 +150,13 @@ refuse_why(struct edit *e, unsigned status, const char *code, const char *hint,
 
 /* A command such as `split` changes a route, and may write other objects along with it. Returns
  * true for the kinds of those other objects. if_version refers to the route, so it does not apply
- * to them. */
+ * to them. In the same way, `apply` and `delete` may end the WeightOverride of a route. */
 static bool
 is_companion(const struct edit *e, enum policy_kind kind)
 {
-    return e->plan && (kind == POLICY_DESTINATION_RULE || kind == POLICY_ROLLOUT_DECISION);
+    if (!e->plan)
+        return kind == POLICY_WEIGHT_OVERRIDE && !e->names_override;
+    return kind == POLICY_DESTINATION_RULE || kind == POLICY_ROLLOUT_DECISION;
 }
 
 static void
@@ -231,6 +224,8 @@ is_countable(struct edit *e)
                         "%zu objects are too many: %d at most", count, APPLY_OBJECTS_MAX);
     for (size_t i = 0; i < e->object_count; i++)
         count -= is_companion(e, e->objects[i]->kind);
+    for (size_t i = 0; i < e->delete_count; i++)
+        count -= is_companion(e, e->deletes[i].kind);
     if (e->conditional && count != 1)
         gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, NULL,
                         "if_version needs a single object, but there are %zu", count);
@@ -247,7 +242,7 @@ check_change(struct edit *e)
                                    .force = e->force };
 
     decisions_warn(e);
-    return model_check_change(e->node->model, &change, &e->problems);
+    return model_check_change(e->node->model, e->plan ? &change : &e->in_effect, &e->problems);
 }
 
 /* Refuses a change of policy that Kubernetes owns: it sends 409, frees the edit and returns false.
@@ -537,6 +532,8 @@ begin(struct edit *e)
     }
     if (e->plan && e->problems.errors == 0)
         plan(e);
+    else if (e->problems.errors == 0)
+        edit_plan_files(e);
     if (e->problems.errors > 0 || !is_countable(e)) {
         refuse(e, 422);
         return;

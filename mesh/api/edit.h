@@ -70,6 +70,15 @@ struct edit {
      * change an object in another namespace. */
     struct gs_slice ns;
 
+    /* The set that the objects of the files join, or empty. With `prune`, the edit also deletes the
+     * members of that set that the files lack. See mesh/model/operator/sets.h. */
+    struct gs_slice set;
+    bool prune;
+    /* Only for an edit without `plan`: the change as it will route requests, with the weights of
+     * the WeightOverrides that outlast it. See mesh/model/operator/reapply.h. */
+    struct model_change in_effect;
+    bool names_override; /* the operator has named a WeightOverride, not only its route */
+
     /* the change */
     const struct policy_object *const *objects; /* to write; validated */
     size_t object_count;
@@ -104,9 +113,18 @@ struct edit {
 
 struct edit *edit_new(struct node *n, struct admin_call *c);
 void edit_free(struct edit *e);
+
 /* Sets the objects that the edit writes and deletes. The callback e->plan() calls this with the
  * change that it has computed. */
-void edit_set_change(struct edit *e, const struct model_change *c);
+static inline void
+edit_set_change(struct edit *e, const struct model_change *c)
+{
+    e->objects = c->objects;
+    e->object_count = c->object_count;
+    e->deletes = c->deletes;
+    e->delete_count = c->delete_count;
+}
+
 /* Runs the edit: checks the change, writes it, waits until the nodes use it, and responds. The edit
  * then frees itself. If e->problems has errors already, the edit is refused instead. */
 void edit_run(struct edit *e);
@@ -121,13 +139,29 @@ void edit_if_writable(struct node *n, struct admin_call *c, const struct admin_r
  * `files` if the body consists of manifest files, which allows the parameters for those. */
 struct edit *edit_begin(struct node *n, struct admin_call *c, const struct admin_request *r,
                         bool files);
+
 /* Adds an error about a parameter or field, so the edit will be refused. */
-void edit_bad_field(struct edit *e, const char *name, const char *text);
+static inline void
+edit_bad_field(struct edit *e, const char *name, const char *text)
+{
+    gs_problems_add(&e->problems, GS_SEV_ERROR, "GS0400", NULL, 0, 0, name, "%s", text);
+}
+
 /* The field "namespace" of a body, or else the namespace of the node. Sets e->ns if it is given. */
 struct gs_slice edit_read_namespace(struct edit *e, const struct tree *doc);
 /* Copies a text field of a JSON body into the edit's arena. Returns false if the field is absent.
  * Also returns false, and adds an error, if the value is empty or not text. */
 bool edit_read_text(struct edit *e, const struct tree *doc, const char *key, struct gs_slice *out);
+
+/* ---- edit_files.c ---- */
+
+/* Reads the parameters `applyset` and `prune`. Returns false after it has sent an error. */
+bool edit_read_set(struct edit *e, const struct admin_request *r);
+/* Completes an edit without `plan`, when its turn has come: adds the pruned objects and the
+ * WeightOverrides that end, and sets e->in_effect. Errors go into e->problems. */
+void edit_plan_files(struct edit *e);
+/* For a dry run, writes the manifests "before" and "after" of e->outcomes[i], if it changes. */
+void edit_difference_json(struct json_out *j, const struct edit *e, size_t i);
 
 /* ---- edit_answer.c ---- */
 

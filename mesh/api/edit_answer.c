@@ -82,6 +82,7 @@ applied_json(struct json_out *j, const struct edit *e)
         json_obj(j);
         key_json(j, &e->outcomes[i]);
         state_json(j, e, &e->outcomes[i]);
+        edit_difference_json(j, e, i);
         warnings_json(j, e, i);
         json_obj_end(j);
     }
@@ -95,6 +96,9 @@ deleted_json(struct json_out *j, const struct edit *e)
     for (size_t i = 0; i < e->delete_count; i++) {
         json_obj(j);
         key_json(j, &e->outcomes[e->object_count + i]);
+        if (e->prune && e->deletes[i].kind != POLICY_WEIGHT_OVERRIDE)
+            json_kstr(j, "state", "pruned");
+        edit_difference_json(j, e, e->object_count + i);
         json_obj_end(j);
     }
     json_arr_end(j);

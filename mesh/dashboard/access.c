@@ -81,6 +81,23 @@ is_readable(struct gs_slice path)
                            "check analyze objects rollouts limits cost load"));
 }
 
+/* Could the query make the node prune a set? That would delete objects of any kind. The name of a
+ * parameter could hide behind percent-encoding, so encoded names count too. */
+static bool
+may_prune(struct gs_slice path)
+{
+    struct gs_slice parameter;
+
+    (void)gs_slice_cut(&path, '?', &parameter);
+    while (gs_slice_cut(&path, '&', &parameter)) {
+        struct gs_slice name = gs_slice_before(parameter, '=');
+
+        if (gs_slice_among(name, "prune applyset") || gs_slice_find(name, '%') >= 0)
+            return true;
+    }
+    return false;
+}
+
 /* The path is compared as it is, without decoding it or resolving "..". That is safe, because the
  * node chooses its handler by the same bytes. */
 struct access_refusal
@@ -95,7 +112,7 @@ access_check_route(const struct access *a, const struct head *h)
 
     if (gs_slice_eq(h->method, GS_SLICE("GET")) && is_readable(path))
         return ACCEPTED;
-    if (!posts && !deletes)
+    if ((!posts && !deletes) || may_prune(h->path))
         return (struct access_refusal){ 403, "the dashboard does not forward this request" };
     if (a->read_only)
         return (struct access_refusal){ 403, "the dashboard was started with --read-only" };

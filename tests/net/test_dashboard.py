@@ -76,7 +76,8 @@ def test_only_the_routes_of_the_page_are_forwarded(board, node):
     route, policy = routes("tools", v1=1, v2=0), manifest("AuthorizationPolicy", "none", {})
     for body in (documents(policy), documents(route, policy), documents({"kind": "List", "items": [policy]}), b"[]", b""):
         assert board.status("/api/v1/apply", "POST", body) == 403, body
-    assert board.status("/api/v1/apply?files=1", "POST", documents(route)) == 403
+    for query in "files=1", "applyset=git&prune=true", "%61pplyset=git":
+        assert board.status("/api/v1/apply?" + query, "POST", documents(route)) == 403
     assert board.status("/api/v1/objects/note/default/kept", "DELETE") == 403
     assert board.status("/api/v1/objects/vs/../note/default/kept", "DELETE") == 404
     node.api("GET", "objects/note/default/kept")

@@ -72,6 +72,13 @@ assert_answer(const struct edit *e, const char *want)
     gs_buf_fini(&out);
 }
 
+/* An edit with a plan, such as a split, shows no difference, and so needs no node. */
+static void
+no_plan(struct edit *e)
+{
+    (void)e;
+}
+
 static void
 a_dry_run_lists_the_changes(void **state)
 {
@@ -82,7 +89,9 @@ a_dry_run_lists_the_changes(void **state)
           .unchanged = true },
         { .key = { POLICY_DESTINATION_RULE, { "ai", 2 }, { "tools", 5 } } },
     };
-    struct edit e = { .objects = all, .object_count = 2, .dry_run = true, .outcomes = outcomes };
+    struct edit e = {
+        .objects = all, .object_count = 2, .dry_run = true, .outcomes = outcomes, .plan = no_plan
+    };
 
     (void)state;
     gs_problems_init(&e.problems);

@@ -80,8 +80,27 @@ gets_requests(const struct analyze_set *s, struct gs_slice host, struct gs_slice
     return false;
 }
 
-/* Reports a subset that matches no instance. In a change that is a warning, because it may be a
- * typo. For a stored rule it is only a note, unless a route sends requests to the subset. */
+/* Does the stored version of the DestinationRule o have this subset, with the same labels? */
+static bool
+is_stored_subset(const struct model *m, const struct policy_object *o,
+                 const struct dr_subset *subset)
+{
+    struct model_object stored;
+
+    if (!model_find_object(m, o->kind, o->ns, o->name, &stored) || !stored.object)
+        return false;
+    GS_VEC_EACH(const struct dr_subset, old, &stored.object->dr.subsets) {
+        if (gs_slice_eq(old->name.text, subset->name.text))
+            return old->labels.count == subset->labels.count &&
+                   policy_labels_within(old->labels.items, old->labels.count, subset->labels.items,
+                                        subset->labels.count);
+    }
+    return false;
+}
+
+/* Reports a subset that matches no instance. For a new subset that is a warning, because it may be
+ * a typo. For a stored one it is only a note, unless a route sends requests to the subset. So a
+ * file that still names the version before a promotion can be applied again without a warning. */
 static void
 check_selection(const struct analyze_set *s, struct reader *r, const struct analyze_object *a,
                 const struct dr_subset *subset)
@@ -93,7 +112,8 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
     GS_ASSERT(a->o->kind == POLICY_DESTINATION_RULE);
     if (selects_any(range, subset, &endpoints) || endpoints == 0)
         return;
-    is_idle = s->is_stored && !gets_requests(s, a->hosts[0], subset->name.text);
+    is_idle = (s->is_stored || is_stored_subset(s->m, a->o, subset)) &&
+              !gets_requests(s, a->hosts[0], subset->name.text);
     reader_problem(r, is_idle ? GS_SEV_NOTE : GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
                    "subset \"%.*s\" matches none of the %zu instances of %.*s%s",
                    GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text),

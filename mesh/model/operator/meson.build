@@ -17,6 +17,8 @@ model_operator_lib = static_library('model_operator', files(
     'maintain.c',
     'maintain_target.c',
     'moves.c',
+    'opening.c',
+    'reapply.c',
     'rollout.c',
     'sets.c',
     'shares.c',

@@ -331,6 +331,30 @@ an_abort_lasts(struct mesh *m)
     expect_version(m, 1);
 }
 
+/* A job applies the same files on one node after the other, before and after the promotion. */
+static void
+a_sync_undoes_nothing(struct mesh *m)
+{
+    const char *route = m->setup.seed % 2 ? whole_split(90, 10) : whole_split(100, 0);
+
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], route) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    start_traffic(m, ALL);
+    for (uint32_t i = 0; i < 40; i++) {
+        expect(m, apply(&m->nodes[i % NODES], route) == 200);
+        expect(m, apply(&m->nodes[i % NODES], ROLLOUT("tools", "")) == 200);
+        mesh_run(m, SECOND);
+    }
+    stop_traffic(m);
+    expect(m, are_all(m, ALL, "promoted"));
+    whole_restart(&m->nodes[1]);
+    expect_version(m, 2);
+    expect(m, apply(&m->nodes[2], whole_split(0, 100)) == 200);
+    expect(m, apply(&m->nodes[3], whole_split(100, 0)) == 200);
+    expect_version(m, 1);
+}
+
 /* The first rule gets all requests here, and does not have the canary. */
 static void
 other_rules_take_part(struct mesh *m)
@@ -749,6 +773,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.a_canary_keeps_crashing", a_canary_keeps_crashing, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
+    { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },
     { "rollout.other_rules_take_part", other_rules_take_part, FIVE },
     { "rollout.only_its_own_namespace", only_its_own_namespace, FIVE },
     { "rollout.a_promotion_waits_for_room", a_promotion_waits_for_room, FIVE },

@@ -1,0 +1,71 @@
+/* edit_files.c - has the parts of an edit that let a job apply the same files again and again: sets
+ * and pruning, the overrides that outlast an unchanged file, and the difference for a dry run. They
+ * apply to edits whose objects the operator has named, and not to those that e->plan() computes. */
+#include "mesh/api/edit.h"
+#include "mesh/api/params.h"
+#include "mesh/model/operator/reapply.h"
+#include "mesh/model/operator/sets.h"
+#include "mesh/model/records/host.h"
+
+/* Once a response has this size, further objects get no manifests. */
+#define DIFFERENCE_BYTES_MAX (4u << 20)
+
+bool
+edit_read_set(struct edit *e, const struct admin_request *r)
+{
+    struct gs_slice name;
+
+    if (!params_switch(e->call, r, "prune", &e->prune))
+        return false;
+    if (admin_query(r, "applyset", &name)) {
+        e->set = gs_arena_copy(&e->arena, name);
+        if (!name_is_label(name))
+            edit_bad_field(e, "applyset", "must have 1 to 63 lower-case letters, digits and '-'");
+    } else if (e->prune) {
+        edit_bad_field(e, "prune", "needs applyset, the name of the set to prune");
+    }
+    return true;
+}
+
+void
+edit_plan_files(struct edit *e)
+{
+    const struct model *m = e->node->model;
+    struct model_change c = { e->objects, e->object_count, e->deletes, e->delete_count, e->force };
+
+    if (e->set.len > 0)
+        sets_label(&e->manifest, e->set, &e->problems);
+    sets_check_moves(m, &c, &e->problems);
+    if (e->prune) {
+        sets_prune(m, e->set, e->ns, &e->manifest, &e->arena, &c, &e->problems);
+        opening_check(m, &c, &e->problems);
+    }
+    e->names_override = GS_ANY(i, c.object_count, c.objects[i]->kind == POLICY_WEIGHT_OVERRIDE) ||
+                        GS_ANY(i, c.delete_count, c.deletes[i].kind == POLICY_WEIGHT_OVERRIDE);
+    reapply_plan(m, &c, &e->in_effect, &e->arena, &e->problems);
+    edit_set_change(e, &c);
+}
+
+void
+edit_difference_json(struct json_out *j, const struct edit *e, size_t i)
+{
+    const struct model_key *k = &e->outcomes[i].key;
+    struct model_object stored;
+
+    /* An override that follows its route is left out, because the route shows its weights. */
+    if (!e->dry_run || e->plan || e->outcomes[i].unchanged ||
+        (k->kind == POLICY_WEIGHT_OVERRIDE && !e->names_override))
+        return;
+    if (j->out->len > DIFFERENCE_BYTES_MAX) {
+        json_kbool(j, "difference_left_out", true);
+        return;
+    }
+    if (model_find_object(e->node->model, k->kind, k->ns, k->name, &stored) && stored.object) {
+        json_key(j, "before");
+        policy_export(stored.object, NULL, 0, j);
+    }
+    if (i < e->object_count) {
+        json_key(j, "after");
+        policy_export(e->in_effect.objects[i], NULL, 0, j);
+    }
+}
