@@ -91,11 +91,12 @@ analyze_node(struct ask *a)
 static struct {
     struct cli_texts names;
     const char *ns;
-    bool allow_unsupported;
+    bool allow_unsupported, recursive;
 } given;
 
 static const struct cli_option options[] = {
     { 'f', "file", CLI_TEXTS, &given.names, "FILE", "file, folder, or - for standard input" },
+    FILES_RECURSIVE_OPTION(given.recursive),
     { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "namespace for the files (default)" },
     FILES_UNSUPPORTED_OPTION(given.allow_unsupported),
 };
@@ -117,6 +118,7 @@ analyze(struct invocation *in)
         return analyze_node(&in->ask);
     files_init(&files);
     files.allow_unsupported = o.allow_unsupported;
+    files.recursive = given.recursive;
     code = files_add_all(&files, "analyze", &given.names, in->operands, in->count);
     if (code == CLI_GO_ON)
         code = analyze_files(&files, o, in->ask.format);

@@ -3,10 +3,33 @@
  * error. */
 #include "mesh/cli/change.h"
 
+#include <gossamer/limits/policy.h>
+
+#include "mesh/config/diff.h"
+
 #define WAIT_MS 10000
 /* The timeout of the request is the time for which the node waits for other nodes to confirm the
  * change, plus this margin for a slow disk or a busy node. */
 #define RESPONSE_MS 10000
+
+/* Prints how a dry run would change the object o of the response, if the node has sent that. */
+static void
+print_difference(const struct tree *o)
+{
+    GS_BUF_LOCAL(before, TREE_RESPONSE_MAX);
+    GS_BUF_LOCAL(after, TREE_RESPONSE_MAX);
+    GS_BUF_LOCAL(out, TREE_RESPONSE_MAX);
+
+    if (tree_find(o, "before"))
+        cli_put_yaml(&before, tree_find(o, "before"));
+    if (tree_find(o, "after"))
+        cli_put_yaml(&after, tree_find(o, "after"));
+    diff_lines(gs_buf_slice(&before), gs_buf_slice(&after), &out);
+    if (tree_find(o, "difference_left_out"))
+        (void)printf("  (the difference is not shown, because the change is too large)\n");
+    if (out.len > 0)
+        cli_print(gs_buf_slice(&out));
+}
 
 static void
 print_objects(struct change *c, const char *list_name)
@@ -35,6 +58,7 @@ print_objects(struct change *c, const char *list_name)
                    tree_text_or(o, "namespace", "-"), tree_text_or(o, "name", "?"),
                    would ? "would be " : "", state, version ? ", version " : "",
                    version ? version : "", why ? ": " : "", why ? why : "");
+        print_difference(o);
     }
 }
 

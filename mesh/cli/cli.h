@@ -80,6 +80,9 @@ enum cli_format { CLI_TABLE, CLI_WIDE, CLI_JSON, CLI_YAML };
 void cli_print(struct gs_slice text);
 /* Prints a JSON document, as YAML if format is CLI_YAML. */
 void cli_print_json(enum cli_format format, struct gs_slice json);
+struct tree;
+/* Appends a parsed document as YAML. Each line ends with '\n'. */
+void cli_put_yaml(struct gs_buf *out, const struct tree *t);
 /* Should output to this stream have colours? That depends on NO_COLOR, CLICOLOR_FORCE and TERM, and
  * on whether the stream is a terminal. */
 bool cli_colour(FILE *stream);

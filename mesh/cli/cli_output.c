@@ -118,6 +118,12 @@ yaml_value(struct gs_buf *out, const struct tree *t, unsigned depth)
     (void)gs_buf_put_str(out, "\n");
 }
 
+void
+cli_put_yaml(struct gs_buf *out, const struct tree *t)
+{
+    yaml_value(out, t, 0);
+}
+
 /* Returns false, and prints nothing, if the text is not JSON or is too large. */
 static bool
 print_as_yaml(struct gs_slice json)

@@ -16,7 +16,8 @@
 
 #include "mesh/api/parts.h"
 
-#define FILES_MAX 1024 /* the most manifest files in one folder */
+#define FILES_MAX 1024 /* the most manifest files in one folder, with its subfolders */
+#define DEPTH_MAX 16   /* levels of subfolders; this also ends a loop of symbolic links */
 #define SKIPPED_BYTES_MAX (64u << 20)
 
 void
@@ -129,53 +130,92 @@ by_name(const void *a, const void *b)
     return strcmp(*x, *y);
 }
 
-/* Lists the manifest files of a folder, sorted by name. It stops after FILES_MAX + 1 names, so that
- * the caller can detect a folder with too many. */
-static size_t
-list_folder(struct files *f, DIR *dir, const char *path, const char *names[FILES_MAX + 1])
+struct listing { /* an array of vec.h: the paths of the manifests that were found so far */
+    const char **items;
+    size_t count, cap;
+    const char *command;
+};
+
+static int list_folder(struct files *f, const char *path, unsigned depth, struct listing *l);
+
+static int
+list_subfolder(struct files *f, const char *path, unsigned depth, struct listing *l)
 {
-    size_t count = 0;
-    const struct dirent *entry;
+    if (f->recursive && depth == DEPTH_MAX)
+        return cli_fail(CLI_REFUSED, "look for a symbolic link to a folder above it",
+                        "%s: %s is more than %d folders deep", l->command, path, DEPTH_MAX);
+    if (f->recursive)
+        return list_folder(f, path, depth + 1, l);
+    if (f->must_be_complete)
+        return cli_fail(CLI_REFUSED, "add -R",
+                        "%s: the subfolder %s is not read, so --prune would delete its objects",
+                        l->command, path);
+    (void)fprintf(stderr, "warning: the subfolder %s is not read; add -R\n", path);
+    return CLI_GO_ON;
+}
 
-    while ((entry = readdir(dir)) && count <= FILES_MAX) {
-        const char *slash = gs_slice_ends(gs_slice_str(path), GS_SLICE("/")) ? "" : "/";
-        struct stat st;
+static int
+list_entry(struct files *f, const char *path, unsigned depth, struct listing *l)
+{
+    struct stat st;
+    bool exists = stat(path, &st) == 0;
 
-        if (entry->d_name[0] == '.')
-            continue;
-        names[count] = gs_arena_printf(&f->arena, "%s%s%s", path, slash, entry->d_name);
-        if (stat(names[count], &st) == 0 && S_ISDIR(st.st_mode))
-            (void)fprintf(stderr, "warning: the subfolder %s is not read; add it with -f\n",
-                          names[count]);
-        else if (is_manifest(entry->d_name))
-            count += stat(names[count], &st) != 0 || S_ISREG(st.st_mode);
+    if (exists && S_ISDIR(st.st_mode))
+        return list_subfolder(f, path, depth, l);
+    /* A broken link may stand for a whole folder of manifests. */
+    if (!exists && (is_manifest(path) || f->must_be_complete))
+        return cli_fail(CLI_REFUSED, NULL, "%s: cannot open %s: %s", l->command, path,
+                        strerror(errno));
+    if (!exists || !is_manifest(path) || !S_ISREG(st.st_mode))
+        return CLI_GO_ON;
+    if (l->count == FILES_MAX)
+        return cli_fail(CLI_REFUSED, "put several objects into one file",
+                        "%s: the folder has more than %d files", l->command, FILES_MAX);
+    *GS_VEC_PUSH(l) = path;
+    return CLI_GO_ON;
+}
+
+static int
+list_folder(struct files *f, const char *path, unsigned depth, struct listing *l)
+{
+    const char *slash = gs_slice_ends(gs_slice_str(path), GS_SLICE("/")) ? "" : "/";
+    DIR *dir = opendir(path);
+    int code = CLI_GO_ON;
+
+    if (!dir)
+        return cli_fail(CLI_REFUSED, NULL, "%s: cannot open %s: %s", l->command, path,
+                        strerror(errno));
+    while (code == CLI_GO_ON) {
+        const struct dirent *entry;
+
+        errno = 0;
+        entry = readdir(dir);
+        if (!entry && errno != 0)
+            code = cli_fail(CLI_REFUSED, NULL, "%s: cannot read %s: %s", l->command, path,
+                            strerror(errno));
+        if (!entry)
+            break;
+        if (entry->d_name[0] != '.')
+            code = list_entry(f, gs_arena_printf(&f->arena, "%s%s%s", path, slash, entry->d_name),
+                              depth, l);
     }
-    if (count > 0)
-        qsort(names, count, sizeof(names[0]), by_name);
-    return count;
+    (void)closedir(dir);
+    return code;
 }
 
 static int
 add_folder(struct files *f, const char *command, const char *path)
 {
-    const char *names[FILES_MAX + 1];
-    DIR *dir = opendir(path);
-    int code = CLI_GO_ON;
-    size_t count;
+    struct listing l = { .command = command };
+    int code = list_folder(f, path, 0, &l);
 
-    if (!dir)
-        return cli_fail(CLI_REFUSED, NULL, "%s: cannot open %s: %s", command, path,
-                        strerror(errno));
-    count = list_folder(f, dir, path, names);
-    (void)closedir(dir);
-    if (count > FILES_MAX)
-        return cli_fail(CLI_REFUSED, "put several objects into one file",
-                        "%s: %s has more than %d files", command, path, FILES_MAX);
-    if (count == 0)
-        return cli_fail(CLI_REFUSED, "name its subfolders, too",
+    if (code == CLI_GO_ON && l.count == 0)
+        code = cli_fail(CLI_REFUSED, f->recursive ? NULL : "-R also reads subfolders",
                         "%s: there is no .yaml, .yml or .json file in %s", command, path);
-    for (size_t i = 0; i < count && code == CLI_GO_ON; i++)
-        code = add_file(f, command, names[i]);
+    GS_VEC_SORT(&l, by_name);
+    for (size_t i = 0; i < l.count && code == CLI_GO_ON; i++)
+        code = add_file(f, command, l.items[i]);
+    gs_free(l.items);
     return code;
 }
 

@@ -12,6 +12,7 @@ config_sources = files(
     'config_tracing.c',
     'config_corporate.c',
     'config_walk.c',
+    'diff.c',
     'json.c',
     'schema.c',
     'value.c',

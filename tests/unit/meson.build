@@ -73,6 +73,7 @@ unit_tests = {
     'change': [config_dep, model_dep],
     'cli': mesh_dep,
     'cli_ask': [mesh_dep, declare_dependency(link_args: '-Wl,--wrap=cli_http')],
+    'diff': mesh_dep,
     'cli_http': mesh_dep,
     'codec': [config_dep, model_dep],
     'config': config_dep,
