@@ -252,6 +252,7 @@ mesh_sources = files(
     'rollout/command_compare.c',
     'rollout/compare.c',
     'rollout/decider.c',
+    'rollout/estimate.c',
     'rollout/interval.c',
     'rollout/judge.c',
     'rollout/runs.c',

@@ -1,5 +1,6 @@
 /* command.c - `gossamer rollout`. The nodes run the rollout; these commands start and watch it. */
 #include <ctype.h>
+#include <math.h>
 #include <stdio.h>
 #include <time.h>
 
@@ -12,9 +13,16 @@
 #include "mesh/cli/change.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
+#include "mesh/model/catalog/progress.h"
+#include "mesh/model/operator/sets.h"
+#include "mesh/rollout/estimate.h"
 
 #define POLL_MS 500
 #define PATIENCE_MS 60000 /* how long to wait for a node that restarts */
+/* The counts of the current step show the rate of calls once it has had this many, or has lasted
+ * this long. Until then, the rate comes from the history of the service. */
+#define RATE_CALLS_MIN 20
+#define RATE_AGE_MS 3600000
 
 struct watch {
     struct ask *ask;
@@ -22,7 +30,78 @@ struct watch {
     char run[32];    /* empty: not known yet */
     size_t printed;  /* how many decisions were printed */
     uint64_t reason; /* reason_of() the last line, if that was about waiting */
+    /* The last step, from 1, whose own counts were used for an estimate of the remaining time. */
+    uint32_t estimated;
 };
+
+/* ---- how long it will take ---- */
+
+/* Returns the service's calls per second, or 0 if they are unknown. It uses the last hour, or the
+ * last day if that hour had none. The time before the first call is left out, because the service
+ * may be new. An estimate is not worth an error, so a failed request only gives 0. */
+static double
+ask_rate(const struct ask *like, const char *service, const char *ns)
+{
+    static const char *const paths[] = {
+        "/api/v1/history?total=true&by=version&since=1h&step=10s",
+        "/api/v1/history?total=true&by=version&since=24h&step=5m"
+    };
+    struct ask a = { .socket = like->socket };
+    double calls = 0, first_s = 0, until_s = 0;
+    struct gs_why why;
+
+    ask_open(&a);
+    for (size_t i = 0; i < GS_COUNT(paths) && calls == 0; i++) {
+        const char *path =
+            ask_param(&a, ask_param(&a, paths[i], "service", service), "namespace", ns);
+
+        if (ask_try(&a, "GET", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why) != GS_E_OK)
+            break;
+        first_s = until_s = tree_number(a.root, "until");
+        GS_VEC_EACH_POINTER(const struct tree, row, tree_list(a.root, "history")) {
+            calls += tree_number(row, "requests");
+            first_s = fmin(first_s, tree_number(row, "time"));
+        }
+    }
+    (void)ask_close(&a, CLI_GOOD);
+    return calls / fmax(until_s - first_s, 10);
+}
+
+static double
+step_calls(const struct tree *r)
+{
+    return tree_number(r, "stable_step_requests") + tree_number(r, "canary_step_requests");
+}
+
+static bool
+shows_own_rate(const struct tree *r)
+{
+    return (step_calls(r) >= RATE_CALLS_MIN && tree_number(r, "step_age_ms") > 0) ||
+           tree_number(r, "step_age_ms") >= RATE_AGE_MS;
+}
+
+/* Returns estimate_text() for the status r of a rollout, or NULL if the rollout is not running. */
+static const char *
+estimate_of(struct ask *a, const struct tree *r)
+{
+    const struct tree *steps = tree_list(r, "steps");
+    struct estimate_input in = { .step_s = tree_number(r, "step_time_ms") / 1000,
+                                 .age_s = tree_number(r, "step_age_ms") / 1000,
+                                 .finished = tree_number(r, "canary_step_requests"),
+                                 .has_started = true };
+    uint64_t percent;
+
+    if (!tree_is(r, "state", "running") || !tree_text(r, "step_age_ms"))
+        return NULL;
+    for (size_t i = (size_t)fmax(tree_number(r, "step"), 1) - 1;
+         i < steps->count && in.count < ROLLOUT_STEPS_MAX; i++) {
+        if (gs_slice_to_u64(steps->items[i]->text, &percent))
+            in.percents[in.count++] = (uint32_t)percent;
+    }
+    in.rate = shows_own_rate(r) ? step_calls(r) / fmin(in.age_s, ESTIMATE_COUNTS_KEPT_S)
+                                : ask_rate(a, tree_text(r, "service"), tree_text(r, "namespace"));
+    return estimate_text(&in, &a->arena);
+}
 
 /* ---- output ---- */
 
@@ -50,11 +129,21 @@ print_decisions(struct ask *a, const struct tree *r, size_t first)
     }
 }
 
+/* `count` and `mean` are the keys of the version's figures in the status r. */
+static const char *
+score_text(struct ask *a, const struct tree *r, const char *count, const char *mean)
+{
+    return tree_text(r, count) ? gs_arena_printf(&a->arena, "%.3f, the mean of %s responses",
+                                                 tree_number(r, mean), tree_text(r, count))
+                               : "none";
+}
+
 static void
 print_status(struct ask *a, const struct tree *r)
 {
     const char *stable = tree_text_or(r, "stable", ""), *canary = tree_text_or(r, "canary", "?");
     const struct tree *steps = tree_list(r, "steps");
+    const char *estimate = estimate_of(a, r);
 
     (void)printf("service   %s.%s\nversions  %s%s%s\nstate     %s\nsteps    ",
                  tree_text_or(r, "service", "?"), tree_text_or(r, "namespace", "?"), stable,
@@ -77,8 +166,14 @@ print_status(struct ask *a, const struct tree *r)
         (void)printf(
             "margin    a failure rate up to %.2f points above that of %s could go unnoticed\n",
             tree_number(r, "unnoticed_percent"), stable);
+    if (tree_text(r, "canary_scores") || tree_text(r, "stable_scores"))
+        (void)printf("score     %s: %s; %s: %s\n", canary,
+                     score_text(a, r, "canary_scores", "canary_score"), stable,
+                     score_text(a, r, "stable_scores", "stable_score"));
     if (tree_text(r, "waiting"))
         cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
+    if (estimate)
+        cli_print_wrapped("estimate  ", estimate);
     if (tree_text(r, "decider"))
         (void)printf("decider   node %s gathers the counts\n", tree_text(r, "decider"));
     if (tree_list(r, "decisions")->count > 0)
@@ -152,6 +247,13 @@ report_progress(struct watch *w)
         w->reason = reason_of(r);
         print_step(w->ask, (double)now_ms / 1000, "waiting", tree_text(r, "waiting"));
     }
+    if (w->ask->format < CLI_JSON && shows_own_rate(r) && tree_number(r, "step") > w->estimated) {
+        const char *estimate = estimate_of(w->ask, r);
+
+        w->estimated = (uint32_t)tree_number(r, "step");
+        if (estimate)
+            print_step(w->ask, (double)now_ms / 1000, "estimate", estimate);
+    }
     (void)fflush(stdout);
     if (tree_is(r, "state", "pending") || tree_is(r, "state", "running") ||
         tree_is(r, "state", "paused"))
@@ -212,6 +314,26 @@ write_steps(const char *text, struct json_out *j)
     return text[0] != '\0';
 }
 
+/* Returns the name for the Rollout, which is usually that of the service. But we must not replace a
+ * Rollout from a file. The next `apply` of that file would bring it back, and so run it again. */
+static const char *
+choose_name(struct start *s, const char *service)
+{
+    struct ask *a = s->change.ask;
+    const struct tree *metadata;
+    struct gs_why why;
+
+    if (ask_try(a, "GET", ask_object(a, "Rollout", s->change.ns, service), GS_SLICE_NONE, ASK_MS,
+                &why) != GS_E_OK ||
+        a->status != 200)
+        return service;
+    metadata = tree_find(a->root, "metadata");
+    if (tree_find(tree_find(metadata, "annotations"), SET_GENERATED) &&
+        !tree_find(tree_find(metadata, "labels"), SET_LABEL))
+        return service;
+    return gs_arena_printf(&a->arena, "%s-manual", service);
+}
+
 /* Writes the manifest of the Rollout. Its annotation ROLLOUT_RUN has the current time, so that a
  * new run starts even if an identical rollout has ended before. */
 static bool
@@ -223,8 +345,9 @@ write_manifest(struct start *s, const char *service, struct json_out *j)
     json_kstr(j, "apiVersion", "gossamer.dev/v1");
     json_kstr(j, "kind", "Rollout");
     json_kobj(j, "metadata");
-    json_kstr(j, "name", service);
+    json_kstr(j, "name", choose_name(s, service));
     json_kobj(j, "annotations");
+    json_kstr(j, SET_GENERATED, "true");
     json_kstr(j, ROLLOUT_RUN, gs_arena_printf(a, "%llu", (unsigned long long)gs_clock_wall_ms()));
     json_obj_end(j);
     json_obj_end(j);
@@ -264,6 +387,32 @@ send_manifest(struct start *s, const char *service)
     return code;
 }
 
+/* Prints how long the rollout will take, if the rate of calls is what limits it. The node has
+ * accepted the options already. With -o json, the text goes to standard error. */
+static void
+print_estimate(struct start *s, const char *service)
+{
+    struct ask *a = s->change.ask;
+    const struct tree *applied = tree_list(a->root, "applied");
+    const char *ns = applied->count > 0 ? tree_text(applied->items[0], "namespace") : s->change.ns;
+    struct estimate_input in = { .percents = { ROLLOUT_DEFAULT_STEPS },
+                                 .count = s->steps ? 0 : ROLLOUT_DEFAULT_STEP_COUNT,
+                                 .step_s = (double)(s->step_ms ?: ROLLOUT_DEFAULT_STEP_MS) / 1000,
+                                 .rate = ask_rate(a, service, ns) };
+    struct gs_slice rest = gs_slice_str(s->steps), word;
+    const char *text;
+    uint64_t percent;
+
+    while (s->steps && in.count < ROLLOUT_STEPS_MAX && gs_slice_cut(&rest, ',', &word) &&
+           gs_slice_to_u64(gs_slice_trim(word), &percent))
+        in.percents[in.count++] = (uint32_t)percent;
+    text = estimate_text(&in, &a->arena);
+    if (text && a->format < CLI_JSON)
+        cli_print_wrapped("", text);
+    else if (text)
+        (void)fprintf(stderr, "%s\n", text);
+}
+
 static struct start start;
 
 static const struct cli_option start_options[] = {
@@ -298,6 +447,8 @@ start_rollout(struct invocation *in)
                          ? "The rollout of %s to %s could start. Nothing was changed.\n"
                          : "The rollout of %s to %s continues even if this command ends.\n",
                      in->operands[0], s->to);
+    if (code == CLI_GO_ON)
+        print_estimate(s, service);
     if (code == CLI_GO_ON && (s->detach || s->change.dry_run))
         (void)ask_print_json(a);
     else if (code == CLI_GO_ON)
@@ -310,9 +461,12 @@ static const struct command start_command = {
     .summary = "release a new version step by step, and wait for the result",
     .help =
         "Send more and more requests to a new version, and compare it with the stable one.\n"
-        "The nodes roll it back as soon as it fails more often, and promote it after the last\n"
-        "step. Exits with 0 when it is promoted, and with 1 otherwise. The rollout continues\n"
-        "if you interrupt this command. Versions are subsets, or values of the label `version`.",
+        "The nodes roll it back as soon as it fails more often, or reports a clearly lower\n"
+        "x-gossamer-score. They promote it after the last step. Exits with 0 when it is\n"
+        "promoted, and with 1 otherwise. The rollout continues if you interrupt this command.\n"
+        "Versions are subsets, or values of the label `version`.\n\n"
+        "Each step needs 100 calls to the new version, so the default steps need 2,600 calls.\n"
+        "If calls are rare, the command estimates how long that will take, also with --dry-run.",
     .operands = { "SERVICE[.NS] --to VERSION", 1, 1 },
     CLI_OPTIONS(start_options),
     .run = start_rollout,

@@ -4,7 +4,7 @@ import re
 import socket
 import subprocess
 
-from lib import http1
+from lib import http1, metrics
 from lib.gossamer import manifest, note, routes, service, subsets
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
 from test_cost import in_currency, pricing
@@ -54,6 +54,39 @@ def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
     mesh.wait_endpoints("tools", {new.address: "healthy"})
     other.cli("delete", "rollout", "tools")
     assert responders(caller) == {b"new"}
+
+
+def test_a_version_with_lower_scores_is_rolled_back(mesh):
+    """The scores come from a header and from a trailer, and another node than the caller reports them."""
+    def status():
+        return other.json("rollout", "status", "tools")["rollouts"][0]
+
+    def score_in_trailer(score):
+        new.raw = (http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) +
+                   http1.chunked(b"x", [("x-gossamer-score", score)]))
+
+    caller, other, new = two_versions(mesh)
+    mesh.apps[0].raw = http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("X-Gossamer-Score", "0.9")])
+    score_in_trailer("high")
+    caller.cli("split", "tools", "v1=100")
+    assert "2600 calls" in other.cli("rollout", "start", "tools", "--to", "2.0", "--dry-run")[0]
+    responders(caller, 10, "/raw")
+    assert re.search(r"takes\sabout", other.cli("rollout", "start", "tools", "--to", "2.0", "--steps", "1", "--dry-run")[0])
+    other.cli("rollout", "start", "tools", "--to", "2.0", "--steps", "50", "--step-time", "1s", "--no-wait")
+    wait_for("the start", lambda: status()["state"] == "running")
+    assert re.search(r"estimate +The rollout needs 200 more calls", other.cli("rollout", "status", "tools")[0])
+    wait_for("the missing scores", lambda: responders(caller, target="/raw") and "x-gossamer-score" in status().get("waiting", ""))
+    assert re.search(r"score +2-0: none; v1: 0.900", other.cli("rollout", "status", "tools")[0])
+    score_in_trailer("0.25")
+    wait_for("the rollback", lambda: responders(caller, target="/raw") and status()["state"] == "rolled-back")
+    assert re.search(r"mean score of 0.250 .* against 0.900", status()["reason"])
+    labels = {"direction": "outbound", "version": "2.0"}
+    samples = metrics.parse(caller.request("GET", "/metrics")[1].decode())["gossamer_response_score"]
+    total, count = (metrics.total([s for s in samples if s.name.endswith(end)], **labels) for end in ("_sum", "_count"))
+    assert total == count / 4 > 0
+    assert caller.counter("gossamer_response_scores_invalid_total", **labels) >= 100
+    responders(caller, 400, "/raw")
+    assert other.json("compare", "tools")["versions"][0]["version"] == "v1"
 
 
 def test_a_rollout_prints_each_reason_to_wait_once(mesh):

@@ -14,6 +14,7 @@
 
 #include "mesh/config/json.h"
 #include "mesh/rollout/compare.h"
+#include "mesh/rollout/estimate.h"
 #include "mesh/rollout/judge.h"
 
 #define SEEDS 1000
@@ -156,6 +157,97 @@ bad_versions_are_rolled_back_and_good_ones_are_not(void **state)
     }
 }
 
+/* ---- scores ---- */
+
+struct score_row {
+    const char *name;
+    uint32_t calls;        /* in each tick */
+    double stable, canary; /* the mean scores */
+    double rolled_back_min, rolled_back_max;
+    double spread;   /* a score is up to this far from the mean; 0: it is 0 or 1 */
+    double unscored; /* the share of responses without a score */
+    double drift;    /* both means fall by this much in each step */
+};
+
+static void
+add_score(uint64_t *counts, double score)
+{
+    counts[JUDGE_SCORES]++;
+    counts[JUDGE_SCORE_SUM] += (uint64_t)lround(score * STAT_SCORE_ONE);
+    counts[JUDGE_SCORE_SQUARES] += (uint64_t)lround(score * score * STAT_SCORE_ONE);
+}
+
+/* Runs a rollout with the default steps, in which no request fails. So a rollback is due to the
+ * scores alone. Each request draws its version, as in the proxy. */
+static bool
+scores_roll_back(const struct score_row *r)
+{
+    struct judge_input in = fresh_input();
+
+    for (;;) {
+        struct verdict v;
+
+        for (uint32_t i = 0; i < r->calls; i++) {
+            bool is_canary = gs_rng_below(&rng, 100) < in.percents[in.step];
+            double mean = (is_canary ? r->canary : r->stable) - r->drift * in.step;
+            uint64_t *counts = in.counts[in.step][is_canary];
+
+            counts[JUDGE_STARTED]++;
+            counts[JUDGE_FINISHED]++;
+            if (uniform() > r->unscored)
+                add_score(counts, r->spread > 0 ? mean + r->spread * (2 * uniform() - 1)
+                                                : uniform() <= mean);
+        }
+        in.age_ms += TICK_S * 1000;
+        v = judge(&in);
+        if (v.action == JUDGE_ROLL_BACK || (v.action == JUDGE_PASS && in.step == 2))
+            return v.action == JUDGE_ROLL_BACK;
+        if (v.action == JUDGE_PASS) {
+            in.step++;
+            in.age_ms = 0;
+        }
+    }
+}
+
+/* With a few calls in a tick, each step ends with about the fewest requests that it may have. */
+static void
+lower_scores_are_rolled_back_and_equal_ones_are_not(void **state)
+{
+    static const struct score_row rows[] = {
+        { "0 or 1", 2, 0.9, 0.7, 0.95, 1 },
+        { "0 or 1", 200, 0.9, 0.7, 0.95, 1 },
+        { "0 or 1", 6, 0.3, 0.1, 0.95, 1 },
+        { "0 or 1", 6, 0.9, 0.9, 0, 0.01 },
+        { "0 or 1", 6, 0.5, 0.5, 0, 0.01 },
+        { "0 or 1", 6, 0.99, 0.99, 0, 0.01 },
+        { "0 or 1", 100, 0.7, 0.7, 0, 0.01 },
+        { "0 or 1", 20, 0.7, 0.9, 0, 0 },
+        { "graded", 6, 0.85, 0.8, 0.95, 1, .spread = 0.1 },
+        { "graded", 20, 0.5, 0.5, 0, 0.01, .spread = 0.5 },
+        { "graded", 20, 0.9, 0.895, 0, 0, .spread = 0.01 },
+        { "sampled", 20, 0.9, 0.1, 0.95, 1, .unscored = 0.95 },
+        { "sampled", 20, 0.7, 0.7, 0, 0.01, .unscored = 0.95 },
+        { "drifting", 20, 0.9, 0.9, 0, 0.01, .drift = 0.3 },
+    };
+
+    (void)state;
+    for (const struct score_row *r = rows; r < rows + GS_COUNT(rows); r++) {
+        /* The first row and the fourth have the figures that the manual quotes. */
+        unsigned seeds = r == rows || r == rows + 3 ? SEEDS : SEEDS / 5;
+        double rolled_back = 0;
+
+        seeds = getenv("JUDGE_REPORT") ? 4 * SEEDS : seeds;
+        for (uint64_t seed = 0; seed < seeds; seed++) {
+            gs_rng_init(&rng, seed);
+            rolled_back += scores_roll_back(r);
+        }
+        rolled_back /= seeds;
+        REPORT("scores %-8s %3u/s %.3f %.3f: rolled back %6.2f %%\n", r->name, r->calls / TICK_S,
+               r->stable, r->canary, 100 * rolled_back);
+        assert_true(rolled_back >= r->rolled_back_min && rolled_back <= r->rolled_back_max);
+    }
+}
+
 /* ---- single verdicts ---- */
 
 static struct judge_input
@@ -226,7 +318,98 @@ each_kind_of_harm_rolls_back(void **state)
     EXPECT(in.down_ms = 10000, JUDGE_ROLL_BACK, "for 10s");
 }
 
+static void
+add_scores(uint64_t *counts, unsigned ones, unsigned zeros)
+{
+    for (unsigned i = 0; i < ones + zeros; i++)
+        add_score(counts, i < ones);
+}
+
+/* Lets the canary pass the first step with all its scores, and then finish the second without
+ * any. */
+static void
+stop_scoring(struct judge_input *in)
+{
+    memcpy(in->counts[1], in->counts[0], sizeof(in->counts[0]));
+    add_scores(in->counts[0][ROLLOUT_CANARY], 100, 0);
+    in->step = 1;
+}
+
+static void
+scores_are_shown_and_missed(void **state)
+{
+    (void)state;
+    EXPECT((add_scores(stable, 1710, 190), add_scores(canary, 92, 8)), JUDGE_PASS,
+           "; v2 has a mean score of 0.920 in 100 responses, against 0.900 in 1900 of v1");
+    EXPECT((add_scores(stable, 1710, 190), add_scores(canary, 60, 40)), JUDGE_ROLL_BACK,
+           "0.600 in 100 responses, against 0.900");
+    EXPECT((add_scores(stable, 1710, 190), add_scores(canary, 78, 22)), JUDGE_WAIT,
+           "needs more data");
+    EXPECT(add_scores(stable, 1900, 0), JUDGE_WAIT, "only 0 of 100 responses of v2 had a valid");
+    EXPECT((add_scores(stable, 1900, 0), add_scores(canary, 30, 0)), JUDGE_WAIT, "only 30 of 100");
+    EXPECT(
+        (add_scores(stable, 1900, 0), add_scores(canary, 90, 0), in.recent[1][JUDGE_FINISHED] = 10),
+        JUDGE_WAIT, "in the last seconds, only 0 of 10");
+    EXPECT(stop_scoring(&in), JUDGE_WAIT, "in this step, only 0 of 100");
+    EXPECT(add_scores(canary, 100, 0), JUDGE_PASS, "no score to compare came from v1");
+    EXPECT(add_scores(stable, 5, 0), JUDGE_PASS, "no score to compare came from v2");
+}
+
+/* ---- how long a rollout takes ---- */
+
+static void
+a_slow_rollout_gets_an_estimate(void **state)
+{
+    static const struct {
+        struct estimate_input in;
+        const char *texts[3]; /* none: there is no estimate */
+    } rows[] = {
+        { { { 5, 25, 50 }, 3, 180, .rate = 100 } },
+        { { { 5, 25, 50 }, 3, 180, .rate = 0.1 },
+          { "needs 2600 calls", "At 6 calls a minute, that takes about 7 hours",
+            "--steps 25,50 needs 600 calls (100 minutes), and --steps 50 needs 200 calls (33" } },
+        { { { 5, 25, 50 }, 3, 180, .rate = 1 / 60.0 },
+          { "the step of 5 % never ends", "--steps 50" } },
+        { { { 5, 25, 50 }, 3, 180 }, { "the time is unknown", "--steps 50 needs 200 calls." } },
+        { { { 50 }, 1, 180, 1000, 50, 0.1, true }, { "100 more calls", "17 minutes. To decide" } },
+        { { { 50 }, 1, 180, 10, 100, 0.1, true } },
+    };
+    GS_ARENA_LOCAL(a, 4096);
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        const char *text = estimate_text(&rows[i].in, &a);
+
+        assert_true(!text == !rows[i].texts[0]);
+        for (size_t k = 0; k < GS_COUNT(rows[i].texts) && rows[i].texts[k]; k++) {
+            if (!strstr(text, rows[i].texts[k]))
+                fail_msg("row %zu: %s", i, text);
+        }
+    }
+}
+
 /* ---- compare ---- */
+
+static void
+the_busiest_version_is_the_baseline(void **state)
+{
+    static const struct {
+        double requests[3];
+        const char *order;
+    } rows[] = { { { 5, 10, 95 }, "cab" }, { { 5, 149, 151 }, "bac" }, { { 0, 0, 0 }, "abc" } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct version_figures all[] = { { "a" }, { "b" }, { "c" } };
+        struct comparison c = { .versions = { all, GS_COUNT(all) } };
+
+        for (size_t k = 0; k < GS_COUNT(all); k++)
+            all[k].requests = rows[i].requests[k];
+        compare_choose_baseline(&c);
+        for (size_t k = 0; k < GS_COUNT(all); k++)
+            assert_int_equal(all[k].name[0], rows[i].order[k]);
+    }
+}
 
 static double
 normal(void)
@@ -435,6 +618,10 @@ main(void)
         cmocka_unit_test(a_braked_canary_is_not_promoted),
         cmocka_unit_test(bad_versions_are_rolled_back_and_good_ones_are_not),
         cmocka_unit_test(a_step_waits_and_explains_why),
+        cmocka_unit_test(lower_scores_are_rolled_back_and_equal_ones_are_not),
+        cmocka_unit_test(scores_are_shown_and_missed),
+        cmocka_unit_test(a_slow_rollout_gets_an_estimate),
+        cmocka_unit_test(the_busiest_version_is_the_baseline),
         cmocka_unit_test(each_kind_of_harm_rolls_back),
         cmocka_unit_test(intervals_cover_the_true_difference),
         cmocka_unit_test(a_verdict_needs_a_difference_that_matters),

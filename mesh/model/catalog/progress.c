@@ -13,8 +13,6 @@
 
 #include "mesh/model/catalog/catalog.h"
 
-#define STEP_MS 180000
-
 static uint64_t
 add_text(uint64_t hash, struct gs_slice text)
 {
@@ -115,12 +113,13 @@ progress_read(const struct model *m, const struct object *o, struct rollout *out
     uint64_t time_ms;
 
     GS_WORK_ON(object_subject(o));
-    *out = (struct rollout){ .stored = o,
-                             .object = o->active->object,
-                             .steps = { 5, 25, 50 },
-                             .step_count = spec->steps.count > 0 ? (uint32_t)spec->steps.count : 3,
-                             .step_ms = spec->step_time.ms > 0 ? spec->step_time.ms : STEP_MS,
-                             .last = &none };
+    *out =
+        (struct rollout){ .stored = o,
+                          .object = o->active->object,
+                          .steps = { ROLLOUT_DEFAULT_STEPS },
+                          .step_count = (uint32_t)spec->steps.count ?: ROLLOUT_DEFAULT_STEP_COUNT,
+                          .step_ms = spec->step_time.ms ?: ROLLOUT_DEFAULT_STEP_MS,
+                          .last = &none };
     name_run(o, out->run);
     for (size_t i = 0; i < spec->steps.count; i++)
         out->steps[i] = spec->steps.items[i].n;

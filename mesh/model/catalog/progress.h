@@ -5,6 +5,10 @@
 #include <gossamer/model.h>
 
 #define ROLLOUT_RUN_TEXT 17
+/* The defaults of a Rollout: the canary's percentage at each step, and the length of a step. */
+#define ROLLOUT_DEFAULT_STEPS 5, 25, 50
+#define ROLLOUT_DEFAULT_STEP_COUNT 3
+#define ROLLOUT_DEFAULT_STEP_MS 180000
 
 struct object;
 
