@@ -24,7 +24,7 @@ net_groups = {
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
     'net_apis': ['apis'],
     'net_pods': ['pods'],
-    'net_kubernetes': ['kubernetes', 'quarantine', 'rollouts', 'sites'],
+    'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sites'],
 }
 
 if is_variable('gossamer')

@@ -17,7 +17,7 @@ import urllib.request
 import pytest
 
 from lib.addresses import new_address
-from lib.gossamer import cli, on_terminal, write_key
+from lib.gossamer import cli, on_terminal, service, write_key
 from lib.http1 import Client
 from lib.tcp import Echo, connect
 from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
@@ -68,6 +68,20 @@ def test_the_canary_example(copy, tmp_path):
     assert [v for _, v in counts] == ["v1", "v2", "v1", "v2", "v1", "v2"]
     assert counts[4:] == [("200", "v1"), ("200", "v2")]
     assert list((tmp_path / "tmp").iterdir()) == []
+
+
+def test_the_git_example(mesh, tmp_path):
+    """The commands of its README, with the difference that it shows."""
+    page = (EXAMPLES / "git" / "README.md").read_text()
+    folder = shutil.copytree(EXAMPLES / "git" / "policy", tmp_path / "policy")
+    command, shown = re.search(r"^\$ gossamer (.*)\n((?s:.*?))```", page, re.M).groups()
+    *sync, dry_run = [str(folder) if word == "policy" else word for word in command.split()]
+    n = mesh.node([service("tools", v1=mesh.app("v1"), v2=mesh.app("v2"))])
+    n.cli(*sync)
+    assert n.ask(target="/admin").status == 403
+    route = folder / "routes" / "tools.yaml"
+    route.write_text(route.read_text().replace("30s", "45s"))
+    assert re.sub(r"version \w+", "", n.cli(*sync, dry_run)[0]) == re.sub(r"version \w+", "", shown)
 
 
 def test_the_grpc_example(copy, tmp_path):

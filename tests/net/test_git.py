@@ -1,0 +1,186 @@
+"""Policy from git: trees of folders, the difference of a dry run, pruning, and files that are applied again."""
+import json
+
+import pytest
+
+from lib.gossamer import manifest, note, route, routes, service, subsets
+from lib.wait import wait_for
+
+
+class Tree:
+    """A checkout, and the node to which it is synced."""
+
+    def __init__(self, mesh, node):
+        self.path, self.node = mesh.folder / "policy", node
+        self.path.mkdir()
+
+    def put(self, name, *objects):
+        (self.path / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.path / name).write_text("\n---\n".join(map(json.dumps, objects)))
+
+    def remove(self, name):
+        (self.path / name).unlink()
+
+    def sync(self, *options, name="git", code=0):
+        return "".join(self.node.cli("apply", "-R", "-f", str(self.path), "--applyset", name, "--prune", *options, code=code))
+
+
+def names(node, kind):
+    return {o["name"] for o in node.api("GET", f"objects?kind={kind}")["objects"]}
+
+
+def responders(node):
+    with node.client() as c:
+        return {c.ask(host="tools").body for _ in range(20)}
+
+
+def promote(node, version):
+    wait_for("the start", lambda: (r := node.json("rollout", "status", "tools")["rollouts"][0])["state"] == "running" and r["canary"] == version)
+    node.cli("rollout", "promote", "tools")
+
+
+def test_pruning_deletes_only_what_has_left_its_set(mesh):
+    n = mesh.node()
+    tree = Tree(mesh, n)
+    mesh.apply(n, note("by-hand", "x"))
+    tree.put("other.yaml", note("other", "x"))
+    tree.sync(name="team")
+    assert "belongs to the set team" in tree.sync(code=1)
+    tree.remove("other.yaml")
+    tree.put("a.yaml", note("changed", "old"), note("same", "x"), manifest("Note", "far", {"text": "x"}, "far"))
+    tree.put("deep/er/b.json", note("gone", "x"))
+    tree.put(".github/workflow.yaml", {"on": "push"})
+    tree.sync()
+    assert "add -R" in n.cli("apply", "-f", str(tree.path), "--applyset", "git", "--prune", code=1)[1]
+    assert "needs --applyset" in n.cli("apply", "-R", "-f", str(tree.path), "--prune", code=2)[1]
+    before = names(n, "note")
+
+    tree.put("a.yaml", note("changed", "new"), note("same", "x"), note("added", "more"))
+    tree.remove("deep/er/b.json")
+    out = tree.sync("--dry-run")
+    assert '  spec:\n-   text: old\n+   text: new\n' in out.replace('"', ""), out
+    assert "+   name: added" in out.replace('"', "") and "Note default/gone: would be pruned" in out and "name: same" not in out.replace('"', "")
+    for name, text in ("broken.yaml", "kind: ["), ("wrong.yaml", json.dumps(manifest("Note", "x", {"txt": "x"}))):
+        (tree.path / name).write_text(text)
+        assert name in tree.sync(code=1)
+        tree.remove(name)
+    for target, error in ("nowhere", "cannot open"), (".", "folders deep"):
+        (tree.path / "link").symlink_to(target)
+        assert error in tree.sync(code=1)
+        tree.remove("link")
+    assert names(n, "note") == before
+
+    assert "Note default/gone: pruned" in tree.sync("-n", "default")
+    assert names(n, "note") == before - {"gone"} | {"added"}
+    tree.sync()
+    assert "far" not in names(n, "note") and {"by-hand", "other"} < names(n, "note")
+
+    before = names(n, "note")
+    tree.put("a.yaml", {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}})
+    assert "would delete the whole set" in tree.sync("--force", code=1)
+    tree.remove("a.yaml")
+    assert "there is no .yaml" in tree.sync("--force", code=1)
+    assert names(n, "note") == before
+
+
+def test_a_pruning_that_opens_a_service_needs_force(mesh):
+    def authorization(name, action, path, **more):
+        return manifest("AuthorizationPolicy", name, {"action": action, "rules": [{"to": [{"operation": {"paths": [path]}}]}], **more})
+
+    def peer(name, mode, namespace="default", **more):
+        return manifest("PeerAuthentication", name, {"mtls": {"mode": mode}, **more}, namespace)
+
+    def in_dry_run(o):
+        return o | {"metadata": o["metadata"] | {"annotations": {"istio.io/dry-run": "true"}}}
+
+    n = mesh.node([service("tools", v1=mesh.app("one"), v2=mesh.app("two"))])
+    tree = Tree(mesh, n)
+    v1, v9 = ({"selector": {"matchLabels": {"version": v}}} for v in ("v1", "v9"))
+    allow, deny, strict = authorization("allow", "ALLOW", "/a"), authorization("deny", "DENY", "/b"), peer("strict", "STRICT")
+    tokens = manifest("RequestAuthentication", "tokens", {"jwtRules": [{"issuer": "me", "jwksUri": "http://127.0.0.1:1/"}]})
+    for pruned, left, error in (
+        (allow, [], "last ALLOW"),
+        (allow, [authorization("other", "ALLOW", "/c")], None),
+        (allow, [authorization("other", "ALLOW", "/c", **v1)], "last ALLOW"),
+        (allow, [in_dry_run(authorization("other", "ALLOW", "/c"))], "last ALLOW"),
+        (authorization("retired", "ALLOW", "/a", **v9), [], None),
+        (in_dry_run(deny), [], None),
+        (deny, [authorization("other", "DENY", "/c")], "that it denies"),
+        (deny, [authorization("renamed", "DENY", "/b")], None),
+        (strict, [], "mutual TLS"),
+        (strict, [peer("mesh", "STRICT", "istio-system"), peer("old", "PERMISSIVE", **v1)], None),
+        (peer("v1", "STRICT", **v1), [peer("mesh", "STRICT", "istio-system"), peer("old", "PERMISSIVE")], "mutual TLS"),
+        (tokens, [], "no longer verified"),
+    ):
+        tree.put("a.yaml", note("kept", "x"), pruned)
+        tree.sync("--force")
+        tree.put("a.yaml", note("kept", "x"), *left)
+        out = tree.sync(code=1 if error else 0)
+        assert error is None or error in out and "opens the service tools.default" in out, out
+        assert (pruned["metadata"]["name"] in names(n, pruned["kind"])) == bool(error)
+
+
+@pytest.mark.parametrize("weights", [{"v1": 100}, {"v1": 90, "v2": 10}])
+def test_an_unchanged_file_undoes_no_promotion(mesh, weights):
+    """The files are applied without a set. With one, `split` is kept too, as the next test shows."""
+    def apply(*options, code=0):
+        return n.cli("apply", "-f", str(tree.path), *options, code=code)
+
+    apps = {v: mesh.app(v) for v in ("v1", "v2", "v3")}
+    n = mesh.node([service("tools", v2=apps["v2"], v3=apps["v3"])])
+    old = mesh.node([service("tools", v1=apps["v1"])])
+    tree = Tree(mesh, n)
+    tree.put("subsets.yaml", subsets("tools", *apps))
+    tree.put("route.yaml", routes("tools", **weights))
+    apply()
+    n.cli("split", "tools", "v1=100")  # as the manual's pipeline does
+    tree.put("rollout.yaml", manifest("Rollout", "tools", {"host": "tools", "to": "v2"}))
+    n.cli("apply", "-f", str(tree.path / "rollout.yaml"))
+    wait_for("the start", lambda: n.logged("rollout.started"))
+    if "v2" not in weights:  # the rollout has added v2 to the route
+        apply()
+    promote(n, "v2")
+    apply()
+    assert responders(n) == responders(old) == {b"v2"}
+
+    n.cli("rollout", "start", "tools", "--to", "v3", "--no-wait")
+    promote(n, "v3")
+    old.cli("leave")
+    wait_for("v1 to be gone", lambda: apps["v1"].address not in n.cli("endpoints", "tools")[0])
+    out, warnings = apply()
+    assert out.count(": unchanged") == 3 and not warnings, out + warnings
+    assert responders(n) == {b"v3"}
+    assert "would fail" in n.cli("delete", "override", "tools", code=1)[1]
+
+    tree.put("route.yaml", routes("tools", v1=0, v2=100, v3=0))
+    out, warnings = apply()
+    assert "WeightOverride default/tools: deleted" in out and "v2 gets requests again" in warnings
+    assert responders(n) == {b"v2"}
+
+
+def test_a_split_lasts_until_the_weights_of_its_rule_change(mesh):
+    def put(api, rest, **more):
+        tree.put("route.yaml", subsets("tools", "v1", "v2"),
+                 routes("tools", {"match": [{"uri": {"prefix": "/api"}}], **route("tools", **api)}, {**route("tools", **rest), **more}))
+        return tree.sync()
+
+    def versions():
+        return [n.ask(host="tools", target=target).body for target in ("/api", "/")]
+
+    n = mesh.node([service("tools", v1=mesh.app("v1"), v2=mesh.app("v2"))])
+    tree, first, second = Tree(mesh, n), {"v1": 100, "v2": 0}, {"v1": 0, "v2": 100}
+    put(first, first)
+    n.cli("split", "tools", "v2=100")
+    put(first, first, timeout="5s")
+    assert versions() == [b"v2", b"v2"]
+    assert "requests again" not in put(first, second)
+    put(first, first)
+    assert versions() == [b"v2", b"v1"]
+
+    exported = tree.path / "exported.yaml"
+    exported.write_text(n.cli("get", "override", "tools", "-o", "yaml")[0])
+    assert "nodes write this kind" in tree.sync(code=1)
+    exported.unlink()
+    tree.put("route.yaml", subsets("tools", "v1", "v2"))
+    tree.sync()
+    assert not names(n, "vs") and not names(n, "override")
