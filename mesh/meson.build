@@ -73,6 +73,7 @@ mesh_sources = files(
     'capture/process/plan.c',
     'capture/process/process_uv.c',
     'capture/process/refused.c',
+    'capture/process/rejected.c',
     'capture/process/routes.c',
     'capture/process/setup.c',
     'capture/real_names.c',

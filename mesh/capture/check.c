@@ -11,6 +11,7 @@
 #include <gossamer/addresses.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
+#include <gossamer/limits/access.h>
 
 #include "mesh/capture/process/guard.h"
 #include "mesh/capture/process/hosts_file.h"
@@ -310,12 +311,47 @@ put_exposed(struct check_lines *l, const struct tree *instances, const struct tr
                   check_names_text(&open));
 }
 
+static const char *
+service_at_port(const struct tree *instances, uint16_t port)
+{
+    struct gs_addr a;
+
+    GS_VEC_EACH_POINTER(const struct tree, in, instances) {
+        if (gs_addr_parse(&a, gs_slice_str(tree_text_or(in, "address", "")), NULL) == GS_E_OK &&
+            a.port == port)
+            return tree_text_or(in, "service", "?");
+    }
+    return "an instance";
+}
+
+static void
+put_rejected(struct check_lines *l, const struct tree *instances, const struct tree *rejected)
+{
+    struct check_names hosts = { .count = 0 };
+    struct gs_addr a;
+
+    GS_VEC_EACH_POINTER(const struct tree, host, rejected) {
+        if (gs_addr_parse(&a, host->text, NULL) == GS_E_OK)
+            check_names_add(&hosts, "%s to %s at port %u", GS_ADDR_IP_TEXT_OF(&a),
+                            service_at_port(instances, a.port), a.port);
+    }
+    if (hosts.count > 0)
+        check_put(
+            l, "security", "guard_refused", CHECK_WARNING,
+            "if they need the service, let them call it through a node; gossamer capture show "
+            "-o json lists them",
+            "the guard has refused direct connections in the last %d minutes: %s%s",
+            REJECTED_KEPT_MS / 60000, check_names_text(&hosts),
+            rejected->count >= DIRECT_CLIENTS_MAX ? "; the list is full" : "");
+}
+
 void
 check_capture(struct check_lines *l, const struct tree *status)
 {
     const struct tree *process = tree_find(status, "process");
 
     put_exposed(l, tree_list(status, "instances"), process);
+    put_rejected(l, tree_list(status, "instances"), tree_list(process, "rejected"));
     if (tree_text(process, "pid")) {
         put_limits(l, status);
         put_neighbours(l);

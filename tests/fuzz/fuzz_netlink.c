@@ -1,7 +1,8 @@
-/* fuzz_netlink.c - a datagram of replies from the kernel: routes, and listening sockets. */
+/* fuzz_netlink.c - a datagram of replies from the kernel: routes, sockets, and sets. */
 #include <gossamer/base/alloc.h>
 
 #include "mesh/capture/process/guard.h"
+#include "mesh/capture/process/rejected.h"
 #include "mesh/capture/process/routes.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -11,6 +12,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct gs_slice rest = gs_slice(data, size), payload;
     struct guard_set found = { { NULL } }, none = { { NULL } };
     struct guard_host host = { 0 };
+    struct rejected rejected = { NULL };
     struct guard_listener l;
     struct nlmsghdr header;
     struct route r;
@@ -19,6 +21,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         GS_ASSERT(payload.len + sizeof(header) == header.nlmsg_len);
         if (routes_decode(payload, &r))
             GS_ASSERT(r.bits <= 32 && gs_addr_in_range(&r.to, &r.to, r.bits));
+        rejected_decode(&rejected, payload, 0);
         if (guard_decode(payload, &l)) {
             *GS_VEC_PUSH(&host.listeners) = l;
             guard_find(&host, &l.address, &none, &found);
@@ -27,6 +30,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     for (size_t i = 0; i < found.addresses.count; i++)
         GS_ASSERT(!gs_addr_is_loopback(&found.addresses.items[i]));
     gs_free(found.addresses.items);
+    gs_free(rejected.items);
     guard_host_fini(&host);
     return 0;
 }

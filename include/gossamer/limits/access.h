@@ -24,6 +24,32 @@
 /* Counters per worker that name the address of a client that sends plaintext. Further clients are
  * counted as "other". */
 #define AUTHZ_CLIENTS_MAX 64
+/* Counters per worker that name a caller whom a dry run would deny. Further callers are counted as
+ * "other". */
+#define AUTHZ_CALLERS_MAX 512
+
+/* ---- the calls that authorization has seen, and previews of policy ---- */
+/* The kinds of calls that a worker tells apart at one time, by caller, service, labels, method and
+ * tool. The callers of further ones are merged, and a preview cannot tell about them. */
+#define SEEN_RECORDS_MAX 4096
+#define SEEN_CLIENTS_MAX 256 /* the part of SEEN_RECORDS_MAX for callers without a principal */
+#define SEEN_IDLE_MS 3600000 /* after this time without a call, a kind may make room for another */
+/* Bytes of an instance's labels. If they are longer, a preview cannot tell about its calls. */
+#define SEEN_LABELS_BYTES_MAX 4096
+#define SEEN_KEY_BYTES_MAX 8192 /* all facts of one kind of call, with the labels and a principal */
+/* The kinds of calls that one preview or suggestion takes from all nodes, and their bytes. It
+ * reports how many it has left out. */
+#define SEEN_GATHERED_MAX 32768
+#define SEEN_GATHERED_BYTES_MAX (16u << 20)
+/* How long a real change waits for its preview. The nodes and the calls that are left by then are
+ * reported as not tested. */
+#define PREVIEW_MS 200
+#define PREVIEW_DRY_RUN_MS 5000 /* the same for a dry run */
+#define PREVIEW_WARNINGS_MAX 20 /* for single callers; the JSON of the preview has the others */
+#define PREVIEW_ROWS_MAX 2048   /* in that JSON; denied calls come first */
+/* The hosts that a node lists as connected straight to its instances, and those that it lists as
+ * refused by the guard. A host counts once for each port. */
+#define DIRECT_CLIENTS_MAX 256
 
 /* ---- end users' tokens (JWT) ---- */
 /* Limits both the jwtRules of a RequestAuthentication and the items of each list in such a rule,

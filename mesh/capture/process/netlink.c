@@ -150,15 +150,27 @@ netlink_next_message(struct gs_slice *rest, struct nlmsghdr *header, struct gs_s
 }
 
 bool
-netlink_find(struct gs_slice attributes, uint16_t type, void *value, size_t bytes)
+netlink_next_attribute(struct gs_slice *rest, uint16_t *type, struct gs_slice *value)
 {
     struct nlattr a;
 
-    while (netlink_take_header(&attributes, &a, sizeof(a)) && a.nla_len >= sizeof(a) &&
-           a.nla_len - sizeof(a) <= attributes.len) {
-        if ((a.nla_type & NLA_TYPE_MASK) == type && a.nla_len - sizeof(a) == bytes)
-            return netlink_take_header(&attributes, value, bytes);
-        skip(&attributes, a.nla_len - sizeof(a));
+    if (!netlink_take_header(rest, &a, sizeof(a)) || a.nla_len < sizeof(a) ||
+        a.nla_len - sizeof(a) > rest->len)
+        return false;
+    *type = (uint16_t)(a.nla_type & NLA_TYPE_MASK);
+    *value = gs_slice_head(*rest, a.nla_len - sizeof(a));
+    skip(rest, value->len);
+    return true;
+}
+
+bool
+netlink_find(struct gs_slice attributes, uint16_t type, void *value, size_t bytes)
+{
+    struct gs_slice found;
+
+    for (uint16_t its_type; netlink_next_attribute(&attributes, &its_type, &found);) {
+        if (its_type == type && found.len == bytes)
+            return netlink_take_header(&found, value, bytes);
     }
     return false;
 }

@@ -50,5 +50,6 @@ int netlink_list_tcp(int fd, uint8_t family, uint32_t states, netlink_reply_cb e
 /* Each removes one item from *rest. False: none is left, or it is malformed. */
 bool netlink_next_message(struct gs_slice *rest, struct nlmsghdr *header, struct gs_slice *payload);
 bool netlink_take_header(struct gs_slice *rest, void *header, size_t header_bytes);
+bool netlink_next_attribute(struct gs_slice *rest, uint16_t *type, struct gs_slice *value);
 /* Copies the attribute of this type. False: there is none with exactly that size. */
 bool netlink_find(struct gs_slice attributes, uint16_t type, void *value, size_t bytes);

@@ -150,11 +150,17 @@ nft_claim(int fd, const char *table, struct gs_why *why)
 }
 
 void
-nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority)
+nft_plain_chain(struct nft *t, const char *name)
 {
     t->chain = name;
     nft_object(t, NFT_MSG_NEWCHAIN, NLM_F_CREATE);
     netlink_put_text(&t->request, NFTA_CHAIN_NAME, name);
+}
+
+void
+nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority)
+{
+    nft_plain_chain(t, name);
     netlink_put_text(&t->request, NFTA_CHAIN_TYPE, type);
     netlink_nest(&t->request, NFTA_CHAIN_HOOK);
     netlink_put_be32(&t->request, NFTA_HOOK_HOOKNUM, hook);
@@ -391,6 +397,14 @@ void
 nft_drop(struct nft *t)
 {
     verdict(t, NF_DROP, "drop\n");
+}
+
+void
+nft_goto(struct nft *t, const char *chain)
+{
+    verdict(t, (uint32_t)NFT_GOTO, "goto ");
+    netlink_put_text(&t->request, NFTA_VERDICT_CHAIN, chain);
+    (void)gs_buf_printf(t->text, "%s\n", chain);
 }
 
 /* Each rule is labelled with a kernel module that it needs, so that an error can name the module.

@@ -38,6 +38,8 @@ void nft_delete_table(struct nft *t, const char *table);
 /* Adds a chain, to which the following rules belong. `type` is "filter", "nat" or "route", and
  * `hook` is one of NF_INET_*. */
 void nft_chain(struct nft *t, const char *name, const char *type, unsigned hook, int priority);
+/* The same for a chain without a hook, which packets reach only by nft_goto(). */
+void nft_plain_chain(struct nft *t, const char *name);
 void nft_flush_chain(struct nft *t); /* removes the rules that the current chain has so far */
 void nft_rule(struct nft *t);
 /* Adds another netlink message to the transaction, with the name of the table as its first
@@ -65,6 +67,7 @@ void nft_tproxy(struct nft *t, const struct gs_addr *listener);
 void nft_accept(struct nft *t);
 void nft_drop(struct nft *t);
 void nft_reset(struct nft *t);
+void nft_goto(struct nft *t, const char *chain); /* that chain must have been added before */
 
 /* ---- for further matches and actions; they use register 1, and add no text ---- */
 

@@ -11,6 +11,7 @@
 #include <linux/netfilter.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
@@ -94,7 +95,7 @@ put_guard_rules(struct nft *t, const struct guard_addresses *all)
         nft_to_range(t, a, gs_addr_is_any(a) ? 0 : a->family == 4 ? 32 : 128);
         nft_tcp_syn_to(t, a->port);
         nft_to_this_host(t);
-        nft_reset(t);
+        nft_goto(t, REJECTED_CHAIN);
     }
 }
 
@@ -110,6 +111,8 @@ write_table(struct setup *s, unsigned with, struct gs_why *why)
         return e;
     gs_buf_clear(&s->rules);
     nft_begin(&t, SETUP_TABLE, &s->rules);
+    if (with & WITH_GUARD)
+        rejected_put_chain(&t);
     nft_chain(&t, "capture", "filter", NF_INET_PRE_ROUTING, CHAIN_PRIORITY);
     if (with & WITH_CAPTURE)
         put_capture_rules(&t, &s->plan, &s->refused);
@@ -235,6 +238,8 @@ setup_apply(struct setup *s)
         (void)report(s, SETUP_RANGE, routes_check_free(s->route_fd, &range, &why), &why);
     s->table_stale = s->table_stale || was_in_use != has_failed(s, SETUP_RANGE);
     can_capture = !has_failed(s, SETUP_RANGE) && s->plan.listener.family != 0;
+    if ((s->installed & WITH_GUARD) || s->rejected.count > 0)
+        rejected_poll(&s->rejected, s->nft_fd, SETUP_TABLE, gs_clock_ns() / 1000000);
     find_guarded(s);
     if (s->table_stale)
         apply_table(s, (can_capture ? WITH_CAPTURE : 0) | (s->guarded.count > 0 ? WITH_GUARD : 0));
@@ -368,6 +373,10 @@ setup_status(const struct setup *s, struct gs_buf *out)
     for (size_t i = 0; (s->installed & WITH_GUARD) && i < s->guarded.count; i++)
         json_str(&j, GS_ADDR_TEXT_OF(&s->guarded.items[i]));
     json_arr_end(&j);
+    json_karr(&j, "rejected");
+    for (size_t i = 0; (s->installed & WITH_GUARD) && i < s->rejected.count; i++)
+        json_str(&j, GS_ADDR_TEXT_OF(&s->rejected.items[i].host));
+    json_arr_end(&j);
     json_kobj(&j, "problems");
     for (unsigned i = 0; i < SETUP_PARTS; i++) {
         if (has_failed(s, i))
@@ -409,6 +418,7 @@ setup_fini(struct setup *s)
     gs_free(s->text);
     gs_free(s->wanted.addresses.items);
     gs_free(s->guarded.items);
+    gs_free(s->rejected.items);
     refused_fini(&s->refused);
     gs_buf_fini(&s->rules);
     gs_buf_fini(&s->omitted);

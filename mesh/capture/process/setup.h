@@ -6,6 +6,7 @@
 #include "mesh/capture/process/guard.h"
 #include "mesh/capture/process/plan.h"
 #include "mesh/capture/process/refused.h"
+#include "mesh/capture/process/rejected.h"
 
 #define SETUP_TABLE "gossamer"
 #define SETUP_BUSY_TRIES 10
@@ -35,6 +36,7 @@ struct setup {
     struct guard_set wanted;
     struct guard_ports ssh;
     struct guard_addresses guarded; /* `wanted` without the ports of sshd */
+    struct rejected rejected;       /* the hosts that the guard has refused */
     /* A hash of the sockets that were listening on the ports in `wanted` when we last read sshd's
      * ports into `ssh`. If the hash changes, we read sshd's ports again. */
     uint64_t listeners_hash;
@@ -69,5 +71,5 @@ bool setup_is_capturing(const struct setup *s);
  * has then been logged. */
 bool setup_remove(struct setup *s);
 /* Writes the status for the node as JSON: {"pid", "capturing", "rules": [], "guarded": [],
- * "omitted": [], "problems": {PART: WHY}} */
+ * "rejected": ["HOST:OUR PORT"], "omitted": [], "problems": {PART: WHY}} */
 void setup_status(const struct setup *s, struct gs_buf *out);
