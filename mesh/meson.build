@@ -137,6 +137,7 @@ mesh_sources = files(
     'history/period.c',
     'history/recorder.c',
     'history/sampler.c',
+    'history/seen_history.c',
     'history/stat_window.c',
     'history/tally.c',
     'history/traces.c',

@@ -99,6 +99,8 @@ proxy_sources = files(
     'authz/end_user.c',
     'authz/enforce.c',
     'authz/login.c',
+    'authz/record.c',
+    'authz/seen_key.c',
     'exchange/attempt.c',
     'exchange/begin.c',
     'exchange/body.c',

@@ -29,6 +29,7 @@
 #include "proxy/accept/outbound.h"
 #include "proxy/accept/shed.h"
 #include "proxy/authz/enforce.h"
+#include "proxy/authz/record.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/connection.h"
 #include "proxy/telemetry/access.h"
@@ -573,6 +574,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
                         : gs_loop_new(index < GS_COUNT(names) ? names[index] : "worker",
                                       o->seed + index + 1);
     w->stats = stat_table_new();
+    w->records = record_table_new(o->seed);
     w->h1 = h1_pool_new();
     gs_list_init(&w->clients.conns);
     gs_list_init(&w->peers.stream_conns);
@@ -646,6 +648,7 @@ worker_free(struct worker *w)
     secure_fini(w);
     access_log_free(w->access);
     counts_fini(&w->counts);
+    record_table_free(w->records);
     authn_cache_free(w->exchanges.tokens);
     gs_map_fini(&w->peers.caller_names);
     gs_arena_fini(&w->peers.caller_arena);

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <gossamer/base/addr.h>
+#include <gossamer/limits/shared.h>
 
 struct authn_rule;
 struct authn_token;
@@ -140,6 +141,14 @@ enum authz_waiver {
     AUTHZ_WAIVE_REQUEST, /* All conditions that need an HTTP request are waived. */
 };
 
+/* For a call that is only known from the history, which lacks some facts, such as its path. */
+struct authz_doubt {
+    bool (*lacks)(const struct authz_doubt *d, const struct authz_condition *c);
+    /* A condition on a fact that is lacking counts against the call. Otherwise it counts in its
+     * favor. If both give the same result, the fact does not matter. */
+    bool is_against;
+};
+
 struct authz_source {
     struct gs_slice principal; /* a verified SPIFFE ID; empty: plaintext */
     struct gs_addr addr;       /* family 0: unknown */
@@ -152,6 +161,7 @@ struct authz_source {
     uint32_t token_count;
     const struct authn_token *tokens;
     enum authz_waiver waiver;
+    const struct authz_doubt *doubt; /* NULL for a real request */
 };
 
 static inline bool
@@ -216,10 +226,17 @@ void authz_known_scopes(const struct authz_guard *g, struct gs_buf *out);
 const char *authz_describe(const struct authz_guard *g, struct authz_verdict v,
                            const struct authz_source *from, char out[AUTHZ_TEXT]);
 
+/* Returns a short name for a caller's SPIFFE ID, and writes it to `out`: "NS/NAME" or "node/NAME"
+ * in the mesh's own trust `domain`, and otherwise the ID without its scheme. */
+const char *authz_caller_name(struct gs_slice principal, struct gs_slice domain,
+                              char out[static CALLER_NAME_MAX + 1]);
+
 struct authz_count {
     const char *service; /* "NS/NAME:PORT" */
     const char *policy, *rule;
-    const char *client; /* the IP address of a plaintext client; otherwise empty */
+    /* The IP address of a plaintext client. For AUTHZ_WOULD_DENY, the caller's name, or its address
+     * if it has no principal. Otherwise empty. */
+    const char *client;
     enum authz_result result;
     uint64_t requests; /* since the start of the node */
     uint64_t last_ms;  /* the time of the last such request, on the monotonic clock */

@@ -22,6 +22,8 @@ enum stat_direction {
      * of the stat_label are reused: `service` stores the run of the rollout, `port` stores the
      * step, and `subset` stores the enum rollout_role as "0" or "1". */
     STAT_ROLLOUT,
+    /* Calls that authorization has seen (seen.h). Only the history has this direction. */
+    STAT_SEEN,
 };
 const char *stat_direction_text(enum stat_direction d);
 

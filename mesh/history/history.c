@@ -100,7 +100,7 @@ history_key_decode(struct gs_slice bytes, struct history_key *out)
     uint64_t port, flags;
 
     if (!tally_take_number(&bytes, &port) || !tally_take_number(&bytes, &flags) ||
-        port > UINT16_MAX || flags >> 1 > STAT_ROLLOUT)
+        port > UINT16_MAX || flags >> 1 > STAT_SEEN)
         return false;
     key.port = (uint16_t)port;
     key.direction = (enum stat_direction)(flags >> 1);

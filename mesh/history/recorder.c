@@ -19,6 +19,7 @@
 
 #include "mesh/history/frames.h"
 #include "mesh/history/journal.h"
+#include "mesh/history/seen_history.h"
 
 #define STEP_MS (HISTORY_FINE_S * UINT64_C(1000))
 /* Just after a take-over, the replaced process writes its counts to "late" files this often, and
@@ -77,6 +78,7 @@ struct recorder {
     bool is_loading;
     bool is_inheriting, has_written_late;
     struct inheritance inheritance;
+    GS_VEC(struct carried *) carriers; /* those of replaced processes that have `seen` */
     struct job *job;
     struct gs_why error;
     enum { RECORDING, CLOSING, LAST_JOB, CLOSED } phase;
@@ -148,6 +150,22 @@ add_sample(void *arg, const struct sample *s)
     add_entry(arg, ((struct recorder *)arg)->sampled_ms / 1000, &s->key, s->tally);
 }
 
+/* No view shows these series over time, so they go straight into the long steps, and take less
+ * memory. */
+static void
+add_seen_series(void *arg, const struct history_key *key, const struct tally *t)
+{
+    uint64_t time_s = ((struct recorder *)arg)->sampled_ms / 1000;
+
+    add_entry(arg, time_s - time_s % HISTORY_COARSE_S, key, t);
+}
+
+static void
+add_seen(void *arg, const struct seen_call *c)
+{
+    seen_history_write(c, add_seen_series, arg);
+}
+
 /* Adds what the workers have counted since the previous sample to the history. The timer fires just
  * after a step ends, so these counts belong to the step in which the previous sample was taken. */
 static void
@@ -160,6 +178,7 @@ sample(struct recorder *r)
     set_began(r, wall_ms);
     sampler_changes(&r->o.from, r->o.loop->now_ms, add_sample, r);
     r->sampled_ms = wall_ms;
+    seen_take_counts(r->o.from.proxy, r->o.loop->now_ms, add_seen, r);
 }
 
 const struct history *
@@ -180,7 +199,28 @@ recorder_examples(struct recorder *r)
 void
 recorder_follow_open(struct recorder *r, struct carried *all, struct gs_slice report)
 {
+    for (size_t i = r->carriers.count; i-- > 0;) {
+        if (r->carriers.items[i] == all)
+            GS_VEC_REMOVE(&r->carriers, i);
+    }
     sampler_follow_open(&r->o.from, &r->inheritance, all, report);
+    if (all->seen)
+        *GS_VEC_PUSH(&r->carriers) = all;
+}
+
+/* The open calls are read first, so that one which ends meanwhile is not missed. */
+uint64_t
+recorder_each_seen(struct recorder *r, uint64_t since_ms, seen_call_cb each, void *arg)
+{
+    uint64_t since_s = since_ms / 1000 - since_ms / 1000 % HISTORY_COARSE_S, oldest_s;
+
+    seen_each_open(r->o.from.proxy, each, arg);
+    GS_VEC_EACH_POINTER(const struct carried, c, &r->carriers)
+        (void)seen_history_each(c->seen, 0, each, arg);
+    oldest_s = seen_history_each(recorder_history(r), since_s, each, arg);
+    if (history_usage(r->history).dropped_s > since_s)
+        since_s = GS_MIN(oldest_s, r->sampled_ms / 1000);
+    return GS_MAX(since_s * 1000, r->began_ms);
 }
 
 /* ---- files: on a thread of the pool, or before the node starts ---- */
@@ -457,6 +497,7 @@ recorder_free(struct recorder *r)
     history_free(r->unsaved);
     examples_free(r->examples);
     sampler_inheritance_fini(&r->inheritance);
+    gs_free(r->carriers.items);
     gs_free(r->dir);
     gs_free(r);
 }

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <gossamer/base/loop.h>
+#include <gossamer/seen.h>
 
 #include "mesh/history/examples.h"
 #include "mesh/history/sampler.h"
@@ -63,6 +64,11 @@ const struct examples *recorder_examples(struct recorder *r);
 /* After a take-over, the replaced process reports which requests and connections it still has open.
  * This passes such a report to sampler_follow_open(). */
 void recorder_follow_open(struct recorder *r, struct carried *all, struct gs_slice report);
+
+/* Reports the calls that authorization has seen since that time, and those that are open, also in
+ * replaced processes. One kind of call may be reported several times. Returns the time from which
+ * on the result is complete. Both times are since 1970. */
+uint64_t recorder_each_seen(struct recorder *r, uint64_t since_ms, seen_call_cb each, void *arg);
 
 bool recorder_is_saving(const struct recorder *r);
 uint64_t recorder_began_ms(const struct recorder *r); /* when recording began; since 1970 */

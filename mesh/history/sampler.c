@@ -10,6 +10,8 @@
 #include <gossamer/proxy.h>
 #include <gossamer/limits/services.h>
 
+#include "mesh/history/seen_history.h"
+
 #define TALLY_BYTES_MAX (1u << 20)
 #define CROWDED_IDLE_MS (600 * UINT64_C(1000))
 
@@ -246,7 +248,7 @@ inherited_cell(const struct sampler_source *from, struct inheritance *names,
     struct stat_table *table = proxy_stat_inherited(from->proxy);
     GS_ARENA_LOCAL(a, 512);
 
-    if (!table || !caller || key->direction == STAT_ROLLOUT)
+    if (!table || !caller || key->direction >= STAT_ROLLOUT)
         return NULL;
     return stat_table_get(
         table, stat_names_get(from->names, &label),
@@ -299,6 +301,18 @@ add_open(void *history, const struct sample *s)
 }
 
 static void
+add_series(void *history, const struct history_key *key, const struct tally *t)
+{
+    history_add(history, 0, key, t);
+}
+
+static void
+add_seen(void *history, const struct seen_call *c)
+{
+    seen_history_write(c, add_series, history);
+}
+
+static void
 put_open(void *out, const struct history_entry *e)
 {
     tally_put_bytes(out, e->key_bytes);
@@ -311,6 +325,7 @@ sampler_write_open(const struct sampler_source *from, struct gs_buf *out)
     struct history *h = history_new();
 
     sampler_totals(from, add_open, h);
+    seen_each_open(from->proxy, add_seen, h);
     history_each(h, 0, UINT64_MAX, put_open, out);
     history_free(h);
 }
@@ -329,6 +344,8 @@ read_open(const struct sampler_source *from, struct inheritance *names, struct g
                                   (uint32_t)tally_get(&t, TALLY_REQUESTS),
                                   (uint32_t)tally_get(&t, TALLY_OPENED) };
 
+        if (key.direction == STAT_SEEN)
+            history_add(all.seen = all.seen ?: history_new(), 0, &key, &t);
         if (!c.cell || c.active == 0)
             continue;
         c.cell->active += c.active;
@@ -362,6 +379,7 @@ sampler_follow_open(const struct sampler_source *from, struct inheritance *names
         c->cell->tcp[STAT_TCP_CLOSED] += c->open - still_open;
     }
     gs_free(former.items);
+    history_free(former.seen);
 }
 
 void

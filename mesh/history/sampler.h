@@ -56,6 +56,9 @@ struct carried {
         uint64_t opened;
     } * items;
     size_t count, cap;
+    /* The same requests and connections as authorization has seen them (seen_history.h), or NULL if
+     * it has seen none. */
+    struct history *seen;
 };
 /* Appends a report of the requests and connections that this process has in flight. */
 void sampler_write_open(const struct sampler_source *from, struct gs_buf *out);

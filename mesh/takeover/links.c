@@ -208,7 +208,7 @@ link_close(struct link *l)
     gs_list_remove(&l->in_all);
     gs_list_remove(&l->use.link);
     gs_free(l->use.text);
-    if (l->carried.count > 0)
+    if (l->carried.count > 0 || l->carried.seen)
         recorder_follow_open(t->node->recorder, &l->carried, GS_SLICE(""));
     if (l->to_older && t->node->duty == NODE_ACTIVE)
         node_use_changed(t->node);

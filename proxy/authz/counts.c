@@ -8,6 +8,7 @@
 #include <gossamer/limits/access.h>
 
 #include "proxy/state/local.h"
+#include "proxy/state/secure.h"
 
 struct count {
     struct count *next;
@@ -73,13 +74,36 @@ find_client(struct worker *w, struct gs_slice service, struct authz_verdict v,
     return insert(&w->counts, key, service, v, ip);
 }
 
+/* Finds or adds the counter of one caller whom a dry run would deny. Returns NULL if the worker
+ * already has AUTHZ_CALLERS_MAX of them. */
+static struct count *
+find_caller(struct worker *w, struct gs_slice service, struct authz_verdict v,
+            const struct authz_source *from)
+{
+    char text[CALLER_NAME_MAX + 1];
+    const char *name = from->principal.len > 0
+                           ? authz_caller_name(from->principal, secure_trust_domain(w), text)
+                       : from->unidentified ? "unidentified"
+                                            : gs_addr_ip_text(&from->addr, text);
+    uint64_t key = gs_hash(name, strlen(name), key_of(v) ^ w->opts->seed);
+    struct count *c = find(&w->counts, key);
+
+    if (c || w->counts.callers == AUTHZ_CALLERS_MAX || !stat_is_label(gs_slice_str(name)))
+        return c;
+    w->counts.callers++;
+    return insert(&w->counts, key, service, v, name);
+}
+
 void
 counts_add(struct worker *w, struct gs_slice service, struct authz_verdict v,
-           const struct gs_addr *client)
+           const struct authz_source *from)
 {
     static const struct authz_name other = { STAT_OTHER, STAT_OTHER, 0 };
     bool plaintext = v.result == AUTHZ_PLAINTEXT || v.result == AUTHZ_PLAINTEXT_REFUSED;
-    struct count *c = plaintext ? find_client(w, service, v, client) : NULL;
+    bool is_named = plaintext || v.result == AUTHZ_WOULD_DENY;
+    struct count *c = !is_named   ? NULL
+                      : plaintext ? find_client(w, service, v, &from->addr)
+                                  : find_caller(w, service, v, from);
 
     if (!c)
         c = find(&w->counts, key_of(v));
@@ -89,7 +113,7 @@ counts_add(struct worker *w, struct gs_slice service, struct authz_verdict v,
         c = find(&w->counts, key_of(v));
     }
     if (!c)
-        c = insert(&w->counts, key_of(v), service, v, plaintext ? STAT_OTHER : "");
+        c = insert(&w->counts, key_of(v), service, v, is_named ? STAT_OTHER : "");
     stat_add(&c->requests, 1);
     atomic_store_explicit(&c->last_ms, w->loop->now_ms, memory_order_relaxed);
 }

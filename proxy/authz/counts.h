@@ -10,11 +10,11 @@ struct worker;
 
 struct counts { /* zeroed to start */
     struct count *_Atomic buckets[256];
-    uint32_t used, clients;
+    uint32_t used, clients, callers;
 };
 
-/* Counts one verdict. `service` is "NS/NAME:PORT". `client` becomes a label only if the result is
- * about plaintext, and may be NULL otherwise. All arguments are copied. */
+/* Counts one verdict. `service` is "NS/NAME:PORT". `from` becomes a label only if the result is
+ * about plaintext or is AUTHZ_WOULD_DENY, and may be NULL otherwise. All arguments are copied. */
 void counts_add(struct worker *w, struct gs_slice service, struct authz_verdict v,
-                const struct gs_addr *client);
+                const struct authz_source *from);
 void counts_fini(struct counts *all);

@@ -360,8 +360,11 @@ holds(const struct authz_policy *p, const struct authz_condition *c, const struc
 
     if (is_waived && authz_key_needs_http(c->key))
         return p->action == AUTHZ_ALLOW;
-    return (r->head->is_connect && authz_key_needs_http(c->key)) ||
-           lists_request(p, c, r) != c->negated;
+    if (r->head->is_connect && authz_key_needs_http(c->key))
+        return true;
+    if (r->from->doubt && r->from->doubt->lacks(r->from->doubt, c))
+        return (p->action == AUTHZ_ALLOW) != r->from->doubt->is_against;
+    return lists_request(p, c, r) != c->negated;
 }
 
 static bool
@@ -651,6 +654,25 @@ const char *
 authz_result_text(enum authz_result r)
 {
     return results[r].label;
+}
+
+const char *
+authz_caller_name(struct gs_slice principal, struct gs_slice domain,
+                  char out[static CALLER_NAME_MAX + 1])
+{
+    struct request r = { .from = &(struct authz_source){ principal } };
+    struct gs_slice path, name;
+
+    read_principal(&r, domain);
+    path = gs_slice_from(r.principal, r.domain.len);
+    name = r.in_own_domain && gs_slice_starts(path, GS_SLICE("/node/")) ? gs_slice_from(path, 1)
+                                                                        : r.principal;
+    if (r.in_own_domain && r.account.len > r.ns.len + strlen("/sa/"))
+        (void)snprintf(out, CALLER_NAME_MAX + 1, "%.*s%.*s", GS_SLICE_FMT(r.ns),
+                       GS_SLICE_FMT(gs_slice_from(r.account, r.ns.len + strlen("/sa"))));
+    else
+        (void)snprintf(out, CALLER_NAME_MAX + 1, "%.*s", GS_SLICE_FMT(name));
+    return out;
 }
 
 const char *

@@ -25,6 +25,7 @@
 #include "proxy/agents/read/model_read.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/authz/login.h"
+#include "proxy/authz/record.h"
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
@@ -144,7 +145,7 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
     char why[AUTHZ_TEXT];
     size_t len;
 
-    counts_add(x->worker, e->service, v, &from->addr);
+    counts_add(x->worker, e->service, v, from);
     if (v.result == AUTHZ_ALLOWED || v.result == AUTHZ_WOULD_ALLOW)
         return;
     len = strlen(authz_describe(e->guard, v, from, why));
@@ -213,7 +214,7 @@ count_plaintext(struct exchange *x, const struct endpoint *e)
     const struct authz_name name = { "", "PERMISSIVE", gs_hash(e->service.ptr, e->service.len, 0) };
     struct authz_source from = source_of(x);
 
-    counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_PLAINTEXT, &name }, &from.addr);
+    counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_PLAINTEXT, &name }, &from);
 }
 
 /* Returns the guard for this request. A pod has one endpoint for all its ports, so its guard is
@@ -283,6 +284,7 @@ admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *
         return step_then(THEN_WAIT);
     }
     if (r->fault != JWT_VALID) {
+        record_refused(x, e, from);
         refuse_token(x, e, r);
         return step_then(THEN_ENDED);
     }
@@ -441,6 +443,12 @@ review_client_host(struct exchange *x, const struct authz_guard *g, const struct
 
 /* ---- attempts, and open requests ---- */
 
+static bool
+would_deny(const struct authz_decision *d)
+{
+    return d->dry_run.by && d->dry_run.result == AUTHZ_WOULD_DENY;
+}
+
 /* This runs again after each hold, so it counts nothing until the last hold is over. Tokens are
  * verified first, because they may decide whether the body matters. */
 static struct step_result
@@ -472,6 +480,11 @@ pass_guard(struct exchange *x, const struct endpoint *e)
         apply_verdict(x, e, &from, (struct authz_verdict){ AUTHZ_AUDITED, d.audit });
     if (d.dry_run.by)
         apply_verdict(x, e, &from, d.dry_run);
+    x->attempt.would_be_denied = would_deny(&d);
+    if (d.enforced.result != AUTHZ_ALLOWED)
+        record_refused(x, e, &from);
+    else
+        record_allowed(x, e, &from);
     if (d.enforced.result == AUTHZ_DENIED && from.token_count > 0)
         login_ask_for_scopes(x, g, &from, secure_trust_domain(x->worker));
     apply_verdict(x, e, &from, d.enforced);
@@ -487,6 +500,7 @@ enforce_admit(struct exchange *x)
     const struct endpoint *e = x->root == x->worker->root
                                    ? NULL
                                    : (current_pod_endpoint(x) ?: enforce_current_endpoint(x));
+    struct authz_source from;
 
     if (!e)
         e = x->attempt.endpoint;
@@ -498,6 +512,12 @@ enforce_admit(struct exchange *x)
         return pass_guard(x, e);
     if (e->local && is_plaintext(x))
         count_plaintext(x, e);
+    /* No policy can apply to a host that is no service, or to a pod that is not in the mesh. */
+    if (x->route.egress || (e->origin && !e->origin->is_target && !x->route.service->has_entry))
+        return step_then(THEN_NEXT);
+    x->attempt.would_be_denied = false;
+    from = source_of(x);
+    record_allowed(x, e, &from);
     return step_then(THEN_NEXT);
 }
 
@@ -594,7 +614,7 @@ static void
 decide_again(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
-    struct authz_verdict v = { AUTHZ_ALLOWED };
+    struct authz_decision d = { .enforced = { AUTHZ_ALLOWED } };
     const struct authz_guard *g;
     struct authz_guard copy;
     struct authn_result tokens;
@@ -622,12 +642,19 @@ decide_again(struct exchange *x, const struct endpoint *e)
             h.mcp = depends_on_body(x, g, &from, h) ? read_call_late(x, g) : &ignored_call;
             request_set_call(x, h.mcp);
         }
-        v = authz_decide(g, &from, secure_trust_domain(x->worker), &h).enforced;
+        d = authz_decide(g, &from, secure_trust_domain(x->worker), &h);
         if (x->route.client_host.len > 0)
             review_client_host(x, g, &from, h);
     }
-    if (v.result != AUTHZ_ALLOWED)
-        apply_verdict(x, e, &from, v);
+    /* A pool of connections to a database may never open a new one, so a dry run must count those
+     * that are open. This runs after each change of the service, but counts an attempt only
+     * once. */
+    if (d.enforced.result != AUTHZ_ALLOWED) {
+        apply_verdict(x, e, &from, d.enforced);
+    } else if (would_deny(&d) && !x->attempt.would_be_denied) {
+        x->attempt.would_be_denied = true;
+        apply_verdict(x, e, &from, d.dry_run);
+    }
 }
 
 /* Returns true if the service has changed since the snapshot `previous`, and has a policy or an

@@ -22,6 +22,7 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/authz/enforce.h"
+#include "proxy/authz/record.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/connection.h"
 #include "proxy/exchange/grpc_call.h"
@@ -70,6 +71,8 @@ attempt_cancel(struct exchange *x, enum reason r)
     pool_cancel(x->worker->upstream.pool, &a->waiter);
     gs_list_remove(&a->link);
     gs_list_remove(&a->admitted);
+    if (a->record)
+        record_end(x);
     gs_list_remove(&a->knock.link);
     if (a->slot) {
         if (a->trial.token != 0)
@@ -856,17 +859,6 @@ attempt_judge_status(struct exchange *x, const struct head *h)
     return false;
 }
 
-/* A trial is a request that tests an ejected endpoint. Returns how long its response must go on
- * without an error before the trial counts as a success. That is at most half of the ejection time,
- * because after the whole time, another trial replaces this one. */
-static uint64_t
-trial_limit_ms(const struct exchange *x)
-{
-    uint64_t half_ms = outlier_policy_of(x->route.subset)->base_ms / 2 + 1;
-
-    return half_ms < OUTLIER_TRIAL_MS ? half_ms : OUTLIER_TRIAL_MS;
-}
-
 /* Sends the request to the same endpoint again, after the node has changed the request. This is not
  * a retry, and the first response does not count for or against the endpoint. */
 static void
@@ -916,7 +908,7 @@ attempt_response(struct exchange *x, const struct head *h)
     /* If this attempt is a trial, which tests an ejected endpoint, a timer ends the trial. Waiting
      * for the end of the response could take hours if it is a stream. */
     if (x->attempt.trial.token != 0 && x->attempt.undecided)
-        gs_loop_arm(x->worker->loop, &x->attempt.timer, trial_limit_ms(x));
+        gs_loop_arm(x->worker->loop, &x->attempt.timer, result_trial_limit_ms(x));
     else if (x->attempt.trial.token != 0)
         /* The response was neither a success nor a failure, so the trial proves nothing. */
         outlier_trial_cancelled(x->attempt.slot, &x->attempt.trial);

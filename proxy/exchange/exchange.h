@@ -32,6 +32,7 @@ struct attempt {
     /* The link in worker.exchanges.admitted, the list of attempts that are checked again when the
      * policy changes. An attempt whose endpoint is on another node is not in that list. */
     struct gs_list admitted;
+    struct record *record;      /* counts the attempt as open, once authorization has allowed it */
     struct outlier_trial trial; /* set if this attempt tests an ejected endpoint */
     /* The attempt's timeout. In X_PAUSED, it instead limits the time for which the request is held
      * (hold.h). */
@@ -76,9 +77,10 @@ struct attempt {
     bool is_inner;     /* the target is a service of the mesh (inner.h) */
     /* The attempt goes through another node, which reports whether the request was processed. */
     bool mesh;
-    uint8_t held_for;    /* enum wait: why that other node has held the request */
-    uint8_t node_reason; /* enum reason: why that node has responded in place of the endpoint */
-    uint8_t reset_code;  /* the code with which a gRPC call was reset; see h2_reset_code() */
+    uint8_t held_for;     /* enum wait: why that other node has held the request */
+    uint8_t node_reason;  /* enum reason: why that node has responded in place of the endpoint */
+    bool would_be_denied; /* a dry run has counted the attempt as would_deny */
+    uint8_t reset_code;   /* the code with which a gRPC call was reset; see h2_reset_code() */
 };
 
 struct exchange_body {  /* The request's body, which body.c buffers. */
@@ -486,6 +488,7 @@ void result_abandoned(struct exchange *x);   /* the caller has left */
 /* Call it when the response to a trial, a request that tests an ejected endpoint, has been good for
  * long enough. The trial can then end. */
 void result_trial_lasts(struct exchange *x);
+uint64_t result_trial_limit_ms(const struct exchange *x); /* when to call that */
 void result_tunnel_moved(struct exchange *x);       /* bytes have passed, in either direction */
 void result_end(struct exchange *x, enum reason r); /* the attempt has ended */
 

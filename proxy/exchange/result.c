@@ -225,6 +225,17 @@ awaits_answer(const struct exchange *x)
     return call_is_work(x) ? x->time.answered_ns == 0 : x->result.sent == 0;
 }
 
+/* A trial is a request that tests an ejected endpoint. Returns how long its response must go on
+ * without an error before the trial counts as a success. That is at most half of the ejection time,
+ * because after the whole time, another trial replaces this one. */
+uint64_t
+result_trial_limit_ms(const struct exchange *x)
+{
+    uint64_t half_ms = outlier_policy_of(x->route.subset)->base_ms / 2 + 1;
+
+    return half_ms < OUTLIER_TRIAL_MS ? half_ms : OUTLIER_TRIAL_MS;
+}
+
 void
 result_trial_lasts(struct exchange *x)
 {

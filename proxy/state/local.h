@@ -305,6 +305,7 @@ struct worker {
     /* What the worker reports to the control thread. */
     struct stat_table *stats;
     struct counts counts;
+    struct record_table *records; /* the calls that authorization has seen: authz/record.h */
     struct access_log *access;
     /* What this worker has observed about endpoints, for the control thread to share with other
      * nodes; see observe.h. */

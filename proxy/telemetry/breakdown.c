@@ -78,16 +78,28 @@ has_room(const struct worker *w, const struct name *n)
                  gs_hash(n->text.ptr, n->text.len, w->opts->seed) | 1) < STAT_NAMES_MAX;
 }
 
+bool
+breakdown_has_room_for_tool(const struct exchange *x, struct gs_slice tool)
+{
+    struct name n = { .kind = STAT_TOOL, .text = tool };
+
+    /* x->call is NULL if only a policy has read the name, as on MCP's old transport. */
+    if (x->call) {
+        n.service = x->call->service;
+        n.exists = x->call->verdict == VERDICT_SUCCESS && x->call->reply.has_content;
+    } else {
+        n.service = gs_hash(x->to.service, strlen(x->to.service), 0) | 1;
+    }
+    return has_room(x->worker, &n);
+}
+
 static struct stat_part *
 find_tool(const struct exchange *x)
 {
     const char *tool = x->call->request.tool;
-    const struct name n = { STAT_TOOL, x->call->service, gs_slice_str(tool),
-                            .exists =
-                                x->call->verdict == VERDICT_SUCCESS && x->call->reply.has_content };
+    bool is_named = tool[0] && breakdown_has_room_for_tool(x, gs_slice_str(tool));
 
-    return stat_table_part(x->worker->stats, x->cell, STAT_TOOL,
-                           tool[0] && has_room(x->worker, &n) ? tool : STAT_OTHER);
+    return stat_table_part(x->worker->stats, x->cell, STAT_TOOL, is_named ? tool : STAT_OTHER);
 }
 
 /* Returns the request's gRPC method, such as "etcdserverpb.KV/Put". It is empty if the request has

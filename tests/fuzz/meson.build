@@ -45,6 +45,7 @@ fuzz_targets = {
     'record': gossip_dep,
     'regex': base_dep,
     'rollout_counts': mesh_dep,
+    'seen': mesh_dep,
     'served': mesh_dep,
     'state': mesh_dep,
     'svid': [base_dep, ssl_dep, crypto_dep],

@@ -773,7 +773,7 @@ retry_cause_text(enum retry_cause c)
 const char *
 stat_direction_text(enum stat_direction d)
 {
-    static const char *const texts[] = { "outbound", "inbound", "target", "rollout" };
+    static const char *const texts[] = { "outbound", "inbound", "target", "rollout", "seen" };
 
     GS_ASSERT(d < GS_COUNT(texts));
     return texts[d];

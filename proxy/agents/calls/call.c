@@ -10,6 +10,7 @@
 
 #include "proxy/agents/calls/cards.h"
 #include "proxy/agents/calls/siblings.h"
+#include "proxy/authz/record.h"
 #include "proxy/exchange/request.h"
 
 /* While a task's state stays the same, a stream updates its handle at most this often. */
@@ -210,6 +211,8 @@ call_on_body(struct exchange *x, struct gs_slice bytes)
         return;
     if (x->result.received == 0 && bytes.len > 0 && bytes.ptr[0] != '{' &&
         (uint8_t)bytes.ptr[0] > ' ') {
+        if (x->attempt.record)
+            record_on_call(x);
         drop(x);
         return;
     }
@@ -217,6 +220,8 @@ call_on_body(struct exchange *x, struct gs_slice bytes)
     if (!c->request.is_complete)
         return;
     c->step = CALL_REQUESTED;
+    if (x->attempt.record)
+        record_on_call(x);
     if (!c->request.method || (c->is_only_suspected && c->request.method->protocol != PROTOCOL_A2A))
         drop(x);
     else if (x->attempt.slot && x->attempt.endpoint)

@@ -111,7 +111,7 @@ a_denied_tool_never_runs(struct mesh *m)
         expect(m, is_refused(m, (struct ask){ .text = "[" CALL("a") "]" }, 403, "a batch"));
     }
     sum = node_stat(&m->nodes[0]);
-    expect(m, sum.client_errors == 20 && sum.reasons[REASON_DENIED] == 20 && retries_in(&sum) == 0);
+    expect(m, sum.refused == 20 && sum.reasons[REASON_DENIED] == 20 && retries_in(&sum) == 0);
     expect_no_blame(m);
     gs_free(large[0]);
     gs_free(large[1]);
@@ -201,7 +201,8 @@ a_dry_run_is_counted_but_denies_nothing(struct mesh *m)
                "a") " }] } }");
     expect(m, runs(m, (struct ask){ .text = CALL("a") }) &&
                   runs(m, (struct ask){ .text = CALL("b") }));
-    expect(m, strstr(operator_get(&m->nodes[0], "/metrics"), "\"would_deny\",client=\"\"} 1\n"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/metrics"),
+                     "\"would_deny\",client=\"node/n0\"} 1\n"));
 }
 
 static void
