@@ -122,7 +122,9 @@ compare_add_requests(struct comparison *c, const struct tree *row, const char *a
         v->label = gs_arena_strdup(c->arena, label);
     else if (v->label && label.len > 0 && !gs_slice_eq(label, gs_slice_str(v->label)))
         v->label = NULL;
-    v->requests += number_of(row, "requests");
+    /* A call that the mesh has refused never reached the version, so it says nothing about that. */
+    v->requests += fmax(
+        number_of(row, "requests") - number_of(row, "refused") - number_of(row, "challenged"), 0);
     v->unsuccessful += number_of(row, "failed") + number_of(row, "cancelled");
     v->random += number_of(row, "random");
     v->scores += number_of(row, "scores");

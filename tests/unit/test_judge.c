@@ -592,6 +592,20 @@ requests_without_an_instance_count_for_their_version(void **state)
     gs_arena_fini(&arena);
 }
 
+static void
+refused_calls_count_for_no_version(void **state)
+{
+    GS_ARENA_LOCAL(arena, 4096);
+    struct comparison c = { &arena };
+    const struct tree *rows = rows_of(&arena, "[{\"version\":\"v1\",\"requests\":10,\"refused\":5,"
+                                              "\"challenged\":1,\"failed\":2}]");
+
+    (void)state;
+    compare_add_requests(&c, rows->items[0], NULL);
+    assert_true(c.versions.items[0].requests == 4 && c.versions.items[0].unsuccessful == 2);
+    compare_fini(&c);
+}
+
 #define SHARE(time, version, requests)                                                             \
     "{\"time\":" #time ",\"version\":\"" #version "\",\"requests\":" #requests "}"
 
@@ -621,6 +635,7 @@ main(void)
         cmocka_unit_test(lower_scores_are_rolled_back_and_equal_ones_are_not),
         cmocka_unit_test(scores_are_shown_and_missed),
         cmocka_unit_test(a_slow_rollout_gets_an_estimate),
+        cmocka_unit_test(refused_calls_count_for_no_version),
         cmocka_unit_test(the_busiest_version_is_the_baseline),
         cmocka_unit_test(each_kind_of_harm_rolls_back),
         cmocka_unit_test(intervals_cover_the_true_difference),
