@@ -31,12 +31,13 @@ print_text(const struct tree *r)
                                         "input_tokens", "output_tokens", "id" };
     const struct tree *headers = tree_list(r, "headers");
     bool is_tcp = tree_is(r, "method", "CONNECT");
+    GS_ARENA_LOCAL(arena, 64);
 
-    (void)printf("%s  %s  %s %s://%s%s  %s %s  %.1f ms ", tree_text_or(r, "time", "?"),
+    (void)printf("%s  %s  %s %s://%s%s  %s %s  %s ", tree_text_or(r, "time", "?"),
                  tree_text_or(r, "caller", "-"), tree_text_or(r, "method", "?"),
                  is_tcp ? "tcp" : "http", tree_text_or(r, "host", "?"),
                  is_tcp ? "" : tree_text_or(r, "path", ""), tree_text_or(r, "status", "?"),
-                 tree_text_or(r, "flag", "-"), tree_number(r, "ms"));
+                 tree_text_or(r, "flag", "-"), list_ms_text(&arena, tree_number(r, "ms")));
     if (is_tcp)
         (void)printf("%s received=%s sent=%s", tree_text(r, "open") ? " still open" : "",
                      tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));

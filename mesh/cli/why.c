@@ -50,14 +50,14 @@ largest_part(const struct tree *request)
 /* Prints how a request's latency divides into parts. It prints nothing unless the request was kept
  * as a slow one. */
 static void
-print_parts(const struct tree *request)
+print_parts(struct gs_arena *a, const struct tree *request)
 {
     if (!tree_text(request, "latency_ms"))
         return;
-    cli_printf("    its latency was %.1f ms:\n", tree_number(request, "latency_ms"));
+    cli_printf("    its latency was %s:\n", list_ms_text(a, tree_number(request, "latency_ms")));
     for (size_t i = 0; i < GS_COUNT(parts); i++) {
         if (spent_ms(request, i) >= 0.05)
-            cli_printf("      %9.1f ms %s\n", spent_ms(request, i), parts[i].text);
+            cli_printf("      %12s %s\n", list_ms_text(a, spent_ms(request, i)), parts[i].text);
     }
 }
 
@@ -130,7 +130,7 @@ table_row(struct cli_table *t, const char *first, const struct tree *r, bool is_
 
     cli_table_row(
         t, (const char *[]){
-               first, gs_arena_printf(a, "%.0f ms", latency_ms(r)),
+               first, list_ms_text(a, latency_ms(r)),
                causes_short_name(a, tree_text_or(r, "caller", "-")), causes_service_of(a, r),
                is_wide ? gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"), what)
                        : gs_arena_printf(a, "%.20s", what),
@@ -194,9 +194,11 @@ print_trace(struct gs_arena *a, const struct tree *requests, const char *trace)
         return;
     cli_printf("\nThe calls of trace %s that nodes have kept:\n", trace);
     table_init(&t, headers, "START");
-    for (size_t i = 0; i < c.count; i++)
-        table_row(&t, gs_arena_printf(a, "+%.0f ms", start_ms(c.items[i]) - start_ms(c.items[0])),
-                  c.items[i], false);
+    for (size_t i = 0; i < c.count; i++) {
+        const char *start = list_ms_text(a, start_ms(c.items[i]) - start_ms(c.items[0]));
+
+        table_row(&t, gs_arena_printf(a, "+%s", start), c.items[i], false);
+    }
     table_print(&t);
 }
 
@@ -320,13 +322,14 @@ print_hint(struct gs_arena *a, const struct tree *r)
 }
 
 static void
-print_try(const struct tree *t, bool is_running)
+print_try(struct gs_arena *a, const struct tree *t, bool is_running)
 {
     const char *version = tree_text(t, "version"), *node = tree_text(t, "node");
 
-    cli_printf("      at %.1f ms to %s%s%s%s%s, for %.1f ms:", tree_number(t, "start_ms"),
+    cli_printf("      at %s to %s%s%s%s%s, for %s:", list_ms_text(a, tree_number(t, "start_ms")),
                tree_text_or(t, "endpoint", "?"), version ? " version " : "", version ? version : "",
-               node ? " on node " : "", node ? node : "", tree_number(t, "duration_ms"));
+               node ? " on node " : "", node ? node : "",
+               list_ms_text(a, tree_number(t, "duration_ms")));
     if (is_running)
         cli_printf(" still running%s", tree_number(t, "status") > 0 ? "," : "");
     if (tree_number(t, "status") > 0)
@@ -357,7 +360,8 @@ print_request(struct ask *a, const struct tree *r)
     if (tree_text(r, "tool"))
         cli_printf("    MCP tool: %s\n", tree_text(r, "tool"));
     if (tree_text(r, "queued_ms") && !tree_is(r, "wait", "slot"))
-        cli_printf("    waited %.1f ms for a slot of the instance\n", tree_number(r, "queued_ms"));
+        cli_printf("    waited %s for a slot of the instance\n",
+                   list_ms_text(&a->arena, tree_number(r, "queued_ms")));
     if (tree_text(r, "cached_percent"))
         cli_printf("    the instance had seen %.0f%% of the prompt before\n",
                    tree_number(r, "cached_percent"));
@@ -373,12 +377,13 @@ print_request(struct ask *a, const struct tree *r)
                    tree_text_or(r, "attempts", "?"), endpoint, tree_text_or(r, "service", "?"),
                    tree_text_or(r, "node", "?"));
     for (size_t i = 0; i < tree_list(r, "tries")->count; i++)
-        print_try(tree_list(r, "tries")->items[i],
+        print_try(&a->arena, tree_list(r, "tries")->items[i],
                   is_open && i + 1 == tree_list(r, "tries")->count && !tree_is(r, "wait", "pause"));
-    cli_printf("    %s %.1f ms%s%s%s%s\n", is_open ? "open for" : "took", tree_number(r, "ms"),
+    cli_printf("    %s %s%s%s%s%s\n", is_open ? "open for" : "took",
+               list_ms_text(&a->arena, tree_number(r, "ms")),
                tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
                tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
-    print_parts(r);
+    print_parts(&a->arena, r);
     if (tree_is(r, "method", "CONNECT") && tree_is(r, "status", "200"))
         cli_printf("    received %s bytes from the client, sent %s\n",
                    tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));

@@ -40,7 +40,8 @@ def steps(page, until=None):
 
 
 def shape(line):
-    return re.sub(r"\b[0-9a-f]{8,}\b|(?<![\w.])(?!0(?!\S))\d[\w.:%-]*", "#", " ".join(line.split()))
+    line = re.sub(r"(?<=\d) (ms|s|min)\b", "", " ".join(line.split()))  # the unit of a time depends on its size
+    return re.sub(r"\b[0-9a-f]{8,}\b|(?<![\w.])(?!0(?!\S))\d[\w.:%-]*", "#", line)
 
 
 def missing(shown, output):
