@@ -5,6 +5,7 @@
 #include <gossamer/base/clock.h>
 
 #include "mesh/api/check/check_parts.h"
+#include "mesh/api/check/check_recent.h"
 #include "mesh/config/config.h"
 #include "mesh/model/operator/effect.h"
 #include "mesh/peers/core_view.h"
@@ -359,6 +360,42 @@ the_digest_covers_active_objects(void **state)
     assert_string_equal(one, other);
 }
 
+/* Each character is a step of 10 s, beginning with the present one. It has one call that has
+ * succeeded (+), has failed (F) or was cancelled (C), five cancelled calls (B), or no call (.). */
+static void
+rare_calls_are_judged(void **state GS_UNUSED)
+{
+    static const struct {
+        const char *steps;
+        enum check_result result;
+        unsigned trouble;
+    } rows[] = {
+        { "F.....F.....F.....+", CHECK_ERROR, RECENT_OUTAGE },
+        { "F.....F.....+", CHECK_OK },
+        { "+F.....F.....F", CHECK_WARNING, RECENT_FAILURES },
+        { "......FFF", CHECK_WARNING, RECENT_OUTAGE }, /* the next call is overdue */
+        { "C..C..C", CHECK_ERROR, RECENT_TIMEOUTS },
+        { "C++C++C++", CHECK_WARNING, RECENT_TIMEOUTS },
+        { "BB++++", CHECK_OK }, /* a worker has ended its long polls */
+    };
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct recent_step steps[RECENT_STEPS] = { { 0 } };
+        struct recent_verdict v;
+
+        for (size_t age = 0; rows[i].steps[age]; age++) {
+            char c = rows[i].steps[age];
+
+            steps[age].calls = c == 'B' ? 5 : c != '.';
+            steps[age].failed = c == 'F';
+            steps[age].cancelled = c == 'B' || c == 'C' ? steps[age].calls : 0;
+        }
+        v = check_recent_judge(steps);
+        if (v.result != rows[i].result || (v.result != CHECK_OK && v.trouble != rows[i].trouble))
+            fail_msg("%s: result %d, trouble %d", rows[i].steps, v.result, v.trouble);
+    }
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int
@@ -372,6 +409,7 @@ main(void)
         CASE(shares_without_a_healthy_endpoint),
         CASE(a_service_without_a_virtual_service),
         CASE(recent_failures_are_judged),
+        cmocka_unit_test(rare_calls_are_judged),
         CASE(objects_without_effect),
         CASE(the_digest_covers_active_objects),
     };
