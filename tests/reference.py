@@ -386,7 +386,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
     "gossamer_responses_total": TRAFFIC + "status_code",
     "gossamer_ended_total": TRAFFIC + "reason flag",
     "gossamer_service_retries_total": TRAFFIC + RETRY_CAUSE,
-    "gossamer_(requests_(failed|cancelled)|service_retries_denied|tcp_(connection|received|sent).*)_total": TRAFFIC,
+    "gossamer_(requests_(failed|cancelled|refused|challenged)|service_retries_denied|tcp_(connection|received|sent).*)_total": TRAFFIC,
     "gossamer_re(quest|sponse)_duration_seconds": TRAFFIC,
     "gossamer_response_score.*": TRAFFIC,
     "gossamer_llm_tokens_total": TRAFFIC + "model type(input,output,cached)",

@@ -63,6 +63,7 @@ FOLDERS = (  # first match wins
     ('mesh/node/node_', 'core'),
     ('mesh/takeover/', 'core'),
     *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'cost', 'issuers', 'kubernetes')),
+    ('mesh/api/preview/command', 'mesh'),
     ('mesh/capture/check', 'mesh'),  # a part of the command `check`
     ('mesh/capture/process/', 'privileged'),
     ('mesh/kubernetes/parent/', 'privileged'),

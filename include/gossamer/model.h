@@ -205,6 +205,7 @@ bool model_has_pods(const struct model *m, struct gs_slice ns);
 /* The name and the locality of this node. Both end with a NUL, and last until the next change. */
 struct gs_slice model_own_name(const struct model *m);
 struct gs_slice model_own_zone(const struct model *m);
+const char *model_own_site(const struct model *m);
 bool model_set_own_zone(struct model *m, struct gs_slice zone); /* copied; false: no change */
 
 /* ---- other nodes ---- */
@@ -586,3 +587,15 @@ void model_check(const struct model *m); /* checks all invariants; aborts */
  * that endpoint runs enforces it. Returns NULL if there is none. */
 const struct authz_guard *model_guard(const struct model *m, const struct service *s,
                                       const struct endpoint *e, struct gs_arena *a);
+
+/* A trial has the security policy as it would be after a change. It borrows from the change and
+ * from the model, so it must be freed before the model changes. model_trial_new() returns NULL if
+ * the change leaves that policy as it is. */
+struct model_trial *model_trial_new(const struct model *m, const struct model_change *c);
+void model_trial_free(struct model_trial *t); /* accepts NULL */
+/* Like model_guard(), after the change. */
+const struct authz_guard *model_trial_guard(const struct model_trial *t, const struct service *s,
+                                            const struct endpoint *e, struct gs_arena *a);
+/* Does the change create this object, or give it another content? */
+bool model_trial_writes(const struct model_trial *t, enum policy_kind kind, struct gs_slice ns,
+                        struct gs_slice name);

@@ -43,6 +43,15 @@ struct table {
     uint64_t left_out;
 };
 
+/* Spreads "NS/NAME:PORT" from the label of the port over the three labels. */
+static struct row
+split_service(struct row r)
+{
+    (void)gs_slice_cut(&r.labels[PORT], '/', &r.labels[NAMESPACE]);
+    (void)gs_slice_cut(&r.labels[PORT], ':', &r.labels[SERVICE]);
+    return r;
+}
+
 static struct row
 row_of(const struct authz_count *c)
 {
@@ -53,9 +62,7 @@ row_of(const struct authz_count *c)
                        gs_slice_str(c->client) },
                      c->requests };
 
-    (void)gs_slice_cut(&r.labels[PORT], '/', &r.labels[NAMESPACE]);
-    (void)gs_slice_cut(&r.labels[PORT], ':', &r.labels[SERVICE]);
-    return r;
+    return split_service(r);
 }
 
 static int
@@ -93,6 +100,18 @@ add_count(void *table, const struct authz_count *c)
     add_row(table, row_of(c));
 }
 
+/* For such a host, `requests` is the number of connections that it has now. */
+static void
+add_direct(void *table, const struct seen_call *c)
+{
+    struct row r = { { [PORT] = c->texts[SEEN_SERVICE],
+                       [RESULT] = GS_SLICE("direct"),
+                       [CLIENT] = c->texts[SEEN_CALLER] },
+                     c->open };
+
+    add_row(table, split_service(r));
+}
+
 static void
 merge_item(void *table, const struct tree *item)
 {
@@ -118,6 +137,7 @@ table_new(const struct node *n, const struct admin_request *r)
     (void)admin_query(r, "namespace", &t->ns);
     (void)admin_query(r, "service", &t->service);
     authz_each_count(n->proxy, add_count, t);
+    t->left_out += !features_each_direct(n, add_direct, t);
     return t;
 }
 

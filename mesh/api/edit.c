@@ -61,6 +61,7 @@ edit_free(struct edit *e)
     release_space(e);
     gs_list_remove(&e->link);
     confirm_free(e->others);
+    edit_preview_free(e->preview);
     manifest_fini(&e->manifest);
     gs_problems_fini(&e->problems);
     gs_arena_fini(&e->arena);
@@ -247,16 +248,27 @@ check_change(struct edit *e)
 
 /* Refuses a change of policy that Kubernetes owns: it sends 409, frees the edit and returns false.
  * As an exception, a node outside Kubernetes may use `force` to delete the copies of objects that a
- * cluster has left behind. */
+ * cluster has left behind.
+ *
+ * A dry run of security policy only gets a warning, because its preview is also for those who then
+ * make the change with kubectl. */
 static bool
 check_ownership(struct edit *e)
 {
+    bool only_warns = e->dry_run && edit_preview_is_wanted(e);
+
     for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
         const struct model_key *k = &e->outcomes[i].key;
         struct model_object is;
         bool owned =
             model_find_object(e->node->model, k->kind, k->ns, k->name, &is) && is.from_cluster;
 
+        if (only_warns && (owned || e->node->config->kubernetes.api_policy_only)) {
+            GS_PROBLEM(&e->problems, GS_SEV_WARNING, CODE_POLICY_OWNED,
+                       "only kubectl can really change %s %.*s/%.*s", policy_kind_name(k->kind),
+                       GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));
+            continue;
+        }
         if (e->node->config->kubernetes.api_policy_only && !policy_kind_sets_weights(k->kind)) {
             admin_error(take_call(e), 409, "GS0409",
                         "use kubectl; gossamer can only split traffic and run rollouts here",
@@ -452,6 +464,13 @@ put(struct gossip_call *c, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
 }
 
 static void
+end_dry_run(struct edit *e, void *arg GS_UNUSED)
+{
+    answer(e, 200, true, NULL);
+    edit_free(e);
+}
+
+static void
 on_asked(struct gossip_call *c)
 {
     struct gossip_ask *a = GS_CONTAINER(c, struct gossip_ask, call);
@@ -467,8 +486,8 @@ on_asked(struct gossip_call *c)
     if (a->error != GS_E_OK) {
         refuse_put(e, a->error, &a->why);
     } else if (e->dry_run) {
-        answer(e, 200, true, NULL);
-        edit_free(e);
+        gs_list_remove(&e->link); /* its preview may take seconds, so no other edit waits for it */
+        edit_preview_start(e, end_dry_run, NULL);
     } else {
         /* Commit even if nothing has changed, because the current version may not be on this node's
          * disk yet. */
@@ -488,7 +507,6 @@ ask(struct edit *e, struct gossip_op *ops)
     a->results = gs_arena_zalloc(&e->arena, a->count * sizeof(*a->results));
     a->call.run = e->dry_run ? look_up : put;
     a->call.done = on_asked;
-    e->state = EDIT_ASKING;
     gossip_loop_call(e->node->peers.gossip, &a->call);
 }
 
@@ -516,20 +534,42 @@ plan(struct edit *e)
         check_namespace(e, e->deletes[i].kind, e->deletes[i].ns, e->deletes[i].name);
 }
 
+/* Refuses the edit and frees it if the node has begun to stop while the edit was waiting. */
+static bool
+refuse_if_stopping(struct edit *e)
+{
+    const char *hint;
+    const char *why = node_refuses(e->node, &hint);
+
+    if (why) {
+        admin_error(take_call(e), 503, "GS0503", hint, "node %s %s", e->node->config->node, why);
+        edit_free(e);
+    }
+    return why != NULL;
+}
+
+/* The preview comes before the write, because the change would end the connections that it is meant
+ * to count. */
+static void
+on_previewed(struct edit *e, void *ops)
+{
+    struct node *n = e->node;
+
+    if (e->preview && refuse_if_stopping(e))
+        next_edit(n);
+    else
+        ask(e, ops);
+}
+
 /* Plans and checks the edit. If there is something to write, the edit goes on to the gossip thread.
  * Otherwise it gets its response and is freed here. */
 static void
 begin(struct edit *e)
 {
-    const char *hint;
-    const char *why = node_refuses(e->node, &hint);
     struct gossip_op *ops;
 
-    if (why) { /* the node began to stop while the edit was queued */
-        admin_error(take_call(e), 503, "GS0503", hint, "node %s %s", e->node->config->node, why);
-        edit_free(e);
+    if (refuse_if_stopping(e))
         return;
-    }
     if (e->plan && e->problems.errors == 0)
         plan(e);
     else if (e->problems.errors == 0)
@@ -557,10 +597,13 @@ begin(struct edit *e)
         return;
     }
     ops = make_ops(e);
+    e->state = EDIT_ASKING;
     if (e->problems.errors > 0)
         refuse(e, 422);
-    else
+    else if (e->dry_run)
         ask(e, ops);
+    else
+        edit_preview_start(e, on_previewed, ops);
 }
 
 static void

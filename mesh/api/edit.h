@@ -19,6 +19,7 @@
 #include <gossamer/base/loop.h>
 #include <gossamer/policy.h>
 
+#include "mesh/api/preview/edit_preview.h"
 #include "mesh/api/server.h"
 #include "mesh/peers/confirm.h"
 #include "mesh/node/node.h"
@@ -41,7 +42,8 @@ struct edit_outcome { /* what an edit has done to one object */
  *   NEW         a handler fills in the edit
  *   QUEUED      it waits in node->edits until the edits before it are written or refused
  *   RESERVING   it waits for disk space, and is then planned and checked; a dry run needs no space
- *   ASKING      the gossip thread writes the objects, or only looks them up for a dry run
+ *   ASKING      the gossip thread writes the objects, or only looks them up for a dry run. Before
+ *               a write, security policy is tested against past calls (preview/edit_preview.h)
  *   COMMITTING  it waits for this node's disk and workers, and for the other nodes
  *
  * An edit can be refused and freed in each state before COMMITTING. */
@@ -109,6 +111,7 @@ struct edit {
     bool committed; /* this node has saved the change, and all its workers use it */
     bool heard;     /* all other nodes have responded */
     struct gs_timer deadline;
+    struct edit_preview *preview; /* NULL unless the edit changes security policy */
 };
 
 struct edit *edit_new(struct node *n, struct admin_call *c);

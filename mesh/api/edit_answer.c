@@ -166,6 +166,7 @@ edit_answer_json(const struct edit *e, const struct edit_confirmation *c, struct
         deleted_json(&j, e);
     skipped_json(&j, &e->manifest);
     warnings_json(&j, e, SIZE_MAX);
+    edit_preview_json(e->preview, &j);
     if (e->dry_run)
         json_kbool(&j, "dry_run", true);
     confirmation_json(&j, e, c);

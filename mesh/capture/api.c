@@ -13,6 +13,7 @@
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/capture/capture.h"
+#include "mesh/capture/direct.h"
 #include "mesh/node/node.h"
 #include "mesh/capture/refusals.h"
 
@@ -241,6 +242,7 @@ const struct feature capture_feature = {
     .free = capture_free,
     .when_named = capture_when_named,
     .check_name = check_name,
+    .each_direct = direct_each,
     .analyze = analyze,
 };
 

@@ -66,6 +66,8 @@ const struct command cmd_apply = {
             "together, or none. Kubernetes' own kinds are skipped. The command returns when\n"
             "every node uses the change.\n\n"
             "With -n, an object that names another namespace is an error.\n\n"
+            "A change of security policy is tested against the calls of the last day and the\n"
+            "open connections. The command warns of those that it would deny.\n\n"
             "A change that moves requests to a version without healthy instances is\n"
             "only made with --force. --dry-run shows how each object would change.\n\n"
             "To sync from git: gossamer apply -R -f FOLDER --applyset NAME --prune\n"

@@ -62,6 +62,24 @@ print_objects(struct change *c, const char *list_name)
     }
 }
 
+/* The warnings have the details of a preview. This line shows what it was based on, because a
+ * preview of no calls warns of nothing either. */
+static void
+print_preview(const struct tree *preview)
+{
+    const struct tree *tested = tree_find(preview, "tested");
+    double calls = tree_number(tested, "calls");
+
+    if (preview)
+        cli_printf("tested against %.0f call%s since %s, and %.0f open: %s\n", calls,
+                   calls == 1 ? "" : "s", tree_text_or(preview, "since", "?"),
+                   tree_number(tested, "open"),
+                   tree_is(preview, "result", "denied")     ? "some would be denied"
+                   : tree_is(preview, "result", "unknown")  ? "cannot tell for some"
+                   : tree_list(preview, "calls")->count > 0 ? "none would be denied"
+                                                            : "none is affected");
+}
+
 static void
 print_result(struct change *c)
 {
@@ -72,6 +90,7 @@ print_result(struct change *c)
     print_objects(c, "skipped");
     if (tree_list(root, "applied")->count + tree_list(root, "deleted")->count == 0)
         (void)printf("nothing to change\n");
+    print_preview(tree_find(root, "preview"));
     if (c->dry_run)
         (void)printf("dry run: nothing was changed\n");
     else if (tree_number(root, "asked") > 0)

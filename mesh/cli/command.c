@@ -90,14 +90,23 @@ takes_value(const char *word)
     return at && at[-1] == ' ' && at[strlen(word)] == ' ';
 }
 
-/* "--socket S apply" becomes "apply --socket S". */
-static void
-move_command_first(int argc, char **argv)
+/* The index of the first word after the shared options, or at least argc if there is none. */
+static int
+skip_options(int argc, char **argv)
 {
     int at = 1;
 
     while (at < argc && argv[at][0] == '-')
         at += takes_value(argv[at]) ? 2 : 1;
+    return at;
+}
+
+/* "--socket S apply" becomes "apply --socket S". */
+static void
+move_command_first(int argc, char **argv)
+{
+    int at = skip_options(argc, argv);
+
     if (at > 1 && at < argc) {
         char *command = argv[at];
 
@@ -111,9 +120,9 @@ static int
 run(const struct command *c, int argc, char **argv)
 {
     struct invocation in = { .command = c };
-    int code;
+    int code, word = skip_options(argc, argv);
 
-    if (!c->run || (argc > 1 && find(c, argv[1])))
+    if (!c->run || (word < argc && find(c, argv[word])))
         return cli_dispatch(c, argc, argv);
     code = cli_parse(&in, argc, argv);
     if (code != CLI_GO_ON)

@@ -281,16 +281,21 @@ list_authz(struct invocation *in)
     return run(in, columns, GS_COUNT(columns), "there are no rules and no decisions yet");
 }
 
+extern const struct command cmd_suggest;
+
 const struct command cmd_authz = {
     .name = "authz",
     .summary = "show what each authorization rule allowed and denied",
-    .help =
-        "Show how many requests each rule of an AuthorizationPolicy has decided in the whole\n"
-        "mesh, and which clients call without mutual TLS. The rule \"default\" counts requests\n"
-        "that no rule matches. Counts are from the start of each node.",
+    .help = "Show how many requests each rule of an AuthorizationPolicy has decided in the whole\n"
+            "mesh. The rule \"default\" counts requests that no rule matches. Counts are from the\n"
+            "start of each node.\n\n"
+            "CLIENT names the callers that a dry run would deny, the clients that call without\n"
+            "mutual TLS, and the hosts that are connected straight to an instance now (direct).\n\n"
+            "gossamer authz suggest prints the least policy that allows the calls that were seen.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_authz,
+    .commands = CLI_COMMANDS(&cmd_suggest),
 };
 
 static int

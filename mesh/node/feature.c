@@ -267,6 +267,16 @@ features_put_metrics(const struct node *n, struct gs_buf *out)
     }
 }
 
+bool
+features_each_direct(const struct node *n, seen_call_cb each, void *arg)
+{
+    bool is_complete = true;
+
+    EACH_WITH(n, each_direct, i)
+        is_complete &= n->features.list[i]->each_direct(n->features.states[i], each, arg);
+    return is_complete;
+}
+
 void
 features_analyze(const struct node *n, struct gs_problems *problems)
 {

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <gossamer/base/buf.h>
+#include <gossamer/seen.h>
 
 #define FEATURES_MAX 10
 
@@ -80,6 +81,9 @@ struct feature {
     const char *(*cluster)(const void *self);
     /* Adds a warning if applications could not call a new service by this name. */
     void (*check_name)(const void *self, const char *name, struct gs_problems *problems);
+    /* Reports the hosts that are connected straight to an instance of this node, past the proxy.
+     * Returns false if the list is incomplete. */
+    bool (*each_direct)(const void *self, seen_call_cb each, void *arg);
     /* Set by a feature that gets policy from outside gossip, and otherwise 0. If it is set, a node
      * that creates a mesh uses this id instead of a random one. So nodes that start at the same
      * time all create the same mesh. */
@@ -125,6 +129,7 @@ void features_free(struct node *n);
 void features_save(void *node, bool is_whole, struct gs_buf *frames);
 void features_load(void *node, struct gs_slice name, struct gs_slice bytes, bool is_saved);
 void features_check_name(const struct node *n, const char *name, struct gs_problems *problems);
+bool features_each_direct(const struct node *n, seen_call_cb each, void *arg);
 void features_put_findings(struct check_lines *l, const struct node *n);
 void features_put_metrics(const struct node *n, struct gs_buf *out);
 void features_analyze(const struct node *n, struct gs_problems *problems);

@@ -410,7 +410,7 @@ survey_start(struct peers *peers, const struct survey_options *o)
     s->count -= s->unasked;
     for (size_t i = 0; i < s->count; i++)
         gs_list_push_back(&s->waiting, &s->nodes[i].link);
-    gs_loop_arm(peers->loop, &s->deadline, SURVEY_MS);
+    gs_loop_arm(peers->loop, &s->deadline, o->limit_ms ?: SURVEY_MS);
     gs_loop_defer(peers->loop, &s->step);
     return s;
 }

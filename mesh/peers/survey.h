@@ -37,6 +37,7 @@ struct survey_options {
     size_t nodes_max;        /* 0: SURVEY_NODES_MAX, or SURVEY_AT_ONCE_MAX without read() */
     void (*done)(void *arg); /* called once from the loop; may free the survey */
     void *arg;
+    uint64_t limit_ms; /* for the whole survey; 0: SURVEY_MS */
     /* Which nodes are asked. Full nodes are always asked before limited ones. */
     enum { SURVEY_ALL, SURVEY_FULL, SURVEY_NOBODY } asks;
     bool only_own_site; /* for questions about policy and budgets (site.h) */

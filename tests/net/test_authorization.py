@@ -71,6 +71,28 @@ def test_policy_decides_by_caller(mesh):
     b.cli("apply", "--allow-unsupported", "-", stdin=documents(policy).decode(), code=1)
 
 
+def test_a_suggestion_and_its_preview(mesh):
+    """This user is "agent" on b, and no service on a."""
+    a = mesh.node([{**service("tools", v1=mesh.app("a")), "identity": {"uid": os.getuid() + 1}}], **MESH)
+    b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
+    mesh.wait_endpoints("tools", a.states("tools"))
+    assert b.ask().status == b.ask().status == 200
+    policy, notes = b.cli("authz", "suggest", "tools")
+    assert "example.org/ns/default/sa/agent" in policy and notes.startswith("# This allows the calls from ") and policy.startswith(notes)
+    b.cli("apply", "-f", "-", stdin=policy)
+    assert a.ask().status == 200
+    assert [r["client"] for r in b.json("authz")["authz"] if r["result"] == "would_deny"] == [f"node/{a.name}"]
+
+    enforced = policy.replace('dry-run: "true"', 'dry-run: "false"')
+    out, warnings = b.cli("apply", "--dry-run", "-f", "-", stdin=enforced)
+    assert "tested against 3 calls" in out and f"would have denied 1 call of node/{a.name} to default/tools:80" in warnings
+    preview = b.json("apply", "--dry-run", "-f", "-", stdin=enforced)["preview"]
+    assert (preview["result"], preview["denied"], preview["missing"]) == ("denied", {"calls": 1, "open": 0}, [])
+    b.cli("apply", "-f", "-", stdin=enforced)
+    assert (b.ask().status, a.ask().status) == (200, 403)
+    b.cli("authz", "suggest", "tolos", code=1)
+
+
 def test_a_caller_cannot_hide_its_user(mesh):
     b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
     mesh.apply(b, manifest("AuthorizationPolicy", "p", {"action": "DENY", "rules": [

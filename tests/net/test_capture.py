@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import private
-from lib.gossamer import COMPLAINT, cli, manifest, service
+from lib.gossamer import COMPLAINT, cli, documents, manifest, service
 from lib.http1 import Client
 from lib.tcp import Echo, connect, read_all
 from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
@@ -55,13 +55,13 @@ def tcp(name, port, address, protocol="tcp"):
             "instances": [{"address": address, "health": {"tcp": True, "interval": "100ms", "timeout": "5m"}}]}
 
 
-def findings(node):
+def findings(node, name="guard"):
     """{name: message} of what `check` has against capture and the guard."""
     p = subprocess.run([BIN, "check", "-o", "json", "--timeout", "60s", "--socket", node.socket],
                        capture_output=True, env=environment())
     return {x["name"]: x["message"] for x in json.loads(p.stdout)["check"]
             if x["result"] != "ok" and x["name"] != "podman"  # it depends on this machine's packages
-            and (x["group"] == "capture" or x["name"] == "guard")}
+            and (x["group"] == "capture" or x["name"] == name)}
 
 
 class Capture:
@@ -106,7 +106,12 @@ def reaches():
                ip address add {HERE_V6}/64 dev here nodad; ip link set here up""")
         other.submit(sh, """ip address add 10.9.0.2/24 dev there; ip address add fd00:9::2/64 dev there nodad
                             ip link set there up""").result()
-        yield lambda host, port: other.submit(attempt, host, port).result()
+
+        def from_there(host, port):
+            return other.submit(attempt, host, port).result()
+
+        from_there.connect = lambda host, port: other.submit(connect, host, port).result()
+        yield from_there
         sh("ip link delete here")
 
 
@@ -554,6 +559,31 @@ def test_the_guard(mesh, reaches, capture):
     for s in listeners:
         s.close()
     shutil.rmtree("/etc/ssh")
+
+
+def test_direct_clients_are_named_before_and_after_strict(mesh, reaches, capture):
+    strict = documents(manifest("PeerAuthentication", "all", {"mtls": {"mode": "STRICT"}})).decode()
+    with socket.create_server(("::", 8021), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024), \
+            socket.create_server(("", 8022), backlog=1024), socket.create_server(("", 8023)), \
+            reaches.connect(HERE, 8021), reaches.connect(HERE, 8021), reaches.connect(HERE_V6, 8021), \
+            reaches.connect(HERE, 8022), reaches.connect(HERE, 8023), connect(HERE, 8022):
+        node = mesh.node([tcp("db", 1, "127.0.0.1:8021"), tcp("cache", 1, f"{HERE}:8022")])
+        other = mesh.node()
+        assert {(r["service"], r["client"], r["requests"]) for r in other.json("authz")["authz"] if r["result"] == "direct"} == {
+            ("db", "10.9.0.2", 2), ("db", "fd00:9::2", 1), ("cache", "10.9.0.2", 1)}
+        assert "the connections of 10.9.0.2 to default/db:1" in " ".join(other.json("authz", "suggest")["notes"])
+        assert "GS0243" in other.cli("apply", "--dry-run", "-", stdin=strict)[1]
+        capture.start(node.socket)
+        wait_names("db")
+        assert "10.9.0.2 has 2 connections straight to an instance of default/db:1, and STRICT would refuse" in other.cli(
+            "apply", "--dry-run", "-", stdin=strict)[1]
+        other.cli("apply", "-", stdin=strict)
+        wait_for("the guard", lambda: not reaches(HERE, 8021) and not reaches(HERE_V6, 8021))
+        wait_for("the finding", lambda: all(f"{host} to db at port 8021" in findings(node, "guard_refused").get("guard_refused", "")
+                                            for host in ("10.9.0.2", "fd00:9::2")))
+        rules = node.json("capture", "show")["process"]["rules"]
+        listed = sh("nft list ruleset")
+        assert all(rule.rpartition(" tcp ")[2] in listed for rule in rules) and sum("goto guard" in rule for rule in rules) == 3
 
 
 def test_the_guard_of_an_instance_at_an_anycast_address(mesh, reaches, capture):

@@ -958,7 +958,11 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     machine.run()
     wait_for("a new record", Pod(machine, "late").run().is_captured)
     assert by_labels.works()
-    machine.api.put(manifest("AuthorizationPolicy", "db", {"selector": {"matchLabels": {"app": "db"}}}))
+    closed = manifest("AuthorizationPolicy", "db", {"selector": {"matchLabels": {"app": "db"}}})
+    (machine.folder / "closed.json").write_text(json.dumps(closed))
+    wait_for("the old process to report the connection", lambda: "would end 1 open connection of default/client" in
+             machine.node.cli("apply", "--dry-run", "-f", str(machine.folder / "closed.json"))[1])
+    machine.api.put(closed)
     with pytest.raises(ConnectionResetError):
         by_labels.socket.recv(1)
     old.terminate()

@@ -103,9 +103,9 @@ def examples(mesh):
     yield from get(a, "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
                    "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
                    "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
-                   "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz "
+                   "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
                    f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}")
-    yield from get(b, "failed-checks own-load decisions")
+    yield from get(b, "failed-checks own-load decisions seen")
     yield a, "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"), None
     yield post("rollout-counts")
     yield post("cleared?budget=1&reset=1")
@@ -203,6 +203,7 @@ def test_each_route_responds_as_shown(mesh):
 
 # Their series need an event that this mesh does not have. They are written by the same code as others that it does have.
 WITHOUT_SERIES = {"gossamer_requests_cancelled_total", "gossamer_service_retries_denied_total", "gossamer_llm_relayed_tokens_total"}
+WITHOUT_SERIES |= {"gossamer_requests_challenged_total"}
 WITHOUT_SERIES |= {"gossamer_response_score", "gossamer_response_scores_invalid_total"}  # test_rollouts.py has them
 
 

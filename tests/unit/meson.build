@@ -149,6 +149,7 @@ unit_tests = {
     'policy_rule': [config_dep, model_dep],
     'policy_vs': [config_dep, model_dep],
     'prices': [config_dep, model_dep, proxy_dep],
+    'predict': mesh_dep,
     'probe': gossip_dep,
     'problem': base_dep,
     'authn': [cjose_dep, jansson_dep, config_dep, model_dep, proxy_dep],

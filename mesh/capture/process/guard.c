@@ -21,6 +21,8 @@
 #include <gossamer/base/file.h>
 
 #define INTERFACES_MAX 1024
+#define FILTER_BYTES_MAX 60000 /* an attribute holds less than 64 KiB */
+#define ALL_STATES ((2u << TCP_CLOSING) - 1)
 #define SSH_FILE_BYTES_MAX (1u << 20)
 
 /* ---- the host ---- */
@@ -43,6 +45,8 @@ guard_decode(struct gs_slice payload, struct guard_listener *out)
                                  .uid = m.idiag_uid,
                                  .inode = m.idiag_inode };
     memcpy(out->address.ip, &m.id.idiag_src[is_mapped ? 3 : 0], out->address.family == 4 ? 4 : 16);
+    out->peer = (struct gs_addr){ out->address.family, ntohs(m.id.idiag_dport) };
+    memcpy(out->peer.ip, &m.id.idiag_dst[is_mapped ? 3 : 0], out->peer.family == 4 ? 4 : 16);
     (void)netlink_find(payload, INET_DIAG_CGROUP_ID, &out->cgroup, sizeof(out->cgroup));
     (void)netlink_find(payload, INET_DIAG_SKV6ONLY, &only_v6, sizeof(only_v6));
     out->dual_stack = out->address.family == 6 && gs_addr_is_any(&out->address) && !only_v6;
@@ -78,6 +82,69 @@ guard_host_read(struct guard_host *h, struct gs_why *why)
         return gs_refuse(why, GS_E_IO, "cannot list the listening sockets (tcp_diag): %s",
                          strerror(error));
     return GS_E_OK;
+}
+
+struct listing {
+    guard_connection_cb each;
+    void *arg;
+};
+
+static void
+on_connection(void *arg, uint16_t type, struct gs_slice payload)
+{
+    const struct listing *to = arg;
+    struct guard_listener connection;
+
+    if (type == SOCK_DIAG_BY_FAMILY && guard_decode(payload, &connection))
+        to->each(to->arg, &connection);
+}
+
+/* A busy machine has far too many sockets to copy them all. So this writes a program by which the
+ * kernel selects those on our ports. It accepts a socket by jumping to its exact end, and rejects
+ * one by jumping 4 bytes further. Returns false if there are too many ports for one program. */
+static bool
+put_port_filter(const struct guard_ports *ports, struct gs_buf *out)
+{
+    struct inet_diag_bc_op test[3], reject = { INET_DIAG_BC_JMP, 4, 8 };
+    size_t count = 0;
+
+    for (unsigned port = 1; port <= UINT16_MAX; port++)
+        count += guard_ports_has(ports, (uint16_t)port);
+    for (unsigned port = 1; port <= UINT16_MAX; port++) {
+        if (!guard_ports_has(ports, (uint16_t)port))
+            continue;
+        test[0] = (struct inet_diag_bc_op){ INET_DIAG_BC_S_EQ, 8, sizeof(test) };
+        test[1] = (struct inet_diag_bc_op){ .no = (uint16_t)port };
+        test[2] =
+            (struct inet_diag_bc_op){ INET_DIAG_BC_JMP, 4, (uint16_t)(--count * sizeof(test) + 8) };
+        (void)gs_buf_put(out, test, sizeof(test));
+    }
+    return gs_buf_put(out, &reject, sizeof(reject)) == GS_E_OK;
+}
+
+bool
+guard_each_connection(const struct guard_ports *ports, guard_connection_cb each, void *arg)
+{
+    static const uint8_t families[] = { AF_INET, AF_INET6 };
+    /* Anyone can forge the address of a handshake that has not finished. */
+    const uint32_t states = ~(uint32_t)(1 << TCP_LISTEN | 1 << TCP_SYN_RECV | 1 << TCP_CLOSE);
+    int fd = netlink_open(NETLINK_SOCK_DIAG);
+    GS_BUF_LOCAL(filter, FILTER_BYTES_MAX);
+    bool is_listed = fd >= 0 && put_port_filter(ports, &filter);
+
+    for (size_t i = 0; is_listed && i < GS_COUNT(families); i++) {
+        struct inet_diag_req_v2 question = { families[i], IPPROTO_TCP,
+                                             .idiag_states = states & ALL_STATES };
+        struct netlink_request r GS_CLEANUP(netlink_request_fini);
+
+        netlink_request_init(&r);
+        netlink_message(&r, SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, &question, sizeof(question));
+        netlink_put(&r, INET_DIAG_REQ_BYTECODE, filter.ptr, filter.len);
+        is_listed = netlink_send(fd, &r, on_connection, &(struct listing){ each, arg }) == 0;
+    }
+    if (fd >= 0)
+        (void)close(fd);
+    return is_listed;
 }
 
 void
@@ -171,12 +238,6 @@ add_certain(const struct guard_host *h, const struct guard_listener *own,
     }
 }
 
-static void
-mark(struct guard_ports *p, uint16_t port)
-{
-    p->bits[port / 8] |= (uint8_t)(1 << port % 8);
-}
-
 /* If the instance is down, we keep guarding the addresses on which it last listened. If it has
  * never been seen listening, we guard its port on all addresses, so that it is covered from the
  * moment it starts. If another program has the port, we guard only the declared address. */
@@ -191,13 +252,13 @@ guard_find(const struct guard_host *h, const struct gs_addr *instance,
 
     if (own) {
         add_certain(h, own, &out->addresses);
-        mark(&out->observed, instance->port);
+        guard_ports_add(&out->observed, instance->port);
     } else if (is_free && guard_ports_has(&former->observed, instance->port)) {
         for (size_t i = 0; i < former->addresses.count; i++) {
             if (former->addresses.items[i].port == instance->port)
                 add(&out->addresses, &former->addresses.items[i]);
         }
-        mark(&out->observed, instance->port);
+        guard_ports_add(&out->observed, instance->port);
     } else if (is_free && !h->is_unknown) {
         add(&out->addresses, &(struct gs_addr){ .family = 4, .port = instance->port });
         add(&out->addresses, &(struct gs_addr){ .family = 6, .port = instance->port });
@@ -242,7 +303,7 @@ add_port(struct guard_ports *out, struct gs_slice text)
     if (colon != gs_slice_find(text, ':') && text.ptr[colon - 1] != ']')
         return;
     if (gs_slice_to_u64(gs_slice_from(text, (size_t)(colon + 1)), &port) && port <= UINT16_MAX)
-        mark(out, (uint16_t)port);
+        guard_ports_add(out, (uint16_t)port);
 }
 
 void
@@ -356,7 +417,7 @@ scan_sockets(const struct ssh_search *s, const char *pid)
 
             (void)snprintf(want, sizeof(want), "socket:[%u]", l->inode);
             if (l->uid == 0 && gs_slice_eq(gs_slice(link, (size_t)len), gs_slice_str(want)))
-                mark(s->found, l->address.port);
+                guard_ports_add(s->found, l->address.port);
         }
     }
     if (fds)
@@ -394,7 +455,7 @@ scan_process(void *arg, const char *pid)
                 (takes_all && l->cgroup != 0) || guard_ports_has(&named, l->address.port);
 
             if (l->uid == 0 && is_candidate && is_in_cgroup(pid, l->cgroup, &text))
-                mark(s->found, l->address.port);
+                guard_ports_add(s->found, l->address.port);
         }
     }
 }

@@ -9,12 +9,13 @@
 
 #include "mesh/capture/process/netlink.h"
 
-struct guard_listener {
+struct guard_listener { /* a socket that listens, or one of its connections */
     struct gs_addr address;
     bool dual_stack; /* on [::], it also accepts IPv4 */
     uint32_t uid;
     uint64_t cgroup;
     uint32_t inode;
+    struct gs_addr peer; /* only for a connection */
 };
 
 struct guard_host {                          /* what this machine has now; zeroed at first */
@@ -40,6 +41,12 @@ guard_ports_has(const struct guard_ports *p, uint16_t port)
     return p->bits[port / 8] >> port % 8 & 1;
 }
 
+static inline void
+guard_ports_add(struct guard_ports *p, uint16_t port)
+{
+    p->bits[port / 8] |= (uint8_t)(1 << port % 8);
+}
+
 struct guard_set { /* zeroed at first */
     struct guard_addresses addresses;
     struct guard_ports observed; /* the ports on which an instance was seen listening */
@@ -47,6 +54,11 @@ struct guard_set { /* zeroed at first */
 
 gs_err guard_host_read(struct guard_host *h, struct gs_why *why) GS_MUST_CHECK; /* needs no root */
 void guard_host_fini(struct guard_host *h);
+/* Calls each() for the TCP connections of this machine whose own port is among `ports`. That
+ * includes those that the kernel still remembers after their end. Returns false if they could not
+ * be listed. Needs no root. */
+typedef void (*guard_connection_cb)(void *arg, const struct guard_listener *connection);
+bool guard_each_connection(const struct guard_ports *ports, guard_connection_cb each, void *arg);
 /* Decodes a reply of sock_diag(7). False: it is malformed. Pure. */
 bool guard_decode(struct gs_slice payload, struct guard_listener *out);
 

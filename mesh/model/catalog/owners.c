@@ -257,6 +257,12 @@ model_own_zone(const struct model *m)
     return m->catalog.self->zone;
 }
 
+const char *
+model_own_site(const struct model *m)
+{
+    return m->catalog.self->place.site;
+}
+
 bool
 model_set_own_zone(struct model *m, struct gs_slice zone)
 {

@@ -18,6 +18,7 @@ model_compile_lib = static_library('model_compile', files(
     'model.c',
     'outside.c',
     'resolve.c',
+    'trial.c',
     'rules.c',
     'served.c',
     'unlisted.c',

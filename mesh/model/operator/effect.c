@@ -10,6 +10,7 @@
 #include "mesh/model/compile/build.h"
 #include "mesh/model/operator/analyze.h"
 #include "mesh/model/operator/rollout.h"
+#include "mesh/model/records/security.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/model/records/host.h"
 
@@ -442,4 +443,10 @@ effect_only_calls(const struct model *m, uint32_t service)
 
     return !s || !GS_ANY(i, s->offers.count,
                          s->offers.items[i]->count > 0 || s->offers.items[i]->owner->outside);
+}
+
+bool
+effect_is_dry_run(const struct model_object *o)
+{
+    return o->object && security_is_dry_run(o->object);
 }

@@ -23,3 +23,5 @@ const char *effect_why_undefined(const struct model *m, enum policy_kind kind, s
 /* Is the service with this id configured without any instance? Such a service only gives a name to
  * a workload that calls others. */
 bool effect_only_calls(const struct model *m, uint32_t service);
+/* Does the object's newest version only count what it would do, by the annotation for dry runs? */
+bool effect_is_dry_run(const struct model_object *o);

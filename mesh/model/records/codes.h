@@ -49,6 +49,11 @@
 #define CODE_POLICY_TWICE "GS0230"     /* several Maintenances have the same target */
 #define CODE_POLICY_IDLE "GS0231"      /* a Maintenance without any effect */
 #define CODE_POLICY_TOKENS "GS0238"    /* tokens are verified but not required, or the reverse */
+#define CODE_POLICY_DENIES "GS0240"    /* the change denies calls that were seen */
+#define CODE_POLICY_UNTESTED "GS0241"  /* the preview cannot tell what happens to some calls */
+#define CODE_POLICY_ADMITS "GS0242"    /* the change allows calls that were refused */
+#define CODE_POLICY_DIRECT "GS0243"    /* a host is connected to an instance past the mesh */
+#define CODE_POLICY_OWNED "GS0244"     /* only a dry run is possible, because of Kubernetes */
 #define CODE_POLICY_RETURNS "GS0245"   /* a change undoes a promotion or a split */
 
 /* Notes */

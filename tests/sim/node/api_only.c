@@ -1,5 +1,5 @@
-/* api_only.c - budgets and rollouts with kubernetes.api_policy_only. kubernetes.c has the other
- * kinds of policy, and tokens.c the keys of issuers. */
+/* api_only.c - budgets, rollouts and previews with kubernetes.api_policy_only. kubernetes.c has the
+ * other kinds of policy, and tokens.c the keys of issuers. */
 #include <gossamer/spending.h>
 
 #include "mesh/budgets/budgets.h"
@@ -9,6 +9,7 @@
 
 #define RULES KUBE_POLICY /* DestinationRules */
 #define ROUTES (KUBE_POLICY + 1)
+#define POLICIES (KUBE_POLICY + 3) /* AuthorizationPolicies */
 #define RATE_LIMITS (KUBE_POLICY + 7)
 #define TRUSTED ", trusted_namespaces: [shop]"
 #define ONLY_API TRUSTED ", api_policy_only: true"
@@ -196,6 +197,45 @@ a_rollout_changes_weights(struct mesh *m)
     apiserver_fini();
 }
 
+static unsigned
+post_policy(struct mesh *m, uint32_t node, const char *path)
+{
+    struct apply a = { NULL };
+
+    operator_post(
+        &a, &m->nodes[node], path,
+        "{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, metadata: { name: "
+        "tools, namespace: shop }, spec: {} }");
+    cluster_until(m, a.over);
+    return a.status;
+}
+
+/* Only kubectl may change the policy, but its users need a preview, too. Node 0 refuses all
+ * changes, and node 1 those of objects that Kubernetes has. */
+static void
+a_dry_run_previews_for_kubectl(struct mesh *m)
+{
+    apiserver_init(m);
+    apiserver_put(POLICIES, "tools", "", "\"spec\":{\"rules\":[{}]}");
+    m->more_services = "root_namespace: shop\n";
+    cluster_start(m, TRUSTED);
+    cluster_configure(m, ONLY_API);
+    whole_restart(&m->nodes[0]);
+    cluster_run(m, 5 * SECOND);
+    cluster_converge_within(m, 20 * SECOND);
+    expect(m, call(m, 0) == 200);
+    for (uint32_t i = 0; i < 2; i++) {
+        expect(m, post_policy(m, i, "/api/v1/apply?dry_run=true") == 200);
+        expect(m, strstr(operator_response(), "only kubectl can really change") &&
+                      strstr(operator_response(), "would have denied 1 call"));
+        expect(m, post_policy(m, i, "/api/v1/delete?dry_run=true") == 200);
+        expect(m, strstr(operator_response(), "\"preview\":{\"result\":\"allowed\""));
+        expect(m, post_policy(m, i, "/api/v1/apply") == 409);
+    }
+    expect(m, call(m, 0) == 200);
+    apiserver_fini();
+}
+
 #define ON(count)                                                                                  \
     .where = ONLY_EVERYWHERE, .seeds = 1, .setup = { WHOLE, .nodes = count, .instances = 2 }
 
@@ -205,5 +245,6 @@ const struct scenario_of_path api_only_scenarios[] = {
     { "api_only.other_clocks_start_no_window", other_clocks_start_no_window, ON(3) },
     { "api_only.a_wrong_clock_loses_no_usage", a_wrong_clock_loses_no_usage, ON(3) },
     { "api_only.a_rollout_changes_weights", a_rollout_changes_weights, ON(2) },
+    { "api_only.a_dry_run_previews_for_kubectl", a_dry_run_previews_for_kubectl, ON(2) },
     { NULL },
 };

@@ -39,6 +39,7 @@ node_lib = static_library('node',
         'pace.c',
         'partitions.c',
         'pauses.c',
+        'previews.c',
         'process.c',
         'providers.c',
         'regressions.c',
@@ -66,7 +67,8 @@ node_dep = declare_dependency(
     link_args: [
         '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
-        '-Wl,--wrap=api_decisions,--wrap=api_requests,--wrap=api_traffic',
+        '-Wl,--wrap=api_decisions,--wrap=api_requests,--wrap=api_seen,--wrap=api_traffic',
+        '-Wl,--wrap=direct_each', # previews.c
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
         '-Wl,--wrap=proxy_new,--wrap=proxy_start,--wrap=pthread_join', # process.c
         '-Wl,--wrap=mux_bid,--wrap=hold_report', # bids.c

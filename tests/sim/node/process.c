@@ -555,6 +555,7 @@ MAY_LIE(api_confirm)
 MAY_LIE(api_decisions)
 MAY_LIE(api_requests)
 MAY_LIE(api_rollout_counts)
+MAY_LIE(api_seen)
 MAY_LIE(api_traffic)
 
 static void

@@ -1,0 +1,77 @@
+/* command.c - `gossamer authz suggest` prints the least policy that allows the calls that were
+ * seen. The node writes it (suggest.c). */
+#include <unistd.h>
+
+#include "mesh/cli/command.h"
+#include "mesh/cli/list.h"
+
+#define COMMENT_WIDTH 96
+
+static const char *only_ns;
+static struct list_period period;
+
+static const struct cli_option options[] = {
+    { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "only the services of this namespace" },
+    { 0, "since", CLI_TEXT, &period.since, "TIME",
+      "only the calls from this time on, such as 2h (default: a day)" },
+};
+
+/* Prints the notes as comments of YAML, so they are wrapped whatever the output is. */
+static void
+print_notes(const struct tree *notes, FILE *to)
+{
+    GS_VEC_EACH_POINTER(const struct tree, note, notes) {
+        for (struct gs_slice rest = note->text; rest.len > 0;) {
+            struct gs_slice line = gs_slice_head(rest, GS_MIN(rest.len, COMMENT_WIDTH));
+
+            if (line.len < rest.len && gs_slice_rfind(line, ' ') > 0)
+                line.len = (size_t)gs_slice_rfind(line, ' ');
+            /* A note may quote another node, whose line ends must not end the comment. */
+            line = gs_slice_before(line, '\n');
+            (void)fprintf(to, "# %s%.*s\n", rest.ptr == note->text.ptr ? "" : "  ",
+                          GS_SLICE_FMT(line));
+            rest = gs_slice_from(rest, line.len);
+            if (rest.len > 0 && (rest.ptr[0] == ' ' || rest.ptr[0] == '\n'))
+                rest = gs_slice_from(rest, 1);
+        }
+    }
+}
+
+static int
+suggest(struct invocation *in)
+{
+    struct ask *a = &in->ask;
+    const char *service = in->operands[0];
+    int code = service ? ask_service_name(a, &service, &only_ns) : CLI_GO_ON;
+
+    if (code == CLI_GO_ON)
+        code = list_get(a, list_period_path(a, "/api/v1/authz/suggest", &period), service, only_ns);
+    /* The policy is YAML already, and `apply` could not read the whole response. */
+    if (code != CLI_GO_ON || (a->format != CLI_YAML && ask_print_json(a)))
+        return code;
+    if (tree_number(a->root, "objects") == 0) {
+        print_notes(tree_list(a->root, "notes"), stderr);
+        return cli_fail(CLI_REFUSED, "gossamer services", "there is no %s to suggest a policy for",
+                        service ? "such service" : "service");
+    }
+    print_notes(tree_list(a->root, "notes"), stdout);
+    (void)fputs(tree_text_or(a->root, "suggestion", ""), stdout);
+    /* In a pipe to `apply`, nobody would read the comments. */
+    if (!isatty(STDOUT_FILENO))
+        print_notes(tree_list(a->root, "notes"), stderr);
+    return CLI_GOOD;
+}
+
+const struct command cmd_suggest = {
+    .name = "authz suggest",
+    .summary = "print the least policy that allows the calls that were seen",
+    .help = "Print one AuthorizationPolicy for each service, which allows only the calls of the\n"
+            "last day and those that are open: by caller, port, HTTP method and MCP tool. The\n"
+            "policies are dry runs, so applying them denies nothing. Comments name the period,\n"
+            "and the callers that could not be identified.\n\n"
+            "Calls that were refused are not allowed, and neither is anything that a present\n"
+            "ALLOW policy keeps closed.",
+    .operands = { "[SERVICE]", 0, 1 },
+    CLI_OPTIONS(options),
+    .run = suggest,
+};

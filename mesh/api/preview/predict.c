@@ -1,0 +1,450 @@
+/* predict.c - predicts what a policy does with calls that were seen. Start reading at
+ * predict_change().
+ *
+ * Suppose that a service has a rule about paths, and an operator turns on STRICT. No call is then
+ * certainly allowed, because the history has no paths. But a warning about each of them would be of
+ * no use, since the change cannot affect them. So an uncertain call is reported only if a rule that
+ * the change adds or removes may match it. */
+#include "mesh/api/preview/predict.h"
+
+#include <gossamer/authn.h>
+#include <gossamer/base/pulse.h>
+#include <gossamer/cluster.h>
+#include <gossamer/head.h>
+#include <gossamer/mcp_call.h>
+#include <gossamer/stats.h>
+
+#include "mesh/model/records/endpoints.h"
+
+/* The guards of one endpoint. The last three are made from the rules of the first two. */
+struct place {
+    bool is_known; /* its labels are, so its guards could be built */
+    bool is_pod;   /* it stands for the ports of a pod that no Service has */
+    bool is_affected, has_other_tokens;
+    struct authz_guard before, after;
+    struct authz_guard admitting; /* the ALLOW rules of `before` */
+    struct authz_guard admitting_after;
+    struct authz_guard new_denials, lost_permissions;
+};
+
+void
+predict_init(struct predictor *p, const struct model *m, const struct model_trial *t,
+             struct gs_slice domain)
+{
+    *p = (struct predictor){ .model = m, .trial = t, .domain = domain };
+    gs_arena_init(&p->arena, NULL, 0, 16384);
+}
+
+void
+predict_fini(struct predictor *p)
+{
+    gs_map_fini(&p->places);
+    gs_arena_fini(&p->arena);
+}
+
+/* ---- how two guards differ ---- */
+
+static uint64_t
+hash_clauses(const struct authz_clause *clauses, uint32_t count, uint64_t hash)
+{
+    GS_EACH(const struct authz_clause, clause, clauses, count) {
+        GS_EACH(const struct authz_condition, c, clause->conditions, clause->count) {
+            hash = gs_hash(c->header.ptr, c->header.len, hash + 2 * c->key + c->negated);
+            GS_EACH(const struct authz_value, v, c->values, c->count) {
+                const uint32_t form[] = { v->form, v->own_domain, v->addr.family, v->addr.port,
+                                          v->bits };
+
+                hash = gs_hash(form, sizeof(form), gs_hash(v->text.ptr, v->text.len, hash));
+                hash = gs_hash(v->addr.ip, sizeof(v->addr.ip), hash);
+            }
+        }
+        hash = gs_hash("clause", 6, hash);
+    }
+    return gs_hash(&count, sizeof(count), hash);
+}
+
+/* Identifies a rule by what it matches, whichever policy has it. */
+static uint64_t
+hash_rule(const struct authz_policy *p, const struct authz_rule *u)
+{
+    return hash_clauses(
+        &u->when, 1,
+        hash_clauses(u->to, u->to_count, hash_clauses(u->from, u->from_count, p->port)));
+}
+
+static bool
+is_enforced(const struct authz_policy *p, enum authz_action action)
+{
+    return p->action == action && !p->dry_run;
+}
+
+/* Returns a guard with only those enforced rules of g that have this action, and that `except`
+ * lacks. Without `except`, policies that have no rules stay, because they deny all calls. */
+static struct authz_guard
+select_rules(const struct authz_guard *g, enum authz_action action,
+             const struct authz_guard *except, struct gs_arena *a)
+{
+    const struct authz_policy **policies =
+        gs_arena_alloc(a, (g->policy_count + 1) * sizeof(void *));
+    struct authz_guard out = { .instance = g->instance,
+                               .policies = policies,
+                               .reads_path = g->reads_path,
+                               .jwt_rule_count = g->jwt_rule_count };
+    GS_MAP_LOCAL(known, 0);
+
+    for (uint32_t i = 0; except && i < except->policy_count; i++) {
+        const struct authz_policy *p = except->policies[i];
+
+        for (uint32_t k = 0; is_enforced(p, action) && k < p->rule_count; k++) {
+            uint64_t *hash = gs_arena_alloc(a, sizeof(*hash));
+
+            *hash = hash_rule(p, &p->rules[k]);
+            (void)gs_map_put(&known, gs_slice(hash, sizeof(*hash)), hash);
+        }
+    }
+    GS_EACH_AT(const struct authz_policy, p, g->policies[p_at], g->policy_count)
+    {
+        struct authz_policy *part;
+        struct authz_rule *rules;
+
+        if (!is_enforced(p, action))
+            continue;
+        part = memcpy(gs_arena_alloc(a, sizeof(*part)), p, sizeof(*part));
+        part->rules = rules = gs_arena_alloc(a, (p->rule_count + 1) * sizeof(*rules));
+        part->rule_count = 0;
+        GS_EACH(const struct authz_rule, u, p->rules, p->rule_count) {
+            if (!except ||
+                !gs_map_find(&known, gs_slice(&(uint64_t){ hash_rule(p, u) }, sizeof(uint64_t))))
+                rules[part->rule_count++] = *u;
+        }
+        if (!except || part->rule_count > 0)
+            policies[out.policy_count++] = part;
+    }
+    return out;
+}
+
+static bool
+has_other_tokens(const struct predictor *p, const struct place *at)
+{
+    if (at->before.jwt_rule_count != at->after.jwt_rule_count)
+        return true;
+    for (uint32_t i = 0; i < at->after.jwt_rule_count; i++) {
+        struct gs_slice name = gs_slice_str(at->after.jwt_rules[i]->name.policy), ns;
+
+        (void)gs_slice_cut(&name, '/', &ns);
+        if (at->before.jwt_rules[i]->name.id != at->after.jwt_rules[i]->name.id ||
+            model_trial_writes(p->trial, POLICY_REQUEST_AUTHENTICATION, ns, name))
+            return true;
+    }
+    return false;
+}
+
+static void
+compare_guards(struct predictor *p, struct place *at)
+{
+    at->admitting_after = select_rules(&at->after, AUTHZ_ALLOW, NULL, &p->arena);
+    at->new_denials = select_rules(&at->after, AUTHZ_DENY, &at->before, &p->arena);
+    at->lost_permissions = select_rules(&at->before, AUTHZ_ALLOW, &at->after, &p->arena);
+    at->has_other_tokens = has_other_tokens(p, at);
+    at->is_affected =
+        at->has_other_tokens || !at->before.strict != !at->after.strict ||
+        !at->admitting.policy_count != !at->admitting_after.policy_count ||
+        at->new_denials.policy_count + at->lost_permissions.policy_count > 0 ||
+        select_rules(&at->before, AUTHZ_DENY, &at->after, &p->arena).policy_count > 0 ||
+        select_rules(&at->after, AUTHZ_ALLOW, &at->before, &p->arena).policy_count > 0;
+}
+
+/* ---- endpoints ---- */
+
+static void
+read_labels(struct gs_slice rest, struct endpoint *e, struct gs_arena *a)
+{
+    struct label *labels = gs_arena_alloc(a, (rest.len / 2 + 1) * sizeof(*labels));
+    struct label l;
+
+    e->labels = labels;
+    while (gs_slice_cut(&rest, ',', &l.value)) {
+        if (gs_slice_cut(&l.value, '=', &l.name) && l.value.ptr)
+            labels[e->label_count++] = l;
+    }
+}
+
+/* The instance may be gone by now, so this builds its guards from what the record has. */
+static void
+build_place(struct predictor *p, const struct seen_call *c, struct place *at)
+{
+    static const struct origin origins[] = { { .is_target = false }, { .is_target = true } };
+    struct endpoint e = { .service = c->texts[SEEN_SERVICE], .site = model_own_site(p->model) };
+    struct service s = { .id = NO_ID };
+    const struct authz_guard *before, *after;
+    struct endpoints_key key;
+    uint64_t port;
+    GS_ARENA_LOCAL(arena, 4096);
+
+    gs_pulse_beat();
+    if (endpoints_key_parse(e.service, &key, NULL) != GS_E_OK ||
+        !gs_slice_to_u64(c->texts[SEEN_PORT], &port) || seen_is(c, SEEN_LABELS, STAT_OTHER))
+        return;
+    s.ns = key.ns;
+    s.name = key.name;
+    s.port = key.port;
+    e.addr.port = (uint16_t)port;
+    e.local = seen_is(c, SEEN_PLACE, SEEN_AT_INSTANCE);
+    e.origin = e.local ? NULL : &origins[seen_is(c, SEEN_PLACE, SEEN_AT_TARGET)];
+    read_labels(c->texts[SEEN_LABELS], &e, &arena);
+    at->is_known = true;
+    at->is_pod = cluster_is_pod_service(s.name, s.port);
+    if ((before = model_guard(p->model, &s, &e, &p->arena)))
+        at->before = *before;
+    at->admitting = select_rules(&at->before, AUTHZ_ALLOW, NULL, &p->arena);
+    if (!p->trial)
+        return;
+    if ((after = model_trial_guard(p->trial, &s, &e, &p->arena)))
+        at->after = *after;
+    compare_guards(p, at);
+}
+
+static const struct place *
+place_of(struct predictor *p, const struct seen_call *c)
+{
+    const struct gs_slice *t = c->texts;
+    struct place *at;
+    GS_BUF_LOCAL(key, SEEN_KEY_BYTES_MAX);
+
+    seen_put_key(
+        &(struct seen_call){ { t[SEEN_SERVICE], t[SEEN_PLACE], t[SEEN_PORT], t[SEEN_LABELS] } },
+        &key);
+    if ((at = gs_map_find(&p->places, gs_buf_slice(&key))))
+        return at;
+    at = gs_arena_zalloc(&p->arena, sizeof(*at));
+    (void)gs_map_put(&p->places, gs_arena_copy(&p->arena, gs_buf_slice(&key)), at);
+    build_place(p, c, at);
+    return at;
+}
+
+/* ---- one decision ---- */
+
+struct doubt {
+    struct authz_doubt base;
+    const struct seen_call *call;
+    bool has_tokens;      /* a RequestAuthentication applies; otherwise no call has a user */
+    const char **lacking; /* gets the fact that a rule has asked for last */
+};
+
+/* A nameless call has none of the three methods that have a name. That settles a condition that
+ * lists only those. */
+static bool
+lacks_mcp(const struct seen_call *c, const struct authz_condition *on, enum mcp_key key)
+{
+    if (seen_is(c, SEEN_BODY, SEEN_MCP_EMPTY) || seen_is(c, SEEN_BODY, SEEN_MCP_UNREADABLE))
+        return false;
+    if (seen_is(c, SEEN_BODY, SEEN_MCP_NAMELESS))
+        return key == MCP_METHOD && !GS_ALL(i, on->count,
+                                            on->values[i].form == AUTHZ_EXACT &&
+                                                gs_slice_among(on->values[i].text, SEEN_MCP_NAMED));
+    return key == MCP_METHOD ? !gs_slice_among(c->texts[SEEN_BODY], SEEN_MCP_NAMED)
+                             : c->texts[SEEN_TOOL].len == 0;
+}
+
+/* Returns what the record lacks to decide the condition, in words that follow "the history has no",
+ * or NULL if it lacks nothing. */
+static const char *
+find_lacking(const struct doubt *d, const struct authz_condition *on)
+{
+    const struct seen_call *c = d->call;
+    bool is_verified = seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED);
+    bool is_merged = seen_is(c, SEEN_CALLER, STAT_OTHER);
+    enum mcp_key key = on->key == AUTHZ_HEADER ? mcp_key_of(on->header) : MCP_KEYS;
+
+    switch (on->key) {
+    case AUTHZ_PRINCIPAL:
+    case AUTHZ_NAMESPACE:
+    case AUTHZ_ACCOUNT:
+    case AUTHZ_DOMAIN:
+        return is_verified && is_merged ? "principals for them" : NULL;
+    case AUTHZ_SOURCE_IP:
+        return is_verified || is_merged ? "addresses for such callers" : NULL;
+    case AUTHZ_INSTANCE_IP:
+        return "addresses of instances";
+    case AUTHZ_PORT:
+        return NULL;
+    case AUTHZ_HOST:
+        return "hosts";
+    case AUTHZ_METHOD:
+        return seen_is(c, SEEN_METHOD, STAT_OTHER) ? "unusual methods" : NULL;
+    case AUTHZ_PATH:
+        return "paths";
+    case AUTHZ_HEADER:
+        if (key == MCP_KEYS || key == MCP_MODEL)
+            return key == MCP_MODEL ? "models" : "headers";
+        return lacks_mcp(c, on, key) ? "MCP method or name for them" : NULL;
+    case AUTHZ_USER:
+    case AUTHZ_CLAIM:
+        return d->has_tokens ? "tokens" : NULL;
+    }
+    GS_UNREACHABLE("authz key");
+}
+
+static bool
+lacks(const struct authz_doubt *base, const struct authz_condition *on)
+{
+    const struct doubt *d = (const struct doubt *)base;
+    const char *fact = find_lacking(d, on);
+
+    *d->lacking = fact ?: *d->lacking;
+    return fact != NULL;
+}
+
+static struct authz_source
+source_of(const struct seen_call *c)
+{
+    struct authz_source from = { .is_on_node = seen_is(c, SEEN_SOURCE, SEEN_FROM_LOCAL) };
+
+    from.unidentified = from.is_on_node || seen_is(c, SEEN_SOURCE, SEEN_FROM_UNIDENTIFIED);
+    if (seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED))
+        from.principal = c->texts[SEEN_CALLER];
+    else if (!gs_addr_parse_ip(&from.addr, c->texts[SEEN_CALLER]))
+        from.addr = (struct gs_addr){ 0 };
+    return from;
+}
+
+static struct mcp_call
+mcp_of(const struct seen_call *c)
+{
+    struct mcp_call call = { .unreadable = seen_is(c, SEEN_BODY, SEEN_MCP_UNREADABLE) ? "" : NULL };
+
+    if (gs_slice_among(c->texts[SEEN_BODY], SEEN_MCP_NAMED))
+        call.values[MCP_METHOD] = c->texts[SEEN_BODY];
+    if (c->texts[SEEN_TOOL].len > 0)
+        call.values[MCP_NAME] = c->texts[SEEN_TOOL];
+    return call;
+}
+
+struct outcome {
+    enum { NEVER, MAYBE, ALWAYS } allowed;
+    struct authz_verdict verdict; /* at best */
+    const char *lacking;
+};
+
+static struct outcome
+decide(const struct predictor *p, const struct authz_guard *g, const struct seen_call *c)
+{
+    const struct mcp_call call = mcp_of(c);
+    const struct head h = { .method = c->texts[SEEN_METHOD],
+                            .path = GS_SLICE("/"),
+                            .is_connect = seen_is(c, SEEN_METHOD, SEEN_TCP),
+                            .mcp = &call };
+    struct outcome out = { NEVER };
+    struct doubt d = { { lacks, .is_against = false }, c, g->jwt_rule_count > 0, &out.lacking };
+    struct authz_source from = source_of(c);
+
+    from.doubt = &d.base;
+    out.verdict = authz_decide(g, &from, p->domain, &h).enforced;
+    if (out.verdict.result != AUTHZ_ALLOWED)
+        return out;
+    d.base.is_against = true;
+    out.allowed =
+        authz_decide(g, &from, p->domain, &h).enforced.result == AUTHZ_ALLOWED ? ALWAYS : MAYBE;
+    return out;
+}
+
+/* ---- predictions ---- */
+
+/* Returns what the history lacks to rule out that the change denies a call that is allowed now, or
+ * NULL if that is ruled out. The call must not be certainly denied after the change. */
+static const char *
+find_risk(const struct predictor *p, const struct place *at, const struct seen_call *c,
+          const struct outcome *after)
+{
+    struct outcome o = decide(p, &at->new_denials, c);
+
+    if (at->has_other_tokens && (at->after.jwt_rule_count > 0 || after->allowed == MAYBE))
+        return at->after.jwt_rule_count > 0 ? "tokens" : after->lacking;
+    if (o.allowed != ALWAYS)
+        return o.lacking;
+    o = decide(p, &at->admitting_after, c);
+    if (o.allowed == ALWAYS)
+        return NULL;
+    if (at->admitting.policy_count == 0)
+        return o.lacking;
+    return at->lost_permissions.policy_count > 0 &&
+                   decide(p, &at->lost_permissions, c).allowed != NEVER
+               ? o.lacking
+               : NULL;
+}
+
+static struct prediction
+denial(struct predictor *p, const struct place *at, struct authz_verdict v)
+{
+    return (struct prediction){ PREDICT_DENIED,
+                                .why = v.by == &at->after.fallback
+                                           ? "no ALLOW rule matches"
+                                           : gs_arena_printf(&p->arena, "%s %s %s", v.by->kind,
+                                                             v.by->policy, v.by->rule) };
+}
+
+/* No proxy sees a direct client, so only STRICT can affect it, through the capture process. */
+static struct prediction
+predict_direct(struct predictor *p, const struct place *at, const struct seen_call *c)
+{
+    if (at->before.strict || !at->after.strict)
+        return (struct prediction){ PREDICT_UNAFFECTED };
+    if (!seen_is(c, SEEN_SOURCE, SEEN_FROM_DIRECT_WITH_CAPTURE))
+        return (struct prediction){ PREDICT_BYPASSES };
+    return denial(p, at, (struct authz_verdict){ AUTHZ_PLAINTEXT_REFUSED, at->after.strict });
+}
+
+/* At a pod's port without a Service, the node looks for HTTP only once a policy applies. So what it
+ * has recorded as a connection may then turn out to be requests. */
+static bool
+may_turn_into_http(const struct predictor *p, const struct place *at, const struct seen_call *c,
+                   const struct outcome *after)
+{
+    struct seen_call request = *c;
+
+    request.texts[SEEN_METHOD] = GS_SLICE(STAT_OTHER);
+    request.texts[SEEN_BODY] = GS_SLICE(SEEN_MCP_UNREAD);
+    return at->is_pod && at->before.policy_count == 0 && seen_is(c, SEEN_METHOD, SEEN_TCP) &&
+           decide(p, &at->after, &request).allowed != after->allowed;
+}
+
+struct prediction
+predict_change(struct predictor *p, const struct seen_call *c)
+{
+    const struct place *at = place_of(p, c);
+    struct outcome before, after;
+    const char *lacking;
+
+    if (!at->is_known)
+        return (struct prediction){ PREDICT_UNKNOWN, .why = "labels for that instance" };
+    if (!at->is_affected)
+        return (struct prediction){ PREDICT_UNAFFECTED };
+    if (seen_is_direct(c))
+        return predict_direct(p, at, c);
+    before = decide(p, &at->before, c);
+    after = decide(p, &at->after, c);
+    if (may_turn_into_http(p, at, c, &after))
+        return (struct prediction){ PREDICT_UNKNOWN, .why = "requests of such connections" };
+    if (after.allowed == NEVER)
+        return before.allowed == NEVER ? (struct prediction){ PREDICT_STILL_DENIED }
+                                       : denial(p, at, after.verdict);
+    if (after.allowed == ALWAYS && at->after.jwt_rule_count == 0)
+        return (struct prediction){ PREDICT_ALLOWED,
+                                    before.allowed != ALWAYS || at->before.jwt_rule_count > 0 };
+    lacking = before.allowed == NEVER ? NULL : find_risk(p, at, c, &after);
+    return (struct prediction){ lacking ? PREDICT_UNKNOWN : PREDICT_UNCHANGED, .why = lacking };
+}
+
+bool
+predict_is_denied(struct predictor *p, const struct seen_call *c)
+{
+    return decide(p, &place_of(p, c)->before, c).allowed == NEVER;
+}
+
+bool
+predict_is_admitted(struct predictor *p, const struct seen_call *c)
+{
+    const struct place *at = place_of(p, c);
+
+    return at->is_known && decide(p, &at->admitting, c).allowed == ALWAYS;
+}

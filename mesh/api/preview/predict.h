@@ -1,0 +1,50 @@
+/* predict.h - decides about calls from the history, with the proxy's own authz_decide(). A record
+ * lacks some facts, such as the path. So it is decided twice, with those facts in its favor and
+ * against it, and the result is certain only if both agree. */
+#pragma once
+
+#include <gossamer/base/map.h>
+#include <gossamer/model.h>
+#include <gossamer/seen.h>
+
+/* Compiles the guards for the endpoints that calls went to, each only once. It borrows the model
+ * and the trial, so it must not outlive the turn of the loop. */
+struct predictor {
+    const struct model *model;
+    const struct model_trial *trial; /* NULL: there is no change */
+    struct gs_slice domain;          /* the mesh's trust domain */
+    struct gs_map places;
+    struct gs_arena arena;
+};
+
+void predict_init(struct predictor *p, const struct model *m, const struct model_trial *t,
+                  struct gs_slice domain);
+void predict_fini(struct predictor *p);
+
+/* The worst result comes first. */
+enum predict_result {
+    PREDICT_DENIED,   /* the call was allowed, and would be denied */
+    PREDICT_UNKNOWN,  /* that depends on something that the history lacks */
+    PREDICT_BYPASSES, /* STRICT should keep a direct client out, but cannot */
+    PREDICT_ALLOWED,
+    /* The change denies no such call that is allowed now. But other rules, such as one about paths,
+     * may deny some. */
+    PREDICT_UNCHANGED,
+    PREDICT_STILL_DENIED, /* before and after the change */
+    PREDICT_UNAFFECTED,   /* the change does not apply to the call's endpoint */
+};
+
+struct prediction {
+    enum predict_result result;
+    bool was_denied; /* with PREDICT_ALLOWED: the present policy denies the call, or may do so */
+    /* With PREDICT_DENIED, the rule, as in "no ALLOW rule matches". With PREDICT_UNKNOWN, what is
+     * lacking, as in "paths". It lives as long as the predictor. */
+    const char *why;
+};
+
+struct prediction predict_change(struct predictor *p, const struct seen_call *c);
+/* Does the present policy certainly deny such a call? */
+bool predict_is_denied(struct predictor *p, const struct seen_call *c);
+/* Do the present ALLOW policies certainly admit every such call, or are there none? If not, a new
+ * rule for such calls would allow more than they do. */
+bool predict_is_admitted(struct predictor *p, const struct seen_call *c);

@@ -1,0 +1,534 @@
+/* suggest.c - writes the least policy that allows the calls that were seen: one AuthorizationPolicy
+ * for each service, as a dry run. Start reading at suggest().
+ *
+ *     GET /api/v1/authz/suggest[?service=&namespace=&since=]
+ *         {"suggestion": YAML, "notes": [TEXT], "objects": N, "since", "missing"}
+ *
+ * Each kind of call becomes a *permit*, such as "agent may call the tool search". The permits of
+ * one caller and one shape become a rule, and callers with the same rule share it. */
+#include <inttypes.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/label.h>
+#include <gossamer/cluster.h>
+#include <gossamer/limits/access.h>
+#include <gossamer/limits/api.h>
+#include <gossamer/stats.h>
+
+#include "mesh/api/check/check_lines.h"
+#include "mesh/api/params.h"
+#include "mesh/api/preview/predict.h"
+#include "mesh/api/preview/seen_calls.h"
+#include "mesh/history/history.h"
+#include "mesh/model/operator/effect.h"
+#include "mesh/model/records/endpoints.h"
+#include "mesh/node/node.h"
+
+#define YAML_BYTES_MAX (16u << 20)
+#define NOTES_MAX 100
+#define NAME_BYTES_MAX 240 /* leaves room for a number in the 253 bytes of an object's name */
+#define COMPILED_BYTES_MAX (64u << 20) /* of the guards that are built for one service */
+
+enum shape {                /* of a rule */
+             SHAPE_ALL,     /* connections and all requests */
+             SHAPE_METHODS, /* the value is an HTTP method */
+             SHAPE_SESSION, /* the same, but only for messages of MCP that name nothing */
+             SHAPE_NAMED,   /* the value is an MCP method whose names are not recorded */
+             SHAPE_TOOLS,   /* the value is a tool */
+};
+
+struct permit {
+    uint16_t port;
+    bool is_address; /* `caller` is one, and not a principal */
+    struct gs_slice caller;
+    enum shape shape;
+    struct gs_slice value;
+};
+
+struct rule {             /* for one caller */
+    struct gs_slice text; /* the YAML of `to` and `when` */
+    bool is_address;
+    struct gs_slice caller;
+};
+
+struct callee { /* a service with all its ports */
+    struct gs_slice ns, name;
+    bool has_tools; /* somebody has called a tool, a prompt or a resource of MCP there */
+    GS_VEC(const struct seen_call *) calls;
+};
+
+struct suggestion {
+    struct node *node;
+    struct admin_call *call;
+    struct seen_calls *seen;
+    struct predictor predictor;
+    GS_VEC(struct callee) callees; /* sorted */
+    GS_VEC(struct permit) permits; /* of the current service */
+    GS_VEC(const char *) notes;
+    struct gs_map noted;
+    size_t objects;
+    struct gs_buf yaml;
+    struct gs_arena arena;
+};
+
+static void GS_PRINTF(2, 3)
+note(struct suggestion *s, const char *fmt, ...)
+{
+    char text[1024];
+    struct gs_slice copy;
+
+    GS_FORMAT_ARGS(text, sizeof(text), fmt);
+    if (gs_map_find(&s->noted, gs_slice_str(text)))
+        return;
+    copy = gs_arena_copy(&s->arena, gs_slice_str(text));
+    (void)gs_map_put(&s->noted, copy, s);
+    if (s->notes.count < NOTES_MAX)
+        *GS_VEC_PUSH(&s->notes) = copy.ptr;
+}
+
+static void
+note_call(struct suggestion *s, const char *before, const struct seen_call *c, const char *after)
+{
+    GS_ARENA_LOCAL(a, 512);
+
+    note(s, "%s %s to %.*s%s.", before, seen_calls_caller(s->seen, c, &a),
+         GS_SLICE_FMT(c->texts[SEEN_SERVICE]), after);
+}
+
+/* ---- permits ---- */
+
+/* Does a policy read this name as itself? With a "*", it would be a pattern. */
+static bool
+is_literal(struct gs_slice name)
+{
+    return name.len > 0 && stat_is_label(name) && gs_slice_find(name, '*') < 0;
+}
+
+/* ALLOW policies add up, so a new rule could open what the present ones keep closed, such as other
+ * paths. So this adds the permit only if those policies admit every call that it stands for. */
+static bool
+add_permit(struct suggestion *s, const struct seen_call *c, enum shape shape, struct gs_slice value)
+{
+    bool is_address = !seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED);
+    struct seen_call widest = *c;
+    struct endpoints_key service;
+
+    if (shape == SHAPE_ALL || shape == SHAPE_METHODS)
+        widest.texts[SEEN_BODY] = GS_SLICE(SEEN_MCP_UNREAD);
+    if (shape == SHAPE_SESSION) {
+        widest.texts[SEEN_METHOD] = value;
+        widest.texts[SEEN_BODY] = GS_SLICE(SEEN_MCP_NAMELESS);
+    }
+    if (!predict_is_admitted(&s->predictor, &widest) ||
+        endpoints_key_parse(c->texts[SEEN_SERVICE], &service, NULL) != GS_E_OK)
+        return false;
+    *GS_VEC_PUSH(&s->permits) =
+        (struct permit){ service.port, is_address,
+                         is_address ? c->texts[SEEN_CALLER] : seen_principal(c), shape, value };
+    return true;
+}
+
+/* A session that is still open has not sent its DELETE yet, and the calls that began it may be
+ * older than the history. So whoever uses MCP gets all that a session needs. */
+static void
+add_session(struct suggestion *s, const struct seen_call *c)
+{
+    (void)add_permit(s, c, SHAPE_SESSION, GS_SLICE("GET"));
+    (void)add_permit(s, c, SHAPE_SESSION, GS_SLICE("POST"));
+    (void)add_permit(s, c, SHAPE_SESSION, GS_SLICE("DELETE"));
+}
+
+/* Returns false if the present ALLOW policies do not let it add a permit for the call. */
+static bool
+add_permits(struct suggestion *s, const struct callee *to, const struct seen_call *c)
+{
+    struct gs_slice method = c->texts[SEEN_METHOD], body = c->texts[SEEN_BODY];
+    bool is_any = seen_is(c, SEEN_METHOD, SEEN_TCP) || seen_is(c, SEEN_METHOD, STAT_OTHER);
+    bool is_unread = gs_slice_among(body, SEEN_MCP_UNREAD " " SEEN_MCP_UNREADABLE);
+
+    if (!gs_slice_among(method, "GET POST PUT HEAD DELETE PATCH OPTIONS") && !is_any)
+        return true;
+    if (is_any || is_unread || !to->has_tools) {
+        if (!add_permit(s, c, is_any ? SHAPE_ALL : SHAPE_METHODS, is_any ? GS_SLICE("") : method))
+            return false;
+        if (to->has_tools)
+            note_call(s, "Not limited to certain tools: the calls of", c,
+                      ", because some of them could not be read as MCP");
+        return true;
+    }
+    if (seen_is(c, SEEN_BODY, SEEN_MCP_EMPTY))
+        return add_permit(s, c, SHAPE_SESSION, method);
+    add_session(s, c);
+    if (!gs_slice_among(body, SEEN_MCP_NAMED))
+        return add_permit(s, c, SHAPE_SESSION, method);
+    if (!seen_is(c, SEEN_BODY, SEEN_MCP_TOOL))
+        return add_permit(s, c, SHAPE_NAMED, body);
+    if (is_literal(c->texts[SEEN_TOOL]))
+        return add_permit(s, c, SHAPE_TOOLS, c->texts[SEEN_TOOL]);
+    note_call(s, "Not allowed: some tool calls of", c,
+              ", whose names are unusual, or beyond the limit for one service");
+    return true;
+}
+
+static void
+add_call(struct suggestion *s, const struct callee *to, const struct seen_call *c)
+{
+    struct gs_slice caller = c->texts[SEEN_CALLER];
+    bool is_plaintext = seen_is(c, SEEN_SOURCE, SEEN_FROM_PLAINTEXT);
+    struct gs_addr ip;
+
+    if (c->allowed + c->open == 0 || seen_is(c, SEEN_BODY, SEEN_MCP_ARRIVING))
+        return;
+    if (seen_is_direct(c))
+        note_call(s, "Past the mesh, where no policy applies: the connections of", c, "");
+    else if (predict_is_denied(&s->predictor, c))
+        return;
+    else if (is_plaintext ? !gs_addr_parse_ip(&ip, caller)
+                          : !gs_slice_starts(caller, GS_SLICE("spiffe://")) ||
+                                !is_literal(seen_principal(c)))
+        note_call(s, "Not allowed, because no rule could name the caller: the calls of", c, "");
+    else if (!add_permits(s, to, c))
+        note_call(s, "Left to the present ALLOW policies, which are narrower: some calls of", c,
+                  "");
+    else if (is_plaintext)
+        note_call(s, "Allowed by its address, because it has no principal: the calls of", c, "");
+    else if (gs_slice_contains(caller, "/node/") && !gs_slice_contains(caller, "/sa/"))
+        note_call(s, "Allowed for every unnamed process on that node: the calls of", c, "");
+}
+
+/* ---- rules ---- */
+
+/* In alphabetical order, unlike gs_slice_cmp(). */
+static int
+compare_texts(struct gs_slice a, struct gs_slice b)
+{
+    size_t len = GS_MIN(a.len, b.len);
+
+    return (len > 0 ? memcmp(a.ptr, b.ptr, len) : 0) ?: GS_CMP(a.len, b.len);
+}
+
+static int
+compare_holders(const struct permit *a, const struct permit *b)
+{
+    return GS_CMP(a->port, b->port) ?: compare_texts(a->caller, b->caller);
+}
+
+static int
+compare_permits(const void *x, const void *y)
+{
+    const struct permit *a = x, *b = y;
+
+    return compare_holders(a, b) ?: GS_CMP(a->shape, b->shape) ?: compare_texts(a->value, b->value);
+}
+
+static int
+compare_rules(const void *x, const void *y)
+{
+    const struct rule *a = x, *b = y;
+
+    return compare_texts(a->text, b->text)
+               ?: GS_CMP(a->is_address, b->is_address) ?: compare_texts(a->caller, b->caller);
+}
+
+static void
+put_values(struct gs_buf *out, const struct permit *p, size_t count, const char *format,
+           const char *between)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (i > 0 && gs_slice_eq(p[i].value, p[i - 1].value))
+            continue;
+        (void)gs_buf_printf(out, "%s%s%.*s%s", i > 0 ? between : "", format,
+                            GS_SLICE_FMT(p[i].value), format);
+    }
+}
+
+/* Writes `to` and `when` for permits that differ only in their values. */
+static void
+put_conditions(struct gs_buf *out, const struct permit *p, size_t count)
+{
+    static const char when[] = "    when:\n    - key: request.headers[mcp-method]\n      ";
+
+    (void)gs_buf_printf(out, "    to:\n    - operation:\n        ports: [\"%u\"]\n", p->port);
+    if (p->shape == SHAPE_METHODS || p->shape == SHAPE_SESSION) {
+        (void)gs_buf_put_str(out, "        methods: [");
+        put_values(out, p, count, "", ", ");
+        (void)gs_buf_put_str(out, "]\n");
+    }
+    if (p->shape == SHAPE_SESSION)
+        (void)gs_buf_printf(out, "%snotValues: [%s, %s, %s]\n", when, SEEN_MCP_TOOL,
+                            SEEN_MCP_PROMPT, SEEN_MCP_RESOURCE);
+    if (p->shape == SHAPE_NAMED) {
+        (void)gs_buf_printf(out, "%svalues: [", when);
+        put_values(out, p, count, "", ", ");
+        (void)gs_buf_put_str(out, "]\n");
+    }
+    if (p->shape == SHAPE_TOOLS) {
+        (void)gs_buf_printf(
+            out, "%svalues: [%s]\n    - key: request.headers[mcp-name]\n      values:\n      - ",
+            when, SEEN_MCP_TOOL);
+        put_values(out, p, count, "\"", "\n      - ");
+        (void)gs_buf_put_str(out, "\n");
+    }
+}
+
+static void
+put_rules(struct suggestion *s)
+{
+    const struct permit *all = s->permits.items, *unlimited = NULL;
+    GS_VEC(struct rule) rules = { NULL };
+    GS_BUF_LOCAL(text, YAML_BYTES_MAX);
+    GS_ARENA_LOCAL(a, 4096);
+
+    GS_VEC_SORT(&s->permits, compare_permits);
+    for (size_t i = 0, end; i < s->permits.count; i = end) {
+        for (end = i; end < s->permits.count && compare_holders(&all[i], &all[end]) == 0 &&
+                      all[i].shape == all[end].shape;)
+            end++;
+        if (unlimited && compare_holders(unlimited, &all[i]) == 0)
+            continue;
+        unlimited = all[i].shape == SHAPE_ALL ? &all[i] : NULL;
+        gs_buf_clear(&text);
+        put_conditions(&text, &all[i], end - i);
+        *GS_VEC_PUSH(&rules) = (struct rule){ gs_arena_copy(&a, gs_buf_slice(&text)),
+                                              all[i].is_address, all[i].caller };
+    }
+    GS_VEC_SORT(&rules, compare_rules);
+    (void)gs_buf_put_str(&s->yaml, rules.count > 0 ? "  rules:\n" : "");
+    GS_VEC_EACH(const struct rule, r, &rules) {
+        bool is_first = r == rules.items || !gs_slice_eq(r->text, r[-1].text);
+
+        if (is_first)
+            (void)gs_buf_put_str(&s->yaml, "  - from:\n");
+        if (is_first || r->is_address != r[-1].is_address)
+            (void)gs_buf_printf(&s->yaml, "    - source:\n        %s:\n",
+                                r->is_address ? "ipBlocks" : "principals");
+        (void)gs_buf_printf(&s->yaml, "        - \"%.*s\"\n", GS_SLICE_FMT(r->caller));
+        if (r + 1 == rules.items + rules.count || !gs_slice_eq(r->text, r[1].text))
+            (void)gs_buf_put_slice(&s->yaml, r->text);
+    }
+    gs_free(rules.items);
+}
+
+/* ---- services ---- */
+
+/* If the dry run replaced an enforced policy, such as an earlier suggestion, the service would be
+ * open to all again. So it gets another name. */
+static const char *
+choose_name(struct suggestion *s, const struct callee *to)
+{
+    const char *first = gs_arena_printf(&s->arena, "allow-%.*s", GS_SLICE_FMT(to->name));
+    const char *name = first;
+    struct model_object o;
+
+    for (unsigned i = 2;
+         model_find_object(s->node->model, POLICY_AUTHORIZATION, to->ns, gs_slice_str(name), &o) &&
+         !effect_is_dry_run(&o);
+         i++)
+        name = gs_arena_printf(&s->arena, "%s.%u", first, i);
+    if (name != first)
+        note(s,
+             "%.*s/%s is enforced, so its successor is called %s. Delete the old one after you "
+             "have enforced that.",
+             GS_SLICE_FMT(to->ns), first, name);
+    return name;
+}
+
+static void
+suggest_for(struct suggestion *s, const struct callee *to)
+{
+    bool is_pods = gs_slice_eq(to->name, GS_SLICE(POD_SERVICE)) && to->calls.count > 0 &&
+                   gs_slice_ends(to->calls.items[0]->texts[SEEN_SERVICE],
+                                 GS_ARENA_SLICE(&s->arena, ":%u", POD_INBOUND_PORT));
+
+    if (is_pods || !name_is_subdomain(to->name) ||
+        to->name.len > NAME_BYTES_MAX - strlen("allow-")) {
+        note(s,
+             is_pods ? "Left open: the ports of %.*s/%.*s that no Service has. Select such pods by "
+                       "their labels."
+                     : "Left open: %.*s/%.*s, whose name cannot be the target of a policy.",
+             GS_SLICE_FMT(to->ns), GS_SLICE_FMT(to->name));
+        return;
+    }
+    s->permits.count = 0;
+    predict_init(&s->predictor, s->node->model, NULL, s->seen->domain);
+    GS_VEC_EACH_POINTER(const struct seen_call, c, &to->calls) {
+        if (s->predictor.arena.total > COMPILED_BYTES_MAX)
+            s->seen->left_out++;
+        else
+            add_call(s, to, c);
+    }
+    predict_fini(&s->predictor);
+    (void)gs_buf_printf(
+        &s->yaml,
+        "---\n%sapiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n"
+        "metadata:\n  name: \"%s\"\n  namespace: \"%.*s\"\n"
+        "  annotations:\n    istio.io/dry-run: \"true\"\n"
+        "spec:\n  targetRefs:\n  - { group: \"\", kind: Service, name: \"%.*s\" }\n",
+        s->permits.count == 0 ? "# This policy has no rules, so it allows no call.\n" : "",
+        choose_name(s, to), GS_SLICE_FMT(to->ns), GS_SLICE_FMT(to->name));
+    put_rules(s);
+    s->objects++;
+}
+
+static struct callee *
+get_callee(struct suggestion *s, struct gs_slice ns, struct gs_slice name)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&s->callees, c,
+                                   (compare_texts(c->ns, ns) ?: compare_texts(c->name, name)) < 0);
+
+    if (at == s->callees.count || !gs_slice_eq(s->callees.items[at].ns, ns) ||
+        !gs_slice_eq(s->callees.items[at].name, name))
+        *GS_VEC_INSERT(&s->callees, at) = (struct callee){ ns, name };
+    return &s->callees.items[at];
+}
+
+/* The least policy closes a service that nobody has called. But if records are missing, they may be
+ * just the ones of that service. */
+static void
+add_uncalled(struct suggestion *s)
+{
+    const struct snapshot *root = snapshot_current(s->node->hub);
+    const struct seen_query *q = &s->seen->query;
+    bool is_complete = s->seen->missing.count + s->seen->left_out == 0;
+    struct check_names names = { .count = 0 };
+
+    SNAPSHOT_EACH_SERVICE(v, root) {
+        size_t count = s->callees.count;
+        struct callee *to;
+
+        if ((q->ns.len > 0 && !gs_slice_eq(q->ns, v->ns)) ||
+            (q->service.len > 0 && !gs_slice_eq(q->service, v->name)) ||
+            cluster_is_pod_service(v->name, v->port) ||
+            GS_ALL(i, v->endpoint_count, v->endpoints[i].origin || v->endpoints[i].is_far))
+            continue;
+        to = get_callee(s, v->ns, v->name);
+        if (s->callees.count == count)
+            continue;
+        check_names_add(&names, "%.*s/%.*s", GS_SLICE_FMT(v->ns), GS_SLICE_FMT(v->name));
+        if (!is_complete)
+            GS_VEC_REMOVE(&s->callees, (size_t)(to - s->callees.items));
+    }
+    if (names.count > 0)
+        note(s, "%s, because no call was seen: %s.", is_complete ? "Closed" : "Left open",
+             check_names_text(&names));
+}
+
+static void
+note_period(struct suggestion *s)
+{
+    const struct seen_calls *seen = s->seen;
+    char since[GS_TIME_TEXT], until[GS_TIME_TEXT];
+
+    note(s, "This allows the calls from %s to %s, and open ones.",
+         gs_time_text(seen->since_ms, since), gs_time_text(gs_clock_wall_ms(), until));
+    if (seen->latest_since_ms > seen->since_ms + 2 * HISTORY_COARSE_S * 1000)
+        note(s, "Some nodes have less: the records of %s begin at %s.", seen->latest_node,
+             gs_time_text(seen->latest_since_ms, since));
+    GS_VEC_EACH(const struct seen_missing, m, &seen->missing)
+        note(s, "Missing: the calls to instances on node %s, because it %s.", m->node, m->why);
+}
+
+static void
+suggest(struct suggestion *s)
+{
+    note_period(s);
+    GS_VEC_EACH_POINTER(const struct seen_call, c, &s->seen->all) {
+        struct endpoints_key k;
+        struct callee *to;
+
+        if (endpoints_key_parse(c->texts[SEEN_SERVICE], &k, NULL) != GS_E_OK)
+            continue;
+        to = get_callee(s, k.ns, k.name);
+        to->has_tools |= gs_slice_among(c->texts[SEEN_BODY], SEEN_MCP_NAMED);
+        *GS_VEC_PUSH(&to->calls) = c;
+    }
+    add_uncalled(s);
+    GS_VEC_EACH(const struct callee, to, &s->callees) {
+        suggest_for(s, to);
+        gs_free(to->calls.items);
+    }
+}
+
+/* ---- the request ---- */
+
+/* The last notes are about limits, so NOTES_MAX does not apply to them. */
+static void
+put_notes(struct suggestion *s, struct json_out *j)
+{
+    json_karr(j, "notes");
+    GS_VEC_EACH_POINTER(const char, text, &s->notes)
+        json_str(j, text);
+    if (s->noted.count > s->notes.count)
+        json_str(j,
+                 gs_arena_printf(&s->arena, "%zu further notes are not shown. Ask for one service.",
+                                 s->noted.count - s->notes.count));
+    if (s->seen->left_out > 0)
+        json_str(j,
+                 gs_arena_printf(&s->arena,
+                                 "Missing: %" PRIu64 " kinds of calls that are beyond a limit, or "
+                                 "that a limited node reports about others. Ask for one service.",
+                                 s->seen->left_out));
+    if (s->objects > APPLY_OBJECTS_MAX)
+        json_str(
+            j, gs_arena_printf(&s->arena,
+                               "One apply takes only %d objects. Ask for one namespace at a time.",
+                               APPLY_OBJECTS_MAX));
+    json_arr_end(j);
+}
+
+static void
+on_gathered(void *arg)
+{
+    struct suggestion *s = arg;
+    struct json_out *j;
+
+    suggest(s);
+    if (s->yaml.failed) {
+        admin_error(s->call, 422, "GS0400", "ask for one namespace, or for one service",
+                    "the suggested policy would be larger than %u MiB", YAML_BYTES_MAX >> 20);
+    } else {
+        j = admin_json(s->call);
+        json_kstr(j, "suggestion", gs_buf_cstr(&s->yaml));
+        json_ku64(j, "objects", s->objects);
+        put_notes(s, j);
+        seen_calls_json(s->seen, j);
+        admin_json_send(s->call);
+    }
+    seen_calls_free(s->seen);
+    gs_free(s->callees.items);
+    gs_free(s->permits.items);
+    gs_free(s->notes.items);
+    gs_map_fini(&s->noted);
+    gs_buf_fini(&s->yaml);
+    gs_arena_fini(&s->arena);
+    gs_free(s);
+}
+
+void
+api_authz_suggest(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const names[] = { "namespace", "service", "since" };
+    struct seen_query q = { .with_direct = true,
+                            .limit_ms = PREVIEW_DRY_RUN_MS,
+                            .done = on_gathered };
+    struct period p = { 0, UINT64_MAX };
+    struct suggestion *s;
+
+    if (!params_known(c, r, names, GS_COUNT(names)) || !params_period(c, r, &p))
+        return;
+    if ((admin_query(r, "namespace", &q.ns) && !name_is_label(q.ns)) ||
+        (admin_query(r, "service", &q.service) && !name_is_subdomain(q.service))) {
+        admin_error(c, 400, "GS0400", "gossamer services lists them",
+                    "that is not the name of a service or a namespace");
+        return;
+    }
+    q.arg = s = gs_zalloc(sizeof(*s));
+    q.since_ms = p.since_ms;
+    s->node = n;
+    s->call = c;
+    gs_buf_init(&s->yaml, YAML_BYTES_MAX);
+    gs_arena_init(&s->arena, NULL, 0, 4096);
+    s->seen = seen_calls_start(n, &q);
+}

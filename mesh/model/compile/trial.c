@@ -1,0 +1,114 @@
+/* trial.c - compiles guards as they would be after a change, without making that change. A trial is
+ * a shallow copy of the model that has another list of security objects, so guards.c builds its
+ * guards exactly as it builds the real ones. */
+#include <gossamer/base/alloc.h>
+#include <gossamer/limits/api.h>
+
+#include "mesh/model/compile/build.h"
+
+struct model_trial {
+    struct model copy; /* it owns only objects.guarding */
+    struct gs_arena arena;
+    GS_VEC(const struct object *) written;
+    size_t deleted;
+};
+
+static bool
+is_named(const struct object *o, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
+{
+    return o->kind == kind && gs_slice_eq(o->ns, ns) && gs_slice_eq(o->name, name);
+}
+
+/* Removes the object from the trial's list, and returns it. Returns NULL if it is not there. */
+static const struct object *
+take(struct model_trial *t, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
+{
+    for (size_t i = 0; i < t->copy.objects.guarding.count; i++) {
+        const struct object *o = t->copy.objects.guarding.items[i];
+
+        if (is_named(o, kind, ns, name)) {
+            GS_VEC_REMOVE(&t->copy.objects.guarding, i);
+            return o;
+        }
+    }
+    return NULL;
+}
+
+/* A changed object keeps its age, and a new one is the youngest. That decides between
+ * PeerAuthentications. */
+static void
+write_object(struct model_trial *t, const struct policy_object *p)
+{
+    const struct object *former = objects_named(&t->copy.objects, p->kind, p->ns, p->name);
+    const struct object_version *active = former ? former->active : NULL;
+    struct object_version *v = gs_arena_zalloc(&t->arena, sizeof(*v));
+    struct object *o = gs_arena_zalloc(&t->arena, sizeof(*o));
+    char key[POLICY_KEY_TEXT];
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
+    size_t at;
+
+    if (policy_encode(p, &value) == GS_E_OK && active && active == former->latest &&
+        gs_slice_eq(active->value, gs_buf_slice(&value)))
+        return;
+    (void)take(t, p->kind, p->ns, p->name);
+    v->object = (struct policy_object *)(uintptr_t)p;
+    v->born_hlc = active ? active->born_hlc : UINT64_MAX;
+    v->content = gs_subject_content(gs_buf_slice(&value));
+    o->key = gs_arena_copy(&t->arena, gs_slice_str(policy_key(p->kind, p->ns, p->name, key)));
+    o->kind = p->kind;
+    o->ns = p->ns;
+    o->name = p->name;
+    o->root_ns = t->copy.o.root_ns;
+    o->latest = o->active = v;
+    at = GS_VEC_LOWER_BOUND(&t->copy.objects.guarding, other,
+                            gs_slice_cmp((*other)->key, o->key) < 0);
+    *GS_VEC_INSERT(&t->copy.objects.guarding, at) = o;
+    *GS_VEC_PUSH(&t->written) = o;
+}
+
+struct model_trial *
+model_trial_new(const struct model *m, const struct model_change *c)
+{
+    struct model_trial *t = gs_zalloc(sizeof(*t));
+
+    t->copy = *m;
+    memset(&t->copy.objects.guarding, 0, sizeof(t->copy.objects.guarding));
+    GS_VEC_EACH_POINTER(struct object, o, &m->objects.guarding)
+        *GS_VEC_PUSH(&t->copy.objects.guarding) = o;
+    gs_arena_init(&t->arena, NULL, 0, 4096);
+    for (size_t i = 0; i < c->object_count; i++) {
+        if (policy_kind_guards(c->objects[i]->kind))
+            write_object(t, c->objects[i]);
+    }
+    GS_EACH(const struct model_key, k, c->deletes, c->delete_count)
+        t->deleted += policy_kind_guards(k->kind) && take(t, k->kind, k->ns, k->name);
+    if (t->written.count + t->deleted > 0)
+        return t;
+    model_trial_free(t);
+    return NULL;
+}
+
+void
+model_trial_free(struct model_trial *t)
+{
+    if (!t)
+        return;
+    gs_free(t->copy.objects.guarding.items);
+    gs_free(t->written.items);
+    gs_arena_fini(&t->arena);
+    gs_free(t);
+}
+
+const struct authz_guard *
+model_trial_guard(const struct model_trial *t, const struct service *s, const struct endpoint *e,
+                  struct gs_arena *a)
+{
+    return model_guard(&t->copy, s, e, a);
+}
+
+bool
+model_trial_writes(const struct model_trial *t, enum policy_kind kind, struct gs_slice ns,
+                   struct gs_slice name)
+{
+    return GS_ANY(i, t->written.count, is_named(t->written.items[i], kind, ns, name));
+}

@@ -1,0 +1,364 @@
+/* previews.c - the preview of security policy, and `gossamer authz suggest`. Node 0 has the callers
+ * ann and bob and the instance v1. Node 1 has v2. */
+#include <gossamer/limits/access.h>
+#include <gossamer/limits/services.h>
+#include <gossamer/seen.h>
+
+#include "mesh/config/json.h"
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/flow.h"
+#include "tests/sim/path/trouble.h"
+
+#define OBJECT(kind, metadata, spec)                                                               \
+    "---\n{ apiVersion: security.istio.io/v1, kind: " kind ", metadata: { name: " metadata         \
+    " }, spec: { " spec " } }\n"
+#define POLICY(metadata, spec) OBJECT("AuthorizationPolicy", metadata, spec)
+#define ONLY(name) "rules: [{ from: [{ source: { serviceAccounts: [" name "] } }] }]"
+#define DRY ", annotations: { istio.io/dry-run: 'true' }"
+#define STRICT OBJECT("PeerAuthentication", "tools", "mtls: { mode: STRICT }")
+#define CALL(tool) "{\"id\":1,\"method\":\"tools/call\",\"params\":{\"name\":\"" tool "\"}}"
+#define HOUR (3600 * SECOND)
+
+enum { ANN = 1000, BOB, EVE };
+
+/* The program would ask the kernel of the machine that runs the simulation. */
+bool __wrap_direct_each(const void *capture, seen_call_cb each, void *arg);
+
+bool
+__wrap_direct_each(const void *capture GS_UNUSED, seen_call_cb each GS_UNUSED, void *arg GS_UNUSED)
+{
+    return true;
+}
+
+static bool
+says(const char *text)
+{
+    return strstr(operator_response(), text) != NULL;
+}
+
+static void
+post(struct mesh *m, const char *path, const char *yaml)
+{
+    struct apply a = { NULL };
+
+    operator_post(&a, &m->nodes[0], path, yaml);
+    mesh_until(m, a.over);
+    expect(m, a.status == 200);
+}
+
+static void
+put(struct mesh *m, const char *yaml)
+{
+    post(m, "/api/v1/apply", yaml);
+}
+
+static bool
+preview_says(struct mesh *m, const char *yaml, const char *text)
+{
+    post(m, "/api/v1/apply?dry_run=true", yaml);
+    return says(text);
+}
+
+/* All calls go to the instance on that node. */
+static void
+set_up(struct mesh *m, uint32_t node)
+{
+    converge_within(m, 10 * SECOND);
+    m->more_services = "- { name: ann, identity: { uid: 1000 } }\n"
+                       "- { name: bob, identity: { uid: 1001 } }\n"
+                       "- { name: eve, identity: { uid: 1002 } }\n";
+    node_publish(&m->nodes[0]);
+    mesh_run(m, SECOND);
+    if (m->instance_count > 1)
+        put(m, whole_split(100 - 100 * node, 100 * node));
+}
+
+/* The status that the caller gets, or 403 for a refusal inside a 200. */
+static unsigned
+call(struct mesh *m, uint32_t uid, const char *method, const char *path, const char *body)
+{
+    struct line *l;
+    unsigned status;
+    char text[512];
+    struct call *c = call_new(m, &(struct ask){ .method = method, .how = "ok", .text = body });
+
+    machines.at[0].client_uid = uid;
+    l = line_open(m, &m->nodes[0]);
+    (void)snprintf(
+        text, sizeof(text),
+        "%s %s HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n%scontent-length: %zu\r\n\r\n%s", method,
+        path, (unsigned long long)c->id, body ? MCP_FIELDS : "", body ? strlen(body) : 0,
+        body ?: "");
+    line_say(l, text);
+    mesh_until(m, l->answers == 1);
+    status = message_field(&l->answer, "proxy-status").len > 0 ? 403 : l->answer.status;
+    line_close(l);
+    return status;
+}
+
+static unsigned
+get_as(struct mesh *m, uint32_t uid)
+{
+    return call(m, uid, "GET", "/", NULL);
+}
+
+static unsigned
+send_as(struct mesh *m, uint32_t uid, const char *body)
+{
+    return call(m, uid, "POST", "/mcp", body);
+}
+
+/* ---- previews ---- */
+
+/* Given  a caller that called once, nearly a day ago, before the instance's node restarted
+ * Then   each kind of change that would deny it says so, until its call is older than a day */
+static void
+a_rare_caller_is_not_forgotten(struct mesh *m)
+{
+    const char *warning = "would have denied 1 call of default/bob to default/tools:80";
+    uint32_t node = (uint32_t)gs_rng_below(&m->rng, 2);
+
+    set_up(m, node);
+    expect(m, get_as(m, BOB) == 200 && get_as(m, ANN) == 200 && get_as(m, ANN) == 200);
+    whole_restart(&m->nodes[node]);
+    converge_within(m, 30 * SECOND);
+    machines.at[0].clock_ns = machines.at[1].clock_ns = 23 * (int64_t)HOUR;
+    mesh_run(m, 20 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), warning) && !says("calls of default/ann"));
+    expect(
+        m,
+        says("\"result\":\"denied\",\"tested\":{\"calls\":3,\"open\":0},\"denied\":{\"calls\":1,"));
+    put(m, POLICY("a", ONLY("ann")) POLICY("b", ONLY("bob")));
+    expect(m, says("\"preview\":{\"result\":\"allowed\""));
+    post(m, "/api/v1/delete", POLICY("b", ""));
+    expect(m, says(warning) && get_as(m, BOB) == 403);
+    expect(m, preview_says(m, POLICY("b", ONLY("bob")), "would have allowed 1 refused call"));
+    expect(m, !preview_says(m, POLICY("a", ONLY("ann")), "\"preview\""));
+    put(m, whole_split(50, 50));
+    expect(m, !says("\"preview\""));
+    machines.at[0].clock_ns = machines.at[1].clock_ns = 48 * (int64_t)HOUR;
+    mesh_run(m, 20 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ""), "\"result\":\"allowed\",\"tested\":{\"calls\":0,"));
+}
+
+/* A pool's connections are older than the history, and the process that carries them has been
+ * replaced. */
+static void
+open_connections_count(struct mesh *m)
+{
+    const char *warning = "would end 2 open connections of default/bob";
+    struct process *new;
+    struct flow *pool[2];
+
+    set_up(m, 0);
+    machines.at[0].client_uid = BOB;
+    for (size_t i = 0; i < GS_COUNT(pool); i++)
+        pool[i] = flow_hold(m, (struct flow_plan){ .client.bytes = 10 });
+    put(m, POLICY("a" DRY, ONLY("ann")));
+    put(m, POLICY("other" DRY, ""));
+    (void)operator_get(&m->nodes[1], "/api/v1/authz");
+    expect(m, says("\"result\":\"would_deny\",\"client\":\"default/bob\",\"requests\":2}"));
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), warning));
+    new = whole_take_over(&m->nodes[0]);
+    mesh_until(m, m->nodes[0].process == new);
+    mesh_run(m, 3 * SECOND);
+    (void)operator_get(&m->nodes[1], "/api/v1/authz/suggest");
+    expect(m, says("sa/bob") && !says("methods"));
+    expect(m, flow_works(m, pool[0]));
+    put(m, POLICY("a", ONLY("ann")));
+    expect(m, says(warning));
+    mesh_until(m, pool[0]->over && pool[1]->over);
+    mesh_run(m, 25 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ""), "\"tested\":{\"calls\":2,\"open\":0}"));
+}
+
+/* The node opens a connection for a client that is silent at first, and drops it when the request
+ * arrives. */
+static void
+a_slow_client_needs_no_tcp(struct mesh *m)
+{
+    struct line *l;
+    char text[128];
+
+    set_up(m, 0);
+    m->nodes[0].raw_requests++; /* the dropped connection */
+    l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[1]);
+    mesh_run(m, 5 * SECOND);
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)call_new(m, &(struct ask){ .how = "ok" })->id);
+    line_say(l, text);
+    mesh_until(m, l->answers == 1);
+    line_close(l);
+    expect(m, preview_says(m, POLICY("a", "rules: [{ to: [{ operation: { methods: [GET] } }] }]"),
+                           "\"result\":\"allowed\",\"tested\":{\"calls\":1,"));
+}
+
+static void
+a_silent_node_delays_no_change(struct mesh *m)
+{
+    uint64_t began_ns;
+
+    set_up(m, 1);
+    expect(m, get_as(m, BOB) == 200);
+    trouble_hang(m, 1, true);
+    began_ns = machines.now_ns;
+    post(m, "/api/v1/apply?wait=0ms", POLICY("a", ONLY("ann")));
+    /* The rest is the time of the disk, and one tick for the confirmation. */
+    expect(m, machines.now_ns - began_ns < (PREVIEW_MS + 50) * MS);
+    expect(m, says("\"preview\":{\"result\":\"unknown\"") && says("on these nodes: n1"));
+    trouble_hang(m, 1, false);
+    converge_within(m, 30 * SECOND);
+    node_kill(&m->nodes[1]);
+    mesh_run(m, 60 * SECOND);
+    expect(m, preview_says(m, STRICT, "n1 (it is not running)"));
+    (void)operator_get(&m->nodes[0], "/api/v1/authz/suggest");
+    expect(m, says("Missing: the calls to instances on node n1") && says("\"objects\":0"));
+    node_start(&m->nodes[1]);
+}
+
+static void
+strict_names_plaintext_clients(struct mesh *m)
+{
+    struct line *l;
+    char text[128];
+
+    set_up(m, (uint32_t)gs_rng_below(&m->rng, 2));
+    l = line_open_from(m, &m->nodes[1], &m->nodes[0].outbounds[0]);
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
+                   (unsigned long long)call_new(m, &(struct ask){ .how = "ok" })->id);
+    line_say(l, text);
+    mesh_until(m, l->answers == 1);
+    line_close(l);
+    expect(m, get_as(m, ANN) == 200);
+    expect(m, preview_says(m, STRICT, "1 call of a client at 10.0.0.2 without mutual TLS"));
+    (void)operator_get(&m->nodes[0], "/api/v1/authz/suggest");
+    expect(m, says("Allowed by its address") && says("ipBlocks"));
+}
+
+/* ---- suggestions ---- */
+
+/* Returns the suggested policy, with its dry runs turned off if `is_enforced`. */
+static const char *
+suggestion(struct mesh *m, bool is_enforced)
+{
+    static char yaml[32768];
+    GS_ARENA_LOCAL(arena, 4096);
+    const char *json = strchr(operator_get(&m->nodes[0], "/api/v1/authz/suggest"), '{');
+    char *flag = yaml;
+
+    (void)snprintf(yaml, sizeof(yaml), "%s",
+                   tree_text_or(tree_from_json(gs_slice_str(json), &arena), "suggestion", ""));
+    while (is_enforced && (flag = strstr(flag, "\"true\"")))
+        memcpy(flag, "\"0\"   ", 6);
+    return yaml;
+}
+
+static void
+use_tools(struct mesh *m)
+{
+    expect(m, send_as(m, ANN, "{\"id\":1,\"method\":\"initialize\"}") == 200);
+    expect(m, send_as(m, ANN, CALL("search")) == 200 && send_as(m, ANN, CALL("fetch")) == 200);
+    expect(m, send_as(m, ANN, "{\"id\":1,\"result\":{}}") == 200);
+    expect(m, send_as(m, BOB, CALL("search")) == 200);
+}
+
+static void
+a_suggestion_allows_only_what_was_seen(struct mesh *m)
+{
+    set_up(m, (uint32_t)gs_rng_below(&m->rng, 2));
+    use_tools(m);
+    expect(m, send_as(m, BOB, CALL("*")) == 200 && send_as(m, BOB, CALL("f*")) == 200);
+    put(m, POLICY("d", "action: DENY, rules: [{ when: [{ key: 'request.headers[mcp-name]', "
+                       "values: [drop] }] }]"));
+    expect(m, send_as(m, BOB, CALL("drop")) == 403 && send_as(m, BOB, CALL("fe*")) == 200);
+    post(m, "/api/v1/delete", POLICY("d", ""));
+    expect(m, !strchr(suggestion(m, false), '*') &&
+                  says("Not allowed: some tool calls of default/bob"));
+    put(m, suggestion(m, false));
+    use_tools(m);
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/authz"), "would_deny"));
+    put(m, suggestion(m, true));
+    expect(m, !says("default/ann to") && !says("GS0229"));
+    use_tools(m);
+    expect(m, call(m, BOB, "DELETE", "/mcp", NULL) == 200 && get_as(m, BOB) == 200);
+    expect(m, send_as(m, BOB, CALL("fetch")) == 403 && send_as(m, BOB, CALL("drop")) == 403);
+    expect(m,
+           send_as(m, ANN, "{\"method\":\"prompts/get\",\"params\":{\"name\":\"search\"}}") == 403);
+    expect(m, get_as(m, EVE) == 403 && call(m, ANN, "PUT", "/", NULL) == 403);
+    put(m, suggestion(m, false)); /* it must not turn the enforced policy into a dry run */
+    expect(m, says("allow-tools.2") && get_as(m, EVE) == 403);
+}
+
+static void
+a_suggestion_opens_nothing(struct mesh *m)
+{
+    set_up(m, 1);
+    expect(m, get_as(m, EVE) == 200);
+    put(m, POLICY("a", "rules: [{ from: [{ source: { serviceAccounts: [ann] } }] }, "
+                       "{ from: [{ source: { serviceAccounts: [bob] } }], "
+                       "to: [{ operation: { paths: [/] } }] }]"));
+    expect(m, get_as(m, ANN) == 200 && get_as(m, BOB) == 200);
+    expect(m, strstr(suggestion(m, true), "sa/ann") && says("narrower: some calls of default/bob"));
+    put(m, suggestion(m, true));
+    expect(m, get_as(m, BOB) == 200 && call(m, BOB, "GET", "/admin", NULL) == 403);
+    expect(m, get_as(m, EVE) == 403);
+}
+
+static void
+invented_tools_are_bounded(struct mesh *m)
+{
+    char body[128];
+    unsigned names = 0;
+
+    set_up(m, 1);
+    for (unsigned i = 0; i < 3 * STAT_NAMES_MAX; i++) {
+        (void)snprintf(body, sizeof(body), CALL("t%u"), i);
+        expect(m, send_as(m, EVE, body) == 200);
+    }
+    expect(m, get_as(m, ANN) == 200);
+    for (const char *at = suggestion(m, false); (at = strstr(at, "- \"t")); at++)
+        names++;
+    expect(m, names > 0 && names <= STAT_NAMES_MAX && says("beyond the limit") && says("sa/ann"));
+}
+
+static void
+a_limited_node_speaks_only_of_its_services(struct mesh *m)
+{
+    set_up(m, 0);
+    process_respond_with(m->nodes[1].process,
+                         "{\"seen\":[{\"key\":\"default/pay:80 instance 80  verified GET empty  "
+                         "spiffe://cluster.local/node/n1\",\"allowed\":1},"
+                         "{\"key\":\"default/llm:80 target 80  verified GET empty  "
+                         "spiffe://cluster.local/node/n1\",\"allowed\":1},"
+                         "{\"key\":\"default/tools:80 instance 80  verified GET empty  "
+                         "spiffe://cluster.local/ns/default/sa/ann\",\"allowed\":1}]}");
+    expect(m, !strstr(suggestion(m, false), "node/n1") && says("sa/ann") && says("\"left_out\":2"));
+    process_respond_with(m->nodes[1].process, "{\"seen\":[{\"key\":\"default/tools:80\"}]}");
+    expect(m, preview_says(m, STRICT, "n1 (it has sent an invalid response)"));
+    process_respond_with(m->nodes[1].process, NULL);
+}
+
+#define SCENARIO(name, ...)                                                                        \
+    {                                                                                              \
+        "preview." #name, name, .where = ONLY_EVERYWHERE, .setup = {                               \
+            WHOLE,                                                                                 \
+            .nodes = 2,                                                                            \
+            .identity = "mode: mesh",                                                              \
+            __VA_ARGS__                                                                            \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path preview_scenarios[] = {
+    SCENARIO(a_rare_caller_is_not_forgotten, .instances = 2),
+    SCENARIO(open_connections_count, .instances = 1, .protocol = WORKLOAD_TCP),
+    SCENARIO(a_slow_client_needs_no_tcp, .instances = 1, .protocol = WORKLOAD_AUTO),
+    SCENARIO(a_silent_node_delays_no_change, .instances = 2),
+    SCENARIO(strict_names_plaintext_clients, .instances = 2),
+    SCENARIO(a_suggestion_allows_only_what_was_seen, .instances = 2),
+    SCENARIO(a_suggestion_opens_nothing, .instances = 2),
+    SCENARIO(invented_tools_are_bounded, .instances = 2),
+    SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
+    { NULL },
+};
