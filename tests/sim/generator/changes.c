@@ -8,6 +8,8 @@
 #include "tests/sim/node/whole.h"
 
 #define OBJECTS_MAX 128
+#define CALLERS_EVERY 6 /* changes; so that previews have calls before them and after them */
+#define SECURITY "security.istio.io"
 #define CONFIGURED 4 /* s1 to s4 are in the configuration */
 
 struct object {
@@ -116,6 +118,7 @@ changes_put_config(const struct node *n, struct gs_buf *out)
             put_key_file(n->machine, "", port);
     }
     changes_draw_config(node, out);
+    previews_on_config(gs_buf_cstr(out));
     run.buffer_mb = number_after(gs_buf_cstr(out), "buffer_mb: ");
     run_trace(gs_buf_slice(out), "the configuration of n%u", node);
 }
@@ -181,8 +184,17 @@ post(const char *path, struct gs_buf *text)
         else if (a.status != 200)
             run_fail(ORACLE_GRAMMAR, "%s: %s", path, strchr(operator_response(), '{') ?: "");
         is_confirmed &= a.status == 200 && a.confirmed == a.asked;
+        if (strstr(text->ptr, SECURITY))
+            previews_add(operator_response());
     }
+    previews_after(is_confirmed ? machines.now_ns : 0);
     return is_confirmed;
+}
+
+static bool
+may_select_others(struct gs_buf *text)
+{
+    return text->len > 0 && !strstr(gs_buf_cstr(text), "targetRef");
 }
 
 static void
@@ -194,6 +206,10 @@ replace(struct object *o, uint64_t number)
     if (!gs_slice_eq(gs_buf_slice(&text), gs_buf_slice(&o->text))) {
         o->since_ns = UINT64_MAX;
         note_open_calls(NODES, o->service, "[its policy changed]");
+        if (strstr(gs_buf_cstr(&text), SECURITY) || strstr(gs_buf_cstr(&o->text), SECURITY))
+            previews_before(may_select_others(&text) || may_select_others(&o->text) ? 0
+                                                                                    : o->service,
+                            o->text.len == 0 && text.len > 0 ? text.ptr : NULL);
         if (text.len == 0)
             (void)post("/api/v1/delete?force=true", &o->text);
         else if (post("/api/v1/apply?force=true", &text))
@@ -226,6 +242,18 @@ changes_have_kept(unsigned service, const char *word, uint64_t since_ns)
     return false;
 }
 
+static struct object *
+find_object(const char *rule, unsigned service)
+{
+    struct object *o = objects;
+
+    while (o < objects + object_count &&
+           (o->service != service || !gs_slice_eq(o->rule->name, gs_slice_str(rule))))
+        o++;
+    GS_ASSERT(o < objects + object_count);
+    return o;
+}
+
 void
 changes_make(uint64_t number)
 {
@@ -241,5 +269,7 @@ changes_make(uint64_t number)
         servers_change(number);
     else
         judge_report(gs_slice_str(operator_get(&run.mesh->nodes[d.key % NODES], OPEN_REQUESTS)));
+    if (number % CALLERS_EVERY == 0 && run_has("applies"))
+        replace(find_object("object_callers", 1 + (unsigned)(d.key % 3)), number);
     gs_buf_fini(&what);
 }

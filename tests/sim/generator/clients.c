@@ -136,6 +136,7 @@ send_request(struct request *r, const char *text)
     r->port = p->to.port;
     party_plan(p, gs_slice_str(text));
     r->digest = p->digest;
+    previews_on_request(r, p);
     r->is_upgrade = has_field(&p->plan, "sec-websocket-version");
     n->raw_requests += DELIVERIES_MAX; /* this also bounds the children that reach no server */
     machine_trace(n->machine, NULL, "calls", r->id, p->out.len);

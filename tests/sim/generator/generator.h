@@ -26,6 +26,7 @@ enum oracle {
     ORACLE_KEY,
     ORACLE_IDENTITY,
     ORACLE_DENIED,
+    ORACLE_PREVIEW,
     ORACLE_BUDGET,
     ORACLE_FAN_OUT,
     ORACLE_MEMORY,
@@ -90,6 +91,7 @@ struct request {
     uint16_t port;          /* of that node, which decides who the caller is */
     uint64_t digest;        /* of its body */
     uint64_t evidence;      /* features */
+    const char *mcp;        /* its tool, or else what a preview calls its body */
     bool is_upgrade, is_over;
     bool is_answered_preflight;       /* a node has responded to it by a CORS policy */
     const struct delivery *served_by; /* whose whole response the client got; NULL: none */
@@ -98,6 +100,8 @@ struct request {
 };
 
 struct request *request_find(uint64_t id); /* NULL: no client has sent it */
+/* Writes the path of the caller's SPIFFE ID, such as "/node/n0". */
+void request_principal(const struct request *r, char *out, size_t size);
 /* Records the features for which the text is evidence. */
 void request_observe(struct request *r, struct gs_slice text);
 
@@ -215,6 +219,18 @@ void judge_call(const struct request *r); /* when all calls have ended */
 void judge_report(struct gs_slice text);  /* a line of a log, or a response of the admin API */
 void judge_slots(void);                   /* every 100 ms */
 void judge_rest(struct node *n);
+
+/* previews.c. Call the first three for a change of the security policy of a service (0: of any):
+ * before it, with each response, and after it. confirmed_ns is 0 unless all nodes use the
+ * change. */
+void previews_before(unsigned service, const char *created); /* the text of a new object, or NULL */
+void previews_add(const char *response);
+void previews_after(uint64_t confirmed_ns);
+void previews_stop(void);
+void previews_on_config(const char *config);
+void previews_on_request(struct request *r, const struct party *client);
+void judge_preview_at_server(const struct party *server, unsigned port);
+void judge_preview_in_log(const struct request *r, struct gs_slice line);
 
 void memory_start(void); /* from now on, count what each node allocates */
 void judge_memory(unsigned node);

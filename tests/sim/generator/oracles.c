@@ -153,6 +153,15 @@ judge_report(struct gs_slice text)
 
 /* The callers of one node share its connections to the others. The ports 4150 and 4151 each belong
  * to a service account (grammar/config.txt), and the calls at all others are the node's own. */
+void
+request_principal(const struct request *r, char *out, size_t size)
+{
+    if (r->port >= 4150)
+        (void)snprintf(out, size, "/ns/default/sa/%s", r->port == 4150 ? "agent" : "helper");
+    else
+        (void)snprintf(out, size, "/node/n%u", r->node);
+}
+
 static void
 judge_identity(const struct party *server, unsigned port)
 {
@@ -160,10 +169,7 @@ judge_identity(const struct party *server, unsigned port)
     struct gs_slice seen = message_field(&server->in, "x-forwarded-client-cert");
     char own[64];
 
-    if (r->port >= 4150)
-        (void)snprintf(own, sizeof(own), "/ns/default/sa/%s", r->port == 4150 ? "agent" : "helper");
-    else
-        (void)snprintf(own, sizeof(own), "/node/n%u", r->node);
+    request_principal(r, own, sizeof(own));
     if (seen.len > 0 && !gs_slice_ends(seen, gs_slice_str(own)))
         run_fail(ORACLE_IDENTITY, "call %llu of %s: %u got %.*s", r->id, own, port,
                  GS_SLICE_FMT(seen));
@@ -222,6 +228,7 @@ judge_head(struct party *server, unsigned port)
     judge_keys(server, port);
     judge_identity(server, port);
     judge_denied(server, port, head);
+    judge_preview_at_server(server, port);
     if (server->request->delivered == DELIVERIES_MAX)
         run_fail(ORACLE_FAN_OUT, "call %llu has reached servers more than %u times",
                  server->request->id, DELIVERIES_MAX);

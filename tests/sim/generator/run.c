@@ -20,10 +20,9 @@
 
 struct run run;
 
-const char *const oracle_names[ORACLES] = {
-    "assertion", "body",    "key",    "identity", "denied",
-    "budget",    "fan-out", "memory", "rest",     "grammar"
-};
+const char *const oracle_names[ORACLES] = { "assertion", "body",    "key",    "identity",
+                                            "denied",    "preview", "budget", "fan-out",
+                                            "memory",    "rest",    "grammar" };
 
 void
 run_fail(enum oracle o, const char *fmt, ...)
@@ -132,6 +131,7 @@ WRAP(bool, gs_log_queue_append, const struct gs_log_file *f, struct gs_slice lin
         if (r) {
             run_trace(line, "call %llu: n%u logs", r->id, machines.here->index);
             request_observe(r, line);
+            judge_preview_in_log(r, line);
         }
     }
     return true;
@@ -208,6 +208,7 @@ play(struct mesh *m)
         count_pairs(request_find(id));
     }
     servers_stop();
+    previews_stop();
 }
 
 static void

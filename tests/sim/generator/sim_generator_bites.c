@@ -12,6 +12,7 @@
 #include <gossamer/spending.h>
 #include <gossamer/trust.h>
 
+#include "mesh/api/preview/predict.h"
 #include "proxy/route/secrets.h"
 #include "tests/sim/generator/generator.h"
 #include "tests/sim/path/end.h"
@@ -20,15 +21,18 @@
 
 enum mutation {
     SOUND,
-    REPLACES,       /* see `from` and `to` */
-    ASSERTS,        /* when a node reads a call */
-    LEAKS,          /* a block for each read of a node */
-    KEEPS_SECRETS,  /* of the caller */
-    MIXES_ACCOUNTS, /* each stream that names an account gets that of the agent */
-    ALLOWS_ALL,     /* ignores AuthorizationPolicy */
-    CHARGES_LESS,   /* nothing, in fact */
-    CHARGES_MORE,   /* three times */
-    KEEPS_COUNTING, /* one request too many */
+    REPLACES,           /* see `from` and `to` */
+    ASSERTS,            /* when a node reads a call */
+    LEAKS,              /* a block for each read of a node */
+    KEEPS_SECRETS,      /* of the caller */
+    MIXES_ACCOUNTS,     /* each stream that names an account gets that of the agent */
+    ALLOWS_ALL,         /* ignores AuthorizationPolicy */
+    PREDICTS_ALLOWED,   /* for calls that will be denied */
+    PREDICTS_UNCHANGED, /* likewise */
+    PREDICTS_DENIED,    /* and the reverse */
+    CHARGES_LESS,       /* nothing, in fact */
+    CHARGES_MORE,       /* three times */
+    KEEPS_COUNTING,     /* one request too many */
 };
 
 static const struct bite {
@@ -52,6 +56,9 @@ static const struct bite {
     { "caller's key", ORACLE_KEY, "the caller's key", KEEPS_SECRETS },
     { "identity", ORACLE_IDENTITY, "sa/helper", MIXES_ACCOUNTS },
     { "denied", ORACLE_DENIED, "forbidden-", ALLOWS_ALL },
+    { "wrongly allowed", ORACLE_PREVIEW, "has allowed", PREDICTS_ALLOWED },
+    { "wrongly unchanged", ORACLE_PREVIEW, "has allowed", PREDICTS_UNCHANGED },
+    { "wrongly denied", ORACLE_PREVIEW, "has denied", PREDICTS_DENIED },
     { "charged less", ORACLE_BUDGET, "was charged 0", CHARGES_LESS },
     { "charged more", ORACLE_BUDGET, "was charged 30000", CHARGES_MORE },
     { "copied twice", ORACLE_FAN_OUT, "copy of a copy", REPLACES, "x-request-id: call",
@@ -115,6 +122,19 @@ WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
     if (bite->mutation == ALLOWS_ALL)
         d.enforced.result = AUTHZ_ALLOWED;
     return d;
+}
+
+WRAP(struct prediction, predict_change, struct predictor *p, const struct seen_call *c)
+{
+    struct prediction is = __real_predict_change(p, c);
+
+    if (bite->mutation == PREDICTS_ALLOWED && is.result <= PREDICT_UNKNOWN)
+        return (struct prediction){ PREDICT_ALLOWED };
+    if (bite->mutation == PREDICTS_UNCHANGED && is.result <= PREDICT_UNKNOWN)
+        return (struct prediction){ PREDICT_UNCHANGED };
+    if (bite->mutation == PREDICTS_DENIED && is.result == PREDICT_ALLOWED)
+        return (struct prediction){ PREDICT_DENIED, .why = "" };
+    return is;
 }
 
 WRAP(void, spending_settle, struct spending_charge *c, struct spending_cost cost)
