@@ -2,7 +2,7 @@
 """Installs the SDKs, and runs the other agents_*.py with them. All parts together take about 25 minutes.
 
     tutorial          the commands of examples/tutorial print what that page shows
-    how-tos           the same for the how-tos about providers, budgets, cost, MCP, A2A, limits and authorization
+    how-tos           the same for the how-tos about providers, budgets, cost, MCP, A2A, limits, authorization and least privilege
     system            the agents of examples/agents on three nodes: `stat` shows what their callers saw
     system:SCENARIO   one scenario of that part; `system:help` lists them
     bill              Codex, three frameworks and three SDKs: a budget equals the provider's account, and stops each; LiteLLM as a target; needs npm
@@ -26,7 +26,8 @@ import sys
 
 import counterparts
 
-PAGES = {"tutorial": ["tutorial"], "how-tos": ["providers", "budgets", "cost", "mcp", "tool-rules", "agents", "a2a", "limits", "authorization"]}
+PAGES = {"tutorial": ["tutorial"], "how-tos": ["providers", "budgets", "cost", "mcp", "tool-rules", "agents", "a2a", "limits", "authorization",
+                                             "least-privilege"]}
 
 
 def run(packages, script, args, wrapper=()):
