@@ -13,7 +13,7 @@ struct proxy;
 enum seen_field {
     SEEN_SERVICE, /* "NS/NAME:PORT" */
     SEEN_PLACE,   /* what was called: one of the SEEN_AT_* */
-    SEEN_PORT,    /* on which the endpoint listens */
+    SEEN_PORT,    /* on which the endpoint listens; STAT_OTHER: merged ports of a pod */
     SEEN_LABELS,  /* of the endpoint, as "a=1,b=2"; STAT_OTHER: they are too long */
     SEEN_SOURCE,  /* what is known about the caller: one of the SEEN_FROM_* */
     SEEN_METHOD,  /* SEEN_TCP for a connection; STAT_OTHER for an unusual method */

@@ -8,6 +8,7 @@
 #include "proxy/authz/record.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/cluster.h>
 #include <gossamer/limits/access.h>
 #include <gossamer/limits/agents.h>
 #include <gossamer/seen.h>
@@ -24,13 +25,18 @@ enum source { VERIFIED, PLAINTEXT, UNIDENTIFIED, LOCAL };
 static const char *const source_texts[] = { SEEN_FROM_VERIFIED, SEEN_FROM_PLAINTEXT,
                                             SEEN_FROM_UNIDENTIFIED, SEEN_FROM_LOCAL };
 
+/* Anyone who can reach a node can make up addresses, or call every port of a pod. So such records
+ * may fill only a part of the table, and leave the rest to the usual calls. */
+enum share { SHARE_USUAL, SHARE_ADDRESSES, SHARE_POD_PORTS, SHARES };
+static const size_t share_limits[] = { SEEN_RECORDS_MAX, SEEN_CLIENTS_MAX, SEEN_POD_PORTS_MAX };
+
 struct record {
     _Atomic uint64_t allowed, refused, open;
     /* The counts that seen_take_counts() has reported, and when they last grew. They need the
      * lock. */
     uint64_t taken_allowed, taken_refused, changed_ms;
     struct seen_call call; /* its texts point into `key` */
-    bool has_address;      /* it counts against SEEN_CLIENTS_MAX */
+    enum share share;
     size_t len;
     char key[];
 };
@@ -48,7 +54,7 @@ struct record_table {
     pthread_mutex_t lock;
     GS_VEC(struct record *) records;
     struct gs_map by_key;
-    size_t with_address, sweep_at;
+    size_t in_share[SHARES], sweep_at;
     uint64_t swept_ms;
     struct gs_buf key, room; /* scratch space */
     struct line cache[1 << CACHE_BITS];
@@ -104,7 +110,7 @@ sweep(struct record_table *t, uint64_t now_ms)
             continue;
         }
         (void)gs_map_remove(&t->by_key, gs_slice(r->key, r->len));
-        t->with_address -= r->has_address;
+        t->in_share[r->share]--;
         gs_free(r);
     }
     t->records.count = kept;
@@ -115,10 +121,30 @@ sweep(struct record_table *t, uint64_t now_ms)
 }
 
 static bool
-is_full(const struct record_table *t, bool has_address)
+is_full(const struct record_table *t, enum share share)
 {
-    return t->records.count >= SEEN_RECORDS_MAX ||
-           (has_address && t->with_address >= SEEN_CLIENTS_MAX);
+    return t->records.count >= SEEN_RECORDS_MAX || t->in_share[share] >= share_limits[share];
+}
+
+/* Has the call gone to a port of a pod that no Service has? */
+static bool
+is_at_pod_port(const struct seen_call *c)
+{
+    struct gs_slice rest = c->texts[SEEN_SERVICE], ns, name;
+    uint64_t port;
+
+    return gs_slice_cut(&rest, '/', &ns) && gs_slice_cut(&rest, ':', &name) &&
+           gs_slice_to_u64(rest, &port) && cluster_is_pod_service(name, (uint16_t)port);
+}
+
+static enum share
+share_of(const struct seen_call *c)
+{
+    if (seen_is(c, SEEN_CALLER, STAT_OTHER))
+        return SHARE_USUAL;
+    if (!seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED))
+        return SHARE_ADDRESSES;
+    return is_at_pod_port(c) ? SHARE_POD_PORTS : SHARE_USUAL;
 }
 
 /* Finds or adds the record. It may free others, but none with an open call. If there is no room,
@@ -128,30 +154,35 @@ get(struct worker *w, struct seen_call c)
 {
     struct record_table *t = w->records;
     bool is_merged = seen_is(&c, SEEN_CALLER, STAT_OTHER);
-    bool has_address = !is_merged && !seen_is(&c, SEEN_SOURCE, SEEN_FROM_VERIFIED), is_valid;
+    enum share share;
     struct record *r;
+    bool is_valid;
 
+    /* No limit applies to merged records, so their key has nothing that a caller can vary much. */
     if (is_merged)
         c.texts[SEEN_TOOL] = GS_SLICE("");
+    if (is_merged && is_at_pod_port(&c))
+        c.texts[SEEN_PORT] = GS_SLICE(STAT_OTHER);
     gs_buf_clear(&t->key);
     seen_put_key(&c, &t->key);
     if ((r = gs_map_find(&t->by_key, gs_buf_slice(&t->key))))
         return r;
+    share = share_of(&c);
     if (t->records.count >= t->sweep_at ||
-        (is_full(t, has_address) && w->loop->now_ms >= t->swept_ms + SWEEP_MS))
+        (is_full(t, share) && w->loop->now_ms >= t->swept_ms + SWEEP_MS))
         sweep(t, w->loop->now_ms);
-    if (!is_merged && (is_full(t, has_address) || !stat_is_label(c.texts[SEEN_CALLER]))) {
+    if (!is_merged && (is_full(t, share) || !stat_is_label(c.texts[SEEN_CALLER]))) {
         c.texts[SEEN_CALLER] = GS_SLICE(STAT_OTHER);
         return get(w, c);
     }
     r = gs_zalloc(sizeof(*r) + t->key.len);
     r->len = t->key.len;
-    r->has_address = has_address;
+    r->share = share;
     memcpy(r->key, t->key.ptr, r->len);
     is_valid = seen_read_key(gs_slice(r->key, r->len), &r->call);
     GS_ASSERT(is_valid);
     (void)gs_map_put(&t->by_key, gs_slice(r->key, r->len), r);
-    t->with_address += has_address;
+    t->in_share[share]++;
     (void)pthread_mutex_lock(&t->lock);
     *GS_VEC_PUSH(&t->records) = r;
     (void)pthread_mutex_unlock(&t->lock);

@@ -960,13 +960,30 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     assert by_labels.works()
     closed = manifest("AuthorizationPolicy", "db", {"selector": {"matchLabels": {"app": "db"}}})
     (machine.folder / "closed.json").write_text(json.dumps(closed))
-    wait_for("the old process to report the connection", lambda: "would end 1 open connection of default/client" in
+    wait_for("the old process to report the connection", lambda: "would end 1 open connection of default/default to pods in default" in
              machine.node.cli("apply", "--dry-run", "-f", str(machine.folder / "closed.json"))[1])
     machine.api.put(closed)
     with pytest.raises(ConnectionResetError):
         by_labels.socket.recv(1)
     old.terminate()
     assert old.wait(DEADLINE_S) == 0
+
+
+def test_a_port_scan_of_a_pod_leaves_room_for_other_records(machine):
+    scanner, web = Pod(machine, "scanner").run(), Pod(machine, "web").run()
+    machine.api.put(manifest("AuthorizationPolicy", "closed", {}))
+    machine.run()
+    wait_for("the policy", lambda: not reaches(scanner, web.ip))
+
+    def scan():
+        for port in range(10000, 11500):
+            with contextlib.suppress(OSError), socket.create_connection((web.ip, port), DEADLINE_S) as s:
+                s.sendall(b"\0")
+                s.recv(1)
+
+    scanner.inside(scan)
+    ports = [row["key"].split(" ")[2] for row in machine.node.api("GET", "seen")["seen"] if "key" in row]
+    assert "other" in ports and len(ports) < 1100  # each of the two workers has 512
 
 
 @pytest.mark.parametrize("verdict", ["drop", "reject with tcp reset"])

@@ -32,21 +32,22 @@
 /* The kinds of calls that a worker tells apart at one time, by caller, service, labels, method and
  * tool. The callers of further ones are merged, and a preview cannot tell about them. */
 #define SEEN_RECORDS_MAX 4096
-#define SEEN_CLIENTS_MAX 256 /* the part of SEEN_RECORDS_MAX for callers without a principal */
+#define SEEN_CLIENTS_MAX 256   /* the part of SEEN_RECORDS_MAX for callers without a principal */
+#define SEEN_POD_PORTS_MAX 512 /* the part of SEEN_RECORDS_MAX for ports without a Service */
 #define SEEN_IDLE_MS 3600000 /* after this time without a call, a kind may make room for another */
 /* Bytes of an instance's labels. If they are longer, a preview cannot tell about its calls. */
 #define SEEN_LABELS_BYTES_MAX 4096
 #define SEEN_KEY_BYTES_MAX 8192 /* all facts of one kind of call, with the labels and a principal */
-/* The kinds of calls that one preview or suggestion takes from all nodes, and their bytes. It
- * reports how many it has left out. */
+/* The kinds of calls that one preview or suggestion takes from all nodes. It reports how many it
+ * has left out. */
 #define SEEN_GATHERED_MAX 32768
-#define SEEN_GATHERED_BYTES_MAX (16u << 20)
+#define SEEN_GATHERED_BYTES_MAX (16u << 20) /* the bytes of those kinds of calls */
 /* How long a real change waits for its preview. The nodes and the calls that are left by then are
  * reported as not tested. */
 #define PREVIEW_MS 200
-#define PREVIEW_DRY_RUN_MS 5000 /* the same for a dry run */
-#define PREVIEW_WARNINGS_MAX 20 /* for single callers; the JSON of the preview has the others */
-#define PREVIEW_ROWS_MAX 2048   /* in that JSON; denied calls come first */
+#define PREVIEW_DRY_RUN_MS 5000 /* how long a dry run waits for its preview */
+#define PREVIEW_WARNINGS_MAX 20 /* a preview's warnings about callers; its JSON has the others */
+#define PREVIEW_ROWS_MAX 2048   /* the rows in the JSON of a preview; denied calls come first */
 /* The hosts that a node lists as connected straight to its instances, and those that it lists as
  * refused by the guard. A host counts once for each port. */
 #define DIRECT_CLIENTS_MAX 256

@@ -6,6 +6,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/cluster.h>
 #include <gossamer/limits/access.h>
 #include <gossamer/limits/io.h>
 
@@ -153,6 +154,18 @@ open_text(struct gs_arena *a, const struct group *g)
     return g->connections > 0 ? connections : g->requests > 0 ? requests : NULL;
 }
 
+/* The service that stands for the pods' other ports is ours, so no operator would know its name. */
+static const char *
+callee_text(const struct seen_call *c, struct gs_arena *a)
+{
+    struct endpoints_key k;
+
+    if (endpoints_key_parse(c->texts[SEEN_SERVICE], &k, NULL) == GS_E_OK &&
+        cluster_is_pod_service(k.name, k.port))
+        return gs_arena_printf(a, "pods in %.*s", GS_SLICE_FMT(k.ns));
+    return gs_arena_strdup(a, c->texts[SEEN_SERVICE]);
+}
+
 static void
 warn_direct(struct gs_problems *problems, const struct group *g, struct gs_arena *a)
 {
@@ -205,8 +218,8 @@ warn_group(struct edit_preview *p, struct group *g)
     if (result > PREDICT_ALLOWED || (result == PREDICT_ALLOWED && g->refused == 0) ||
         ++p->warnings > PREVIEW_WARNINGS_MAX)
         return;
-    between = gs_arena_printf(&a, "of %s to %.*s", seen_calls_caller(p->seen, c, &a),
-                              GS_SLICE_FMT(c->texts[SEEN_SERVICE]));
+    between =
+        gs_arena_printf(&a, "of %s to %s", seen_calls_caller(p->seen, c, &a), callee_text(c, &a));
     if (g->tools.count > 0 && result != PREDICT_ALLOWED)
         between = gs_arena_printf(&a, "%s (MCP tools: %s)", between, check_names_text(&g->tools));
     if (seen_is_direct(c)) {
