@@ -416,7 +416,7 @@ predict_change(struct predictor *p, const struct seen_call *c)
     const char *lacking;
 
     if (!at->is_known)
-        return (struct prediction){ PREDICT_UNKNOWN, .why = "labels for that instance" };
+        return (struct prediction){ PREDICT_UNKNOWN, .why = "labels or port for them" };
     if (!at->is_affected)
         return (struct prediction){ PREDICT_UNAFFECTED };
     if (seen_is_direct(c))
@@ -447,4 +447,20 @@ predict_is_admitted(struct predictor *p, const struct seen_call *c)
     const struct place *at = place_of(p, c);
 
     return at->is_known && decide(p, &at->admitting, c).allowed == ALWAYS;
+}
+
+uint64_t
+predict_admission_id(struct predictor *p, const struct seen_call *c)
+{
+    const struct place *at = place_of(p, c);
+    const struct gs_slice service = c->texts[SEEN_SERVICE], port = c->texts[SEEN_PORT];
+    uint64_t id = gs_hash(port.ptr, port.len, gs_hash(service.ptr, service.len, 0));
+
+    for (uint32_t i = 0; i < at->admitting.policy_count; i++) {
+        const struct authz_policy *policy = at->admitting.policies[i];
+
+        GS_EACH(const struct authz_rule, u, policy->rules, policy->rule_count)
+            id = gs_hash(&id, sizeof(id), hash_rule(policy, u));
+    }
+    return at->admitting.policy_count > 0 ? id | 1 : 0;
 }

@@ -48,3 +48,6 @@ bool predict_is_denied(struct predictor *p, const struct seen_call *c);
 /* Do the present ALLOW policies certainly admit every such call, or are there none? If not, a new
  * rule for such calls would allow more than they do. */
 bool predict_is_admitted(struct predictor *p, const struct seen_call *c);
+/* Returns a number that is equal for the endpoints of calls at which the same ALLOW rules apply to
+ * the same port, or 0 if no ALLOW policy applies there. */
+uint64_t predict_admission_id(struct predictor *p, const struct seen_call *c);

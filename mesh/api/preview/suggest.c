@@ -28,6 +28,7 @@
 
 #define YAML_BYTES_MAX (16u << 20)
 #define NOTES_MAX 100
+#define RESTRICTED_MAX 32  /* each call is tested against that many sets of rules */
 #define NAME_BYTES_MAX 240 /* leaves room for a number in the 253 bytes of an object's name */
 #define COMPILED_BYTES_MAX (64u << 20) /* of the guards that are built for one service */
 
@@ -66,6 +67,13 @@ struct suggestion {
     struct predictor predictor;
     GS_VEC(struct callee) callees; /* sorted */
     GS_VEC(struct permit) permits; /* of the current service */
+    /* One of its endpoints for each set of ALLOW rules that apply to some of them. */
+    GS_VEC(struct restricted {
+        uint64_t id;
+        struct seen_call at;
+    })
+    restricted;
+    bool is_restricted_elsewhere; /* that is why add_permit() has failed */
     GS_VEC(const char *) notes;
     struct gs_map noted;
     size_t objects;
@@ -106,6 +114,61 @@ is_literal(struct gs_slice name)
     return name.len > 0 && stat_is_label(name) && gs_slice_find(name, '*') < 0;
 }
 
+static void
+add_restricted(struct suggestion *s, const struct seen_call *at)
+{
+    uint64_t id =
+        s->restricted.count <= RESTRICTED_MAX && s->predictor.arena.total <= COMPILED_BYTES_MAX
+            ? predict_admission_id(&s->predictor, at)
+            : 0;
+
+    if (id != 0 && !GS_ANY(i, s->restricted.count, s->restricted.items[i].id == id))
+        *GS_VEC_PUSH(&s->restricted) = (struct restricted){ id, *at };
+}
+
+/* Looks at the endpoints that were called, which may be gone by now, and at the present ones. */
+static void
+find_restricted(struct suggestion *s, const struct callee *to)
+{
+    GS_BUF_LOCAL(room, SEEN_KEY_BYTES_MAX);
+
+    s->restricted.count = 0;
+    GS_VEC_EACH_POINTER(const struct seen_call, c, &to->calls)
+        add_restricted(s, c);
+    SNAPSHOT_EACH_SERVICE(v, snapshot_current(s->node->hub)) {
+        if (!gs_slice_eq(v->name, to->name) || !gs_slice_eq(v->ns, to->ns))
+            continue;
+        GS_EACH(const struct endpoint, e, v->endpoints, v->endpoint_count) {
+            struct seen_call at = { .open = 0 };
+
+            gs_buf_clear(&room);
+            seen_set_endpoint(&at, e, e->addr.port, &room);
+            at.texts[SEEN_PORT] = gs_arena_copy(&s->predictor.arena, at.texts[SEEN_PORT]);
+            at.texts[SEEN_LABELS] = gs_arena_copy(&s->predictor.arena, at.texts[SEEN_LABELS]);
+            add_restricted(s, &at);
+        }
+    }
+}
+
+/* The suggested policy applies to all instances of the service. But a policy with a selector may
+ * keep the caller from some of them, such as a canary that only testers may call. */
+static bool
+is_admitted_everywhere(struct suggestion *s, struct seen_call c)
+{
+    if (s->restricted.count > RESTRICTED_MAX)
+        return false;
+    GS_VEC_EACH(const struct restricted, r, &s->restricted) {
+        if (!gs_slice_eq(r->at.texts[SEEN_SERVICE], c.texts[SEEN_SERVICE]))
+            continue;
+        c.texts[SEEN_PLACE] = r->at.texts[SEEN_PLACE];
+        c.texts[SEEN_PORT] = r->at.texts[SEEN_PORT];
+        c.texts[SEEN_LABELS] = r->at.texts[SEEN_LABELS];
+        if (!predict_is_admitted(&s->predictor, &c))
+            return false;
+    }
+    return true;
+}
+
 /* ALLOW policies add up, so a new rule could open what the present ones keep closed, such as other
  * paths. So this adds the permit only if those policies admit every call that it stands for. */
 static bool
@@ -124,6 +187,10 @@ add_permit(struct suggestion *s, const struct seen_call *c, enum shape shape, st
     if (!predict_is_admitted(&s->predictor, &widest) ||
         endpoints_key_parse(c->texts[SEEN_SERVICE], &service, NULL) != GS_E_OK)
         return false;
+    if (!is_admitted_everywhere(s, widest)) {
+        s->is_restricted_elsewhere = true;
+        return false;
+    }
     *GS_VEC_PUSH(&s->permits) =
         (struct permit){ service.port, is_address,
                          is_address ? c->texts[SEEN_CALLER] : seen_principal(c), shape, value };
@@ -179,6 +246,7 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
     bool is_plaintext = seen_is(c, SEEN_SOURCE, SEEN_FROM_PLAINTEXT);
     struct gs_addr ip;
 
+    s->is_restricted_elsewhere = false;
     if (c->allowed + c->open == 0 || seen_is(c, SEEN_BODY, SEEN_MCP_ARRIVING))
         return;
     if (seen_is_direct(c))
@@ -190,8 +258,12 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
                                 !is_literal(seen_principal(c)))
         note_call(s, "Not allowed, because no rule could name the caller: the calls of", c, "");
     else if (!add_permits(s, to, c))
-        note_call(s, "Left to the present ALLOW policies, which are narrower: some calls of", c,
-                  "");
+        note_call(s,
+                  s->is_restricted_elsewhere
+                      ? "Not allowed, because some instances refuse them, so they need a policy "
+                        "with a selector: the calls of"
+                      : "Left to the present ALLOW policies, which are narrower: some calls of",
+                  c, "");
     else if (is_plaintext)
         note_call(s, "Allowed by its address, because it has no principal: the calls of", c, "");
     else if (gs_slice_contains(caller, "/node/") && !gs_slice_contains(caller, "/sa/"))
@@ -353,6 +425,7 @@ suggest_for(struct suggestion *s, const struct callee *to)
     }
     s->permits.count = 0;
     predict_init(&s->predictor, s->node->model, NULL, s->seen->domain);
+    find_restricted(s, to);
     GS_VEC_EACH_POINTER(const struct seen_call, c, &to->calls) {
         if (s->predictor.arena.total > COMPILED_BYTES_MAX)
             s->seen->left_out++;
@@ -499,6 +572,7 @@ on_gathered(void *arg)
     seen_calls_free(s->seen);
     gs_free(s->callees.items);
     gs_free(s->permits.items);
+    gs_free(s->restricted.items);
     gs_free(s->notes.items);
     gs_map_fini(&s->noted);
     gs_buf_fini(&s->yaml);

@@ -306,6 +306,19 @@ a_suggestion_opens_nothing(struct mesh *m)
     expect(m, get_as(m, EVE) == 403);
 }
 
+/* Only ann may call v2, which nobody has called yet. */
+static void
+a_suggestion_opens_no_other_version(struct mesh *m)
+{
+    set_up(m, 0);
+    put(m, POLICY("a", "selector: { matchLabels: { version: v2 } }, " ONLY("ann")));
+    expect(m, get_as(m, ANN) == 200 && get_as(m, BOB) == 200);
+    expect(m, strstr(suggestion(m, true), "sa/ann") && says("selector: the calls of default/bob"));
+    put(m, suggestion(m, true));
+    put(m, whole_split(0, 100));
+    expect(m, get_as(m, ANN) == 200 && get_as(m, BOB) == 403);
+}
+
 static void
 invented_tools_are_bounded(struct mesh *m)
 {
@@ -358,6 +371,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(strict_names_plaintext_clients, .instances = 2),
     SCENARIO(a_suggestion_allows_only_what_was_seen, .instances = 2),
     SCENARIO(a_suggestion_opens_nothing, .instances = 2),
+    SCENARIO(a_suggestion_opens_no_other_version, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
     { NULL },
