@@ -28,9 +28,12 @@ def test_analyze_warns_of_a_principal_that_nobody_has(mesh):
     mesh.node([service("checkout", v1=mesh.app("checkout"), namespace="shop") | {"identity": {"service_account": "till"}}])
     sources = [{"principals": known}, {"serviceAccounts": ["web", "shop/till"]}, {"serviceAccounts": ["till"]},
                {"notPrincipals": unknown[:1]}, *({"principals": [p]} for p in unknown)]
-    mesh.apply(node, manifest("AuthorizationPolicy", "callers", {"rules": [{"from": [{"source": s} for s in sources]}]}))
-    out = "".join(node.cli("analyze"))
-    assert re.findall(r"GS0232.*from\[(\d)\]", out) == [str(i) for i in range(2, len(sources))], out
+    policy = documents(manifest("AuthorizationPolicy", "callers", {"rules": [{"from": [{"source": s} for s in sources]}]})).decode()
+    for out in node.cli("apply", "-f", "-", stdin=policy)[1], "".join(node.cli("analyze")):
+        assert re.findall(r"GS0232.*from\[(\d)\]", out) == [str(i) for i in range(2, len(sources))], out
+    # A caller without an instance may only be idle, so this is no lasting alarm.
+    assert "GS0232" not in node.cli("apply", "-f", "-", stdin=policy)[1]
+    assert "no known workload" not in str(node.api("GET", "check"))
 
 
 def test_policy_decides_by_caller(mesh):

@@ -236,8 +236,9 @@ warn_group(struct edit_preview *p, struct group *g)
                    "cannot tell whether this change denies %s%s%s %s: the history has no %s",
                    g->calls > 0 ? count_text(&a, g->calls, "call") : "",
                    g->calls > 0 && open ? " and " : "", open ?: "", between, g->first->is.why);
-        gs_problem_hint(problems, "try an AuthorizationPolicy with the annotation istio.io/dry-run "
-                                  "first, and watch gossamer authz");
+        gs_problem_hint(
+            problems,
+            "apply it with the annotation istio.io/dry-run first, and watch gossamer authz");
     }
 }
 

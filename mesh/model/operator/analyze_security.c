@@ -2,6 +2,7 @@
  * seems to. For example, a policy may select no instance, name an identity that no workload has, or
  * use HTTP conditions for a TCP service. */
 #include <gossamer/base/pulse.h>
+#include <gossamer/limits/api.h>
 #include <gossamer/mcp_call.h>
 #include <gossamer/workload.h>
 
@@ -129,10 +130,26 @@ is_unknown_principal(const struct model *m, const struct authz_value *v)
 struct policy_of {
     const struct model *m;
     struct gs_slice ns;
+    enum gs_severity severity;
 };
 
+/* On machines, an agent that only calls others is known only to its own node, and only while it
+ * runs. So an unknown principal is a warning when the operator writes the policy, but only a note
+ * once it is stored. A policy from Kubernetes has had no such moment, and its pods are known. */
+static enum gs_severity
+severity_of_unknown_caller(const struct analyze_set *s, const struct policy_object *o)
+{
+    GS_BUF_LOCAL(given, OBJECT_BYTES_MAX);
+    const struct object *stored = objects_named(&s->m->objects, o->kind, o->ns, o->name);
+    bool is_unchanged =
+        s->is_stored || (stored && stored->latest && policy_encode(o, &given) == GS_E_OK &&
+                         gs_slice_eq(gs_buf_slice(&given), stored->latest->value));
+
+    return is_unchanged && policy_source(o).len == 0 ? GS_SEV_NOTE : GS_SEV_WARNING;
+}
+
 static void
-check_caller(struct reader *r, const struct policy_of *of, enum authz_key key, const char *field,
+check_caller(struct reader *r, const struct policy_of *of, enum authz_key key,
              const struct policy_text *text)
 {
     struct gs_slice name = text->text, ns = of->ns;
@@ -145,11 +162,11 @@ check_caller(struct reader *r, const struct policy_of *of, enum authz_key key, c
         (void)gs_slice_cut(&name, '/', &ns);
     if (key == AUTHZ_ACCOUNT ? has_account(of->m, ns, name) : !is_unknown_principal(of->m, &v))
         return;
-    reader_warning(r, field, CODE_POLICY_NO_CALLER, text->place,
-                   "no known workload has this identity");
-    gs_problem_hint(r->problems,
-                    "check the spelling, unless the workload is not running, or has no instance "
-                    "and is on another node");
+    reader_problem(r, of->severity, CODE_POLICY_NO_CALLER, text->place, "no known workload is %.*s",
+                   GS_SLICE_FMT(text->text));
+    gs_problem_hint(
+        r->problems,
+        "check the spelling, unless it is not running, or only calls from another node");
 }
 
 static void
@@ -161,9 +178,9 @@ check_callers(struct reader *r, enum field_type type, const void *message, void 
     gs_pulse_beat();
     for (const struct security_field *f = fields; f < fields + count; f++) {
         for (size_t i = 0; i < f->values->any.count; i++)
-            check_caller(r, of, f->key, f->name, &f->values->any.items[i]);
+            check_caller(r, of, f->key, &f->values->any.items[i]);
         for (size_t i = 0; i < f->values->none.count; i++)
-            check_caller(r, of, f->key, f->not_name, &f->values->none.items[i]);
+            check_caller(r, of, f->key, &f->values->none.items[i]);
     }
 }
 
@@ -612,7 +629,7 @@ analyze_security(const struct analyze_set *s, struct reader *r, const struct ana
         return;
     if (o->kind == POLICY_AUTHORIZATION)
         field_visit(r, TYPE_authorization, &o->authz, check_callers,
-                    &(struct policy_of){ s->m, o->ns });
+                    &(struct policy_of){ s->m, o->ns, severity_of_unknown_caller(s, o) });
     find_selected(s->m, o, &selected);
     if (selected.example == 0) {
         reader_warning(r, NULL, CODE_POLICY_EMPTY, o->place,
