@@ -146,6 +146,7 @@ breakdown_count(const struct exchange *x, enum request_result result, uint64_t l
         stat_add(&parts[i]->results[result], 1);
         stat_add(&parts[i]->errors,
                  r == REASON_TOOL_ERROR || r == REASON_RPC_ERROR || r == REASON_TASK_FAILED);
-        gs_hist_add(&parts[i]->time, latency_us);
+        if (result != RESULT_REFUSED && result != RESULT_CHALLENGED)
+            gs_hist_add(&parts[i]->time, latency_us);
     }
 }

@@ -306,10 +306,12 @@ test_reused_cell_is_cleared(void **state)
     (void)state;
     stat_active(c, 1);
     stat_cell_response(c, 503, REASON_NONE, 1000, 1000);
+    stat_cell_response(c, 429, REASON_BUDGET, 7, 7); /* has no latency */
     stat_active(c, -1);
     stat_sum_add(&sum, c);
-    assert_int_equal(sum.requests, 1);
+    assert_int_equal(sum.requests, 2);
     assert_int_equal(sum.failed, 1);
+    assert_int_equal(sum.latency.sum_us + sum.total.sum_us, 2000);
     assert_int_equal(sum.active, 0);
     stat_table_clear(t, 7);
     stat_table_clear(t, 8); /* never used */

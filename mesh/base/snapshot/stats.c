@@ -613,6 +613,9 @@ stat_cell_response(struct stat_cell *c, unsigned status, enum reason r, uint64_t
         count_code(c, status);
     if (r != REASON_NONE)
         stat_add(&c->reasons[r], 1);
+    /* The mesh refuses a request at once, so a blocked caller would make the service look fast. */
+    if (result == RESULT_REFUSED || result == RESULT_CHALLENGED)
+        return result;
     /* A request without a response counts with the time that it has waited. Otherwise a service
      * would look the faster, the more of its callers give up. */
     gs_hist_add(&c->latency, status > 0 ? latency_us : total_us);
