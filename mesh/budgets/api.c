@@ -593,20 +593,24 @@ put_findings(struct check_lines *lines, const struct node *n)
     const struct budgets *b = feature_state(n, GROUP);
     struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE, false);
     struct spending_counters now = spending_counters(n->spending);
-    struct check_names names = { .count = 0 };
+    struct check_names nearly = { .count = 0 }, used_up = { .count = 0 };
     int64_t error_ms = mesh_clock_error_ms(&b->clock);
 
     for (const struct listed *l = all.rows.items; l && l < all.rows.items + all.rows.count; l++) {
         if (l->row.used >= l->budget->allowance - l->budget->allowance / 5)
-            check_names_add(&names, "%.*s of %.*s for %.*s (%" PRIu64 " %%)",
-                            GS_SLICE_FMT(l->budget->name), GS_SLICE_FMT(l->service),
-                            GS_SLICE_FMT(caller_of(l)),
+            check_names_add(l->row.used >= l->budget->allowance ? &used_up : &nearly,
+                            "%.*s of %.*s for %.*s (%" PRIu64 " %%)", GS_SLICE_FMT(l->budget->name),
+                            GS_SLICE_FMT(l->service), GS_SLICE_FMT(caller_of(l)),
                             (uint64_t)(100.0 * (double)l->row.used / (double)l->budget->allowance));
     }
     gs_free(all.rows.items);
-    if (names.count > 0)
+    if (used_up.count > 0)
         check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
-                  "at least 80 %% of these budgets is used: %s", check_names_text(&names));
+                  "these budgets are used up, so their calls are refused: %s",
+                  check_names_text(&used_up));
+    if (nearly.count > 0)
+        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
+                  "at least 80 %% of these budgets is used: %s", check_names_text(&nearly));
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
         check_put(lines, GROUP, "budget-room", CHECK_WARNING,
                   "use fewer budgets with per: caller, a shorter window, or trusted_namespaces",

@@ -38,7 +38,7 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     error = json.loads(refused.body)["error"]
     assert error["code"] == "insufficient_quota" and "default/llm each: 100 tokens a month" in error["message"]
     assert re.search(r"llm +each +\(all\) +120 +100 +tokens +1 ", b.cli("limits", "llm")[0])
-    assert "each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
+    assert "used up, so their calls are refused: each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
     assert b.counter("gossamer_budget_used", limit="each") == 120
     mesh.apply(a, manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
     for url in "http://llm/", "http://alias/":

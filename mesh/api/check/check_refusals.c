@@ -135,6 +135,14 @@ add_edge(const struct edge *e, struct check_names by_result[CHECK_RESULTS])
                     lacks_login ? "it does not log in" : reason_info(e->reason)->text);
 }
 
+static int
+latest_first(const void *x, const void *y)
+{
+    const struct edge *a = x, *b = y;
+
+    return GS_CMP(b->refused_s, a->refused_s) ?: GS_CMP(b->refused, a->refused);
+}
+
 void
 check_find_refusals(const struct node *n, struct check_names by_result[CHECK_RESULTS])
 {
@@ -147,6 +155,7 @@ check_find_refusals(const struct node *n, struct check_names by_result[CHECK_RES
         return;
     history_each(recorder_history(n->recorder), period_recent(now_ms, RECENT_S).since_ms / 1000,
                  now_ms / 1000 + 1, add_entry, &t);
+    GS_VEC_SORT(&t.all, latest_first); /* the list of names is cut short */
     GS_VEC_EACH(const struct edge, e, &t.all)
         add_edge(e, by_result);
     gs_free(t.all.items);
