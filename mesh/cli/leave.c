@@ -21,6 +21,12 @@ leave(struct invocation *in)
     name = tree_text_or(a->root, "node", "?");
     if (tree_is(a->root, "left", "true"))
         (void)printf("%s has left the mesh and stops\n", name);
+    else if (tree_is(a->root, "last", "true"))
+        (void)printf(
+            "%s was the last node of its mesh, and stops\n"
+            "Only it has the totals of cost now. To keep them, back up costs/ in its state "
+            "directory.\n",
+            name);
     else
         (void)printf(
             "%s stops, but stays a member, because no full node has taken its totals of cost\n"

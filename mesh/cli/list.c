@@ -270,9 +270,12 @@ list_print_missing(const struct tree *root)
     if (tree_text(root, "unasked"))
         (void)fprintf(stderr, "%s nodes were not asked, because one command asks at most %d\n",
                       tree_text(root, "unasked"), SURVEY_NODES_MAX);
-    for (size_t i = 0; i < missing->count; i++)
-        (void)fprintf(stderr, "node %s %s\n", tree_text_or(missing->items[i], "node", "?"),
-                      tree_text_or(missing->items[i], "why", "?"));
+    GS_VEC_EACH_POINTER(const struct tree, m, missing) {
+        GS_ARENA_LOCAL(a, 512);
+
+        cli_print_lines(stderr, gs_arena_printf(&a, "node %s %s\n", tree_text_or(m, "node", "?"),
+                                                tree_text_or(m, "why", "?")));
+    }
 }
 
 static const char *

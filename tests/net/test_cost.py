@@ -157,3 +157,9 @@ def test_cost_names_calls_at_another_tier(mesh):
     assert {(t["model"], t["tier"], t["calls"]) for t in n.json("cost", "--since", "2d", "--model", "large")["tiers"]} == {
         ("large", "priority", 2), ("large", "batch", 1)}
     assert "at another tier: large, priority (2)" in n.cli("cost", "--since", "2d")[1]
+
+
+def test_the_last_node_is_told_where_its_totals_are(mesh):
+    n = external(mesh, billing(mesh))
+    assert ask(n, "small").status == 200
+    assert "was the last node of its mesh" in n.cli("node", "leave")[0]
