@@ -79,10 +79,11 @@ class Site:
         self.apps = Machine(mesh, "apps", proxy={"forward": [{"listen": FORWARDED_S3, "to": "s3:9000"}]})
         self.loads = []
 
-    def gossamer(self, *args, stdin=""):
+    def gossamer(self, *args, stdin="", machine=None):
         """The standard output of a command. All output also goes to a log, for comparison with the page."""
-        p = subprocess.run([*self.apps.enter, BIN, *args], input=stdin, capture_output=True, text=True, timeout=PATIENCE_S,
-                           env=environment(GOSSAMER_SOCKET=self.apps.node.socket))
+        machine = machine or self.apps
+        p = subprocess.run([*machine.enter, BIN, *args], input=stdin, capture_output=True, text=True, timeout=PATIENCE_S,
+                           env=environment(GOSSAMER_SOCKET=machine.node.socket))
         with open(LOGS / "commands.log", "a") as log:
             print("$ gossamer", *args, f"# exits with {p.returncode}\n{p.stdout}{p.stderr}", file=log)
         assert p.returncode == 0 or args[0] == "check", p.stdout + p.stderr
@@ -228,7 +229,7 @@ def deny_a_stranger(site):
                dict.fromkeys([*attempts, ("stranger", "mongo-2"), ("stranger", "mongo-3")], 0), 60)
     status, _ = site.apps.run(USERS["stranger"], "bash", "-c", ": >/dev/tcp/10.0.0.1/27017")
     report("the guard refuses a connection past the mesh", status != 0)
-    lab.expect("check reports that host", lambda: site.gossamer("check"), re.escape(site.apps.address), 60)
+    lab.expect("check on that machine reports the host", lambda: site.gossamer("check", machine=site.servers[0]), re.escape(site.apps.address), 60)
     site.keeps_working("while others are denied")
 
 
