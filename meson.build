@@ -112,8 +112,8 @@ if is_variable('mesh_dep')
     # objects, because sanitizers do not work in a static program.
     gossamer_cni = []
     if cc.links('int main(void) { return 0; }', args: '-static', name: 'a static C library')
-        gossamer_cni = executable('gossamer-cni', 'mesh/kubernetes/parent/plugin.c', 'mesh/kubernetes/parent/cni.c',
-            'mesh/kubernetes/parent/entry.c', cni_base_sources,
+        gossamer_cni = executable('gossamer-cni', 'mesh/features/kubernetes/parent/plugin.c', 'mesh/features/kubernetes/parent/cni.c',
+            'mesh/features/kubernetes/parent/entry.c', cni_base_sources,
             implicit_include_directories: false,
             include_directories: inc,
             c_args: ['-ffunction-sections', '-fdata-sections', '-fno-sanitize=all'],

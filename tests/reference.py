@@ -561,7 +561,7 @@ def findings():
     found = [("data plane", literal(row[0]), "warning", f"in the last minute, … {literal(row[3])}", literal(row[2], traffic))
              for row in calls(traffic, r"^ +ROW\(")]
     found += [("capture", literal(row[0]), "error", "capture: …", literal(row[1]))
-              for row in calls(source("mesh/capture/check.c").partition("} parts[] = {")[2].partition("};")[0], r"^ +\{")]
+              for row in calls(source("mesh/features/capture/check.c").partition("} parts[] = {")[2].partition("};")[0], r"^ +\{")]
     for text in PRODUCT.values():
         for row in calls(text, r"(?<= )check_put\((?!struct)"):
             level = " or ".join(t.removeprefix("CHECK_").lower() for t in row[3] if t in ("CHECK_WARNING", "CHECK_ERROR"))

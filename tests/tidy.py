@@ -31,8 +31,8 @@ LAYERS = {
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
-MESH_LAYERS = ('fetch', 'host', 'history', 'peers', 'identity', 'node', 'api', 'capture', 'rollout',
-               'budgets', 'cost', 'issuers', 'kubernetes')
+FEATURES = ('capture', 'rollout', 'budgets', 'cost', 'issuers', 'kubernetes')  # in mesh/features/
+MESH_LAYERS = ('fetch', 'host', 'history', 'peers', 'identity', 'node', 'api') + FEATURES
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[:i + 1]) for i, name in enumerate(MESH_LAYERS)])
 LAYERS['core'] = LAYERS['api'] + ('core',)
 LAYERS['privileged'] = LAYERS['host'] + ('privileged',)  # these processes know nothing of a node
@@ -62,14 +62,15 @@ FOLDERS = (  # first match wins
     ('mesh/node/node.c', 'core'),  # these start and stop everything but the features
     ('mesh/node/node_', 'core'),
     ('mesh/takeover/', 'core'),
-    *(('mesh/%s/command' % name, 'mesh') for name in ('instances', 'capture', 'rollout', 'budgets', 'cost', 'issuers', 'kubernetes')),
+    *(('mesh/features/%s/command' % name, 'mesh') for name in FEATURES),
+    ('mesh/instances/command', 'mesh'),
     ('mesh/api/preview/command', 'mesh'),
-    ('mesh/capture/check', 'mesh'),  # a part of the command `check`
-    ('mesh/capture/process/', 'privileged'),
-    ('mesh/kubernetes/parent/', 'privileged'),
+    ('mesh/features/capture/check', 'mesh'),  # a part of the command `check`
+    ('mesh/features/capture/process/', 'privileged'),
+    ('mesh/features/kubernetes/parent/', 'privileged'),
     ('mesh/instances/api.c', 'api'),
     ('mesh/instances/', 'node'),
-    *(('mesh/%s/' % name, name) for name in MESH_LAYERS),
+    *((('mesh/features/%s/' if name in FEATURES else 'mesh/%s/') % name, name) for name in MESH_LAYERS),
     ('gossip/', 'gossip'),
     ('proxy/', 'proxy'),
     ('mesh/', 'mesh'),

@@ -1,6 +1,6 @@
 /* spending.h - counts how much of each budget (of requests, tokens or money) the whole mesh has
  * used. Workers charge their requests here, and the control thread exchanges the counts with other
- * nodes (mesh/budgets/). The functions take a lock, unless noted.
+ * nodes (mesh/features/budgets/). The functions take a lock, unless noted.
  *
  * An account counts one budget, for one caller or for all, in one calendar window such as a day. It
  * has one share for each process that has charged it: a share is what that process has charged. The
@@ -12,7 +12,8 @@
  *
  * A budget may also have an account for each value of a header, such as the id of a user. There are
  * too many of those to gossip. Their names are also private. So a node reports those shares to a
- * few keepers (mesh/budgets/keepers.h), which respond with the sums of all other processes.
+ * few keepers (mesh/features/budgets/keepers.h), which respond with the sums of all other
+ * processes.
  *
  * The merging follows Shapiro et al., "A comprehensive study of Convergent and Commutative
  * Replicated Data Types" (2011), 3.1.3. */

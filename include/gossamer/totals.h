@@ -1,5 +1,5 @@
 /* totals.h - sums of tokens and money, by caller, service, model and user. Workers add each call to
- * a model to such a table, and mesh/cost/ keeps one for each day. A table has no lock. */
+ * a model to such a table, and mesh/features/cost/ keeps one for each day. A table has no lock. */
 #pragma once
 
 #include <gossamer/base/map.h>

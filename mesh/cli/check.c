@@ -15,7 +15,7 @@
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/server.h"
 #include "mesh/cli/command.h"
-#include "mesh/capture/check.h"
+#include "mesh/features/capture/check.h"
 #include "mesh/cli/check_machine.h"
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"

@@ -22,7 +22,7 @@
 
 #include "mesh/cli/command.h"
 #include "mesh/config/config.h"
-#include "mesh/features.h"
+#include "mesh/features/features.h"
 #include "mesh/host/build_text.h"
 #include "mesh/host/container.h"
 #include "mesh/host/crashed_records.h"
@@ -32,7 +32,7 @@
 #include "mesh/host/notify.h"
 #include "mesh/host/watchdog.h"
 #include "mesh/node/node_run.h"
-#include "mesh/kubernetes/parent/wire.h"
+#include "mesh/features/kubernetes/parent/wire.h"
 
 /* The most workers that are chosen automatically. A busy node can set proxy.workers higher. */
 #define WORKERS_AUTO_MAX 4

@@ -1,7 +1,7 @@
 /* feature.h - the interface between a node and its features, such as capture, budgets and
- * Kubernetes. Each feature fills in a struct feature, and mesh/features.c lists them all, so the
- * node's code never names one. Features start in the order of that list, and stop in reverse.
- * Control thread. */
+ * Kubernetes. Each feature fills in a struct feature, and mesh/features/features.c lists them all,
+ * so the node's code never names one. Features start in the order of that list, and stop in
+ * reverse. Control thread. */
 #pragma once
 
 #include <gossamer/base/buf.h>

@@ -86,8 +86,9 @@ log_policy(struct line *t, const struct gossip_record *r)
 
     if (policy_key_parse(r->key, &kind, &ns, &name) != GS_E_OK)
         kind = POLICY_NONE; /* unknown kind from a newer version; only its key is known */
+    /* mesh/features/rollout/decider.c logs these. The arena is still empty, so nothing leaks. */
     if (kind == POLICY_ROLLOUT_DECISION)
-        return; /* mesh/rollout/decider.c logs these; the arena is still empty, so nothing leaks */
+        return;
     add(t, journal_text("kind", gs_slice_str(policy_kind_name(kind))));
     add(t, journal_text("ns", ns));
     add(t, journal_text("name", name));

@@ -1,6 +1,6 @@
 /* canary.h - watches the requests of a rule whose weights a Rollout has set. The first attempt of
  * each request is counted, for the stable version and the canary alike. The judge
- * (mesh/rollout/judge.h) compares the two versions by these counts.
+ * (mesh/features/rollout/judge.h) compares the two versions by these counts.
  *
  * The judge needs seconds for a verdict, so each node also has a *brake*. While the brake is on,
  * the canary gets only ROLLOUT_BRAKE_PERCENT of the requests. The brake comes on after a few

@@ -1,5 +1,5 @@
 /* fuzz_cgroup.c - /proc/PID/cgroup, of which a pod can name a part. */
-#include "mesh/kubernetes/parent/scan.h"
+#include "mesh/features/kubernetes/parent/scan.h"
 #include "tests/fuzz/fuzz.h"
 
 int

@@ -1,6 +1,6 @@
 /* fuzz_cni.c - a CNI list of another program. Adding our entry twice changes nothing more, and
  * removing it restores the list. */
-#include "mesh/kubernetes/parent/cni.h"
+#include "mesh/features/kubernetes/parent/cni.h"
 #include "tests/fuzz/fuzz.h"
 
 #define ENTRY GS_SLICE("{\"type\":\"" CNI_PLUGIN "\"}")

@@ -2,7 +2,7 @@
  * that table reads back with the same sums. */
 #include <gossamer/base/check.h>
 
-#include "mesh/cost/recent.h"
+#include "mesh/features/cost/recent.h"
 #include "tests/fuzz/fuzz.h"
 
 static void

@@ -1,8 +1,8 @@
 /* fuzz_hosts.c - the hosts file, and the files of sshd. Adding names and removing them again must
  * leave all lines of others as they were. */
-#include "mesh/capture/process/guard.h"
-#include "mesh/capture/process/hosts_file.h"
-#include "mesh/capture/address_book.h"
+#include "mesh/features/capture/process/guard.h"
+#include "mesh/features/capture/process/hosts_file.h"
+#include "mesh/features/capture/address_book.h"
 #include "tests/fuzz/fuzz.h"
 
 static struct gs_buf

@@ -2,7 +2,7 @@
  * kept fields must decode to themselves, and a refused security policy must close something. */
 #include <gossamer/limits/api.h>
 
-#include "mesh/kubernetes/watch/parts.h"
+#include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/config/json.h"
 #include "tests/fuzz/fuzz.h"
 

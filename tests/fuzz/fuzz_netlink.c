@@ -1,9 +1,9 @@
 /* fuzz_netlink.c - a datagram of replies from the kernel: routes, sockets, and sets. */
 #include <gossamer/base/alloc.h>
 
-#include "mesh/capture/process/guard.h"
-#include "mesh/capture/process/rejected.h"
-#include "mesh/capture/process/routes.h"
+#include "mesh/features/capture/process/guard.h"
+#include "mesh/features/capture/process/rejected.h"
+#include "mesh/features/capture/process/routes.h"
 #include "tests/fuzz/fuzz.h"
 
 int

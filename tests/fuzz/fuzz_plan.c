@@ -2,7 +2,7 @@
  * of the mesh and addresses of a reserved range to the hosts file. */
 #include <gossamer/addresses.h>
 
-#include "mesh/capture/process/hosts_file.h"
+#include "mesh/features/capture/process/hosts_file.h"
 #include "tests/fuzz/fuzz.h"
 
 static void

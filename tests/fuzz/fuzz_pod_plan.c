@@ -1,6 +1,6 @@
 /* fuzz_pod_plan.c - what a node sends to its privileged parent. Rules can be made of any plan that
  * is accepted. */
-#include "mesh/kubernetes/parent/rules.h"
+#include "mesh/features/kubernetes/parent/rules.h"
 #include "tests/fuzz/fuzz.h"
 
 int

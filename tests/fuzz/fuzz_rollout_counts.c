@@ -2,7 +2,7 @@
  * judge must reach a verdict on any numbers. */
 #include <math.h>
 
-#include "mesh/rollout/runs.h"
+#include "mesh/features/rollout/runs.h"
 #include "tests/fuzz/fuzz.h"
 
 #define RUN "0123456789abcdef"

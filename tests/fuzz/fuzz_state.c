@@ -5,7 +5,7 @@
 #include <gossamer/gossip.h>
 
 #include "mesh/host/state.h"
-#include "mesh/capture/address_book.h"
+#include "mesh/features/capture/address_book.h"
 
 static void
 restore(const struct state_file *f)

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <ifaddrs.h>
 
-#include "mesh/capture/process/netlink.h"
+#include "mesh/features/capture/process/netlink.h"
 
 __typeof__(netlink_put_text) __real_netlink_put_text, __wrap_netlink_put_text;
 

@@ -1,6 +1,6 @@
 """Reports to keepers that are well-formed, but have hostile contents.
 
-proxy/agents/budgets/spending_records.c describes the format for users, and mesh/cost/block.h that for cost.
+proxy/agents/budgets/spending_records.c describes the format for users, and mesh/features/cost/block.h that for cost.
 """
 import calendar
 import struct

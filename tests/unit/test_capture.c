@@ -18,10 +18,10 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/stream.h>
 
-#include "mesh/capture/process/guard.h"
-#include "mesh/capture/process/hosts_file.h"
+#include "mesh/features/capture/process/guard.h"
+#include "mesh/features/capture/process/hosts_file.h"
 #include "mesh/host/state.h"
-#include "mesh/capture/address_book.h"
+#include "mesh/features/capture/address_book.h"
 
 #define RANGE "range 240.66.0.0/16\n"
 #define WEB "240.66.1.1 web.mesh web # gossamer\n"

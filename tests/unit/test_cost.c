@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "mesh/cost/days.h"
-#include "mesh/cost/recent.h"
+#include "mesh/features/cost/days.h"
+#include "mesh/features/cost/recent.h"
 
 #define TODAY 20000 /* 2024-10-04 */
 #define TODAY_FILE "/costs/2024-10-04"

@@ -13,9 +13,9 @@
 #include <gossamer/base/rng.h>
 
 #include "mesh/config/json.h"
-#include "mesh/rollout/compare.h"
-#include "mesh/rollout/estimate.h"
-#include "mesh/rollout/judge.h"
+#include "mesh/features/rollout/compare.h"
+#include "mesh/features/rollout/estimate.h"
+#include "mesh/features/rollout/judge.h"
 
 #define SEEDS 1000
 #define TICK_S 2

@@ -3,7 +3,7 @@
 #include "tests/unit/models.h"
 
 #include "mesh/config/json.h"
-#include "mesh/kubernetes/watch/parts.h"
+#include "mesh/features/kubernetes/watch/parts.h"
 
 static struct gs_arena arena;
 

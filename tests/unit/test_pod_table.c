@@ -10,8 +10,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "mesh/kubernetes/parent/scan.h"
-#include "mesh/kubernetes/parent/table.h"
+#include "mesh/features/kubernetes/parent/scan.h"
+#include "mesh/features/kubernetes/parent/table.h"
 
 #define PODS 4
 #define STEPS 20000

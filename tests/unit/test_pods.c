@@ -1,5 +1,5 @@
-/* test_pods.c - the parts of mesh/kubernetes/parent that need no privilege, and what a container
- * means for a process. The kernel's part is in tests/net/test_pods.py. */
+/* test_pods.c - the parts of mesh/features/kubernetes/parent that need no privilege, and what a
+ * container means for a process. The kernel's part is in tests/net/test_pods.py. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,8 +14,8 @@
 #include <gossamer/base/file.h>
 
 #include "mesh/host/container.h"
-#include "mesh/kubernetes/parent/cni.h"
-#include "mesh/kubernetes/parent/scan.h"
+#include "mesh/features/kubernetes/parent/cni.h"
+#include "mesh/features/kubernetes/parent/scan.h"
 
 #define UID "0f3c9a52-7b1e-4d08-9a6f-5c2d8e41b7aa"
 #define UID_ "0f3c9a52_7b1e_4d08_9a6f_5c2d8e41b7aa"

@@ -11,7 +11,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
 
-#include "mesh/capture/real_names.h"
+#include "mesh/features/capture/real_names.h"
 
 #define NAMES 40
 

@@ -5,8 +5,8 @@
 #include <gossamer/addresses.h>
 #include <gossamer/cluster.h>
 
-#include "mesh/capture/process/refused.h"
-#include "mesh/capture/unserved.h"
+#include "mesh/features/capture/process/refused.h"
+#include "mesh/features/capture/unserved.h"
 
 #define BOTH "10.96.0.1:80 [fd00::1]:80 "
 #define VIRTUAL "240.66.1.1:80 "

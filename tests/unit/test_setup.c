@@ -6,9 +6,9 @@
 
 #include <cmocka.h>
 
-#include "mesh/capture/process/hosts_file.h"
-#include "mesh/capture/process/routes.h"
-#include "mesh/capture/process/setup.h"
+#include "mesh/features/capture/process/hosts_file.h"
+#include "mesh/features/capture/process/routes.h"
+#include "mesh/features/capture/process/setup.h"
 
 #define PLAN "range 240.66.0.0/16\nlistener 127.0.0.1:4140\n"
 

@@ -1,5 +1,6 @@
 /* netns.c - gets sockets inside the network namespaces of pods. The node has no privilege to enter
- * a namespace, so its parent process creates each socket (mesh/kubernetes/parent/sockets.c):
+ * a namespace, so its parent process creates each socket
+ * (mesh/features/kubernetes/parent/sockets.c):
  *
  *     node ── serial, netns, family, use ──────────────────────▶ parent
  *     node ◀── the same, with the socket or with an errno ────── parent

@@ -1,6 +1,6 @@
 /* rollout.c - is the model's part of a rollout. It checks whether a rollout can start, finds its
  * stable version, reports the health of both versions, and builds the objects that record a
- * decision. mesh/rollout/ makes the decisions. */
+ * decision. mesh/features/rollout/ makes the decisions. */
 #include "mesh/model/operator/rollout.h"
 
 #include <inttypes.h>

@@ -58,7 +58,7 @@ enum meta_identity {
 
 /* What a node's build can do. Never change or reuse a bit. */
 enum meta_feature {
-    META_KEEPS = 1 << 0, /* it takes reports as a keeper (mesh/budgets/keepers.h) */
+    META_KEEPS = 1 << 0, /* it takes reports as a keeper (mesh/features/budgets/keepers.h) */
     META_POSTS = 1 << 1, /* it uses POST for the counts of rollouts and for resets of budgets */
     /* Its streams name their service account, and its proof of its id signs the key shares. */
     META_ACCOUNTS = 1 << 2,

@@ -1,7 +1,7 @@
 /* spending_records.c - writes the shares of accounts as gossip records, and merges the records of
  * other nodes. A share holds the counters of one process or node, its *source*, for one account
- * (see accounts.h). A merge keeps the higher value of each counter. mesh/budgets/budgets.c decides
- * when a record is written.
+ * (see accounts.h). A merge keeps the higher value of each counter. mesh/features/budgets/budgets.c
+ * decides when a record is written.
  *
  * A record is a list of shares. All numbers are big endian:
  *

@@ -2,7 +2,7 @@
  * other kinds of policy, and tokens.c the keys of issuers. */
 #include <gossamer/spending.h>
 
-#include "mesh/budgets/budgets.h"
+#include "mesh/features/budgets/budgets.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"

@@ -3,7 +3,7 @@
  * Source: "API Concepts" in the documentation of Kubernetes. */
 #pragma once
 
-#include "mesh/kubernetes/watch/objects.h"
+#include "mesh/features/kubernetes/watch/objects.h"
 #include "tests/sim/node/server.h"
 
 #define API_PORT 6443

@@ -2,8 +2,8 @@
 #include "tests/sim/node/cluster.h"
 
 #include "mesh/config/json.h"
-#include "mesh/kubernetes/watch/view.h"
-#include "mesh/kubernetes/watch/watch.h"
+#include "mesh/features/kubernetes/watch/view.h"
+#include "mesh/features/kubernetes/watch/watch.h"
 #include "tests/sim/node/process.h"
 
 #define ACCOUNT "/account"

@@ -14,7 +14,7 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/cost/ledger.h"
+#include "mesh/features/cost/ledger.h"
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/evidence_wire.h"

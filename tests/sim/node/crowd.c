@@ -6,7 +6,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
 
-#include "mesh/cost/block.h"
+#include "mesh/features/cost/block.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/peers.h"
 #include "mesh/peers/roster.h"

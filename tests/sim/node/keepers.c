@@ -8,7 +8,7 @@
 #include <gossamer/limits/requests.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/cost/ledger.h"
+#include "mesh/features/cost/ledger.h"
 #include "tests/sim/node/wiretap.h"
 
 #define HISTORY "/var/lib/gossamer/history/log"

@@ -3,8 +3,8 @@
 #include <gossamer/gossip_loop.h>
 #include <gossamer/limits/api.h>
 
-#include "mesh/kubernetes/watch/view.h"
-#include "mesh/kubernetes/watch/watch.h"
+#include "mesh/features/kubernetes/watch/view.h"
+#include "mesh/features/kubernetes/watch/watch.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"

@@ -1,6 +1,6 @@
 /* lasting.c - money outlasts clocks that are wrong for a while, and a leave at a bad moment. Each
  * call has 1,000 tokens. keepers.c has the orderly cases. */
-#include "mesh/cost/ledger.h"
+#include "mesh/features/cost/ledger.h"
 #include "tests/sim/node/keepers.h"
 
 /* All clocks are a week behind. One is corrected before the others, and at first follows them. */

@@ -14,9 +14,9 @@
 #include <gossamer/limits/gossip.h>
 
 #include "mesh/config/config.h"
-#include "mesh/features.h"
+#include "mesh/features/features.h"
 #include "mesh/history/recorder.h"
-#include "mesh/kubernetes/watch/parts.h"
+#include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/operator/rollout.h"
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"

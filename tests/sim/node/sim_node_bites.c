@@ -16,8 +16,8 @@
 
 #include "gossip/records/record.h"
 #include "mesh/host/state.h"
-#include "mesh/kubernetes/watch/view.h"
-#include "mesh/kubernetes/watch/watch.h"
+#include "mesh/features/kubernetes/watch/view.h"
+#include "mesh/features/kubernetes/watch/watch.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/endpoints.h"
 #include "proxy/exchange/exchange.h"

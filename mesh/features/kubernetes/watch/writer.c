@@ -1,0 +1,460 @@
+/* writer.c - what one node does for the whole mesh: it copies policy into gossip for VMs, reports
+ * problems and the results of rollouts as Events, and removes the members of deleted Nodes.
+ *
+ * That node, the writer, is the live member with the lowest id that is a Node of this cluster. The
+ * writer's watch may be stale, so the next two such members, by id, do whatever is still undone
+ * after a few seconds. It is safe to repeat each action. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
+#include <gossamer/base/log.h>
+#include <gossamer/base/pulse.h>
+#include <gossamer/gossip_loop.h>
+#include <gossamer/limits/gossip.h>
+
+#include "mesh/features/kubernetes/watch/parts.h"
+#include "mesh/model/operator/effect.h"
+#include "mesh/model/operator/rollout.h"
+#include "mesh/model/records/codec.h"
+#include "mesh/model/records/override_name.h"
+#include "mesh/peers/roster.h"
+
+#define WRITERS 3
+/* Up to WRITERS nodes, in the order of their ids, act as writers for the whole mesh. Each waits
+ * this much longer than the one before it. */
+#define TURN_MS 5000
+/* If a policy object is pending, its Event is sent only after this time. kubectl applies a route
+ * and the subsets that it needs one after the other, so a route is often pending for a moment. */
+#define PENDING_MS 3000
+#define PENDING_EFFECT "It takes effect within a minute, and requests for that subset then get 503."
+/* How often an Event is sent again, because the server drops it after an hour. */
+#define EVENT_AGAIN_MS 600000
+#define EVENT_RETRY_MS 15000
+#define CONFINED_EFFECT                                                                            \
+    "So the object does not apply to callers in other namespaces. If that is intended, set "       \
+    "exportTo: [\".\"], or sourceNamespace in a RateLimit. If not, add its namespace to "          \
+    "kubernetes.trusted_namespaces."
+
+static bool
+is_foreign(const struct kube *k, const struct roster_node *n)
+{
+    return model_node_is_far(k->node->model, &n->id);
+}
+
+static bool
+may_write(const struct kube *k, const struct roster_node *n)
+{
+    return gossip_is_live(n->state) && !terms_are_limited(&n->terms) && !is_foreign(k, n) &&
+           !n->is_in_other_site && view_find(&k->view, KUBE_NODE, "", n->name);
+}
+
+/* One node, the writer, copies policy into gossip for the whole mesh. Returns this node's place in
+ * the line for that duty: how many eligible nodes have a lower id, but at most WRITERS. 0 means
+ * that this node is the writer. */
+static unsigned
+rank_of(const struct kube *k)
+{
+    const struct roster_node *n;
+    unsigned rank = 0;
+
+    for (size_t at = 0; rank < WRITERS && roster_next(k->node->peers.members, &at, &n) &&
+                        memcmp(&n->id, &k->node->id, sizeof(n->id)) < 0;)
+        rank += may_write(k, n);
+    return rank;
+}
+
+/* ---- changes in gossip ---- */
+
+struct change {
+    struct gossip_call call;
+    struct gossip_op op; /* if op.kind is 0, the change is to forget `member` */
+    struct gs_id member;
+    char bytes[];
+};
+
+static void
+run_change(struct gossip_call *call, struct gossip *g, uint64_t now_ms, uint64_t wall_ms)
+{
+    const struct change *c = GS_CONTAINER(call, struct change, call);
+    struct gossip_put_result result;
+    struct gs_why why;
+
+    if (c->op.kind == 0)
+        (void)!gossip_forget(g, now_ms, &c->member);
+    else if (gossip_put(g, now_ms, wall_ms, &c->op, 1, &result, &why) == GS_E_LIMIT)
+        LOG_ERROR("policy.not_copied", "object=%.*s why=\"%s\"", GS_SLICE_FMT(c->op.key), why.text);
+}
+
+static void
+on_changed(struct gossip_call *call)
+{
+    gs_free(GS_CONTAINER(call, struct change, call));
+}
+
+/* An empty value deletes the record. */
+static void
+write_record(struct kube *k, enum policy_kind kind, struct gs_slice object, struct gs_slice value)
+{
+    char text[SITE_KEY_TEXT];
+    struct gs_slice key = site_key(k->node->config->site, object, text);
+    struct change *c = gs_alloc(sizeof(*c) + key.len + value.len);
+
+    *c = (struct change){ { .run = run_change, .done = on_changed },
+                          { (uint16_t)kind, gs_slice(c->bytes, key.len),
+                            gs_slice(c->bytes + key.len, value.len), .remove = value.len == 0 } };
+    memcpy(c->bytes, key.ptr, key.len);
+    gs_slice_copy(c->bytes + key.len, value);
+    gossip_loop_call(k->node->peers.gossip, &c->call);
+}
+
+/* ---- copies ---- */
+
+static bool
+can_name_cluster(const struct kube_policy *p, uint64_t cluster)
+{
+    return cluster != 0 && p->value.len > 0 &&
+           p->value.len + CODEC_CLUSTER_BYTES <= RECORD_VALUE_MAX;
+}
+
+static bool
+is_copy_current(const struct kube_policy *p, uint64_t cluster)
+{
+    return gs_slice_eq(gs_buf_slice(&p->value), gs_buf_slice(&p->copy)) &&
+           (p->copy_cluster == cluster || !can_name_cluster(p, cluster));
+}
+
+/* Returns true if this node should write the object's copy to gossip now. A copy that another
+ * cluster has written is left alone until the mesh has forgotten the last Node of that cluster. If
+ * the copy has changed more recently than the object in our view, the copy's writer may have newer
+ * data than we do. So in that case this node first confirms that its watch is current. */
+static bool
+needs_copy(struct kube *k, const struct kube_policy *p, uint64_t cluster, uint64_t wait_ms)
+{
+    uint64_t since_ms = p->copy_ms > p->changed_ms ? p->copy_ms : p->changed_ms;
+    bool was_just_written =
+        p->written_ms > p->changed_ms && kube_now_ms(k) < p->written_ms + TURN_MS;
+
+    if (k->sources[p->kind].follows_copies || is_copy_current(p, cluster))
+        return false;
+    if (p->copy.len > 0 && kube_is_foreign(k, p->copy_cluster) &&
+        model_has_cluster(k->node->model, p->copy_cluster))
+        return false;
+    if (kube_now_ms(k) < since_ms + wait_ms || was_just_written)
+        return false;
+    if (p->copy_ms > p->changed_ms)
+        return kube_watch_confirm(&k->sources[p->kind].watch, p->copy_ms);
+    return k->sources[p->kind].watch.failing_ms == 0;
+}
+
+static int
+compare_ages(const void *left, const void *right)
+{
+    const struct kube_policy *const *a = left, *const *b = right;
+
+    return GS_CMP((*a)->born_hlc, (*b)->born_hlc) ?: gs_slice_cmp((*a)->name, (*b)->name);
+}
+
+/* Writes the copies that are due, the oldest object first, because age decides the precedence of
+ * objects on VMs too. */
+static void
+write_copies(struct kube *k, uint64_t wait_ms)
+{
+    GS_VEC(struct kube_policy *) due = { NULL };
+    uint64_t cluster = kube_short_cluster(k);
+
+    for (size_t i = 0; i < k->policies.count; i++) {
+        if (needs_copy(k, k->policies.items[i], cluster, wait_ms))
+            *GS_VEC_PUSH(&due) = k->policies.items[i];
+    }
+    GS_VEC_SORT(&due, compare_ages);
+    GS_VEC_EACH_POINTER(struct kube_policy, p, &due) {
+        GS_BUF_LOCAL(copy, p->value.len + CODEC_CLUSTER_BYTES);
+
+        if (can_name_cluster(p, cluster))
+            codec_put_copy(gs_buf_slice(&p->value), cluster, &copy);
+        else
+            (void)gs_buf_put_slice(&copy, gs_buf_slice(&p->value));
+        p->written_ms = kube_now_ms(k);
+        write_record(k, kube_resources[p->kind].policy, p->key, gs_buf_slice(&copy));
+    }
+    gs_free(due.items);
+}
+
+static void
+delete_ended_override(struct kube *k, const struct kube_policy *p, uint64_t wait_ms)
+{
+    enum policy_kind kind = kube_resources[p->kind].policy;
+    char key[POLICY_KEY_TEXT], name[POLICY_KEY_TEXT];
+    bool is_route = kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(kind);
+    struct model_object o;
+
+    if (is_route && kube_now_ms(k) >= p->changed_ms + wait_ms &&
+        model_find_object(k->node->model, POLICY_WEIGHT_OVERRIDE, p->ns,
+                          http_route_override_name(kind, p->name, name), &o) &&
+        o.has_ended)
+        write_record(k, o.kind, gs_slice_str(policy_key(o.kind, o.ns, o.name, key)), GS_SLICE_NONE);
+}
+
+/* ---- Events ---- */
+
+static const char *
+outcome_of(const struct kube_policy *p)
+{
+    if (!p->refusal)
+        return "This version takes effect when that is resolved.";
+    if (p->value.len == 0 || (p->value_closes && p->only_audits))
+        return "The object has no effect.";
+    if (!p->value_closes)
+        return "The last good version stays in effect.";
+    return kube_resources[p->kind].policy != POLICY_PEER_AUTHENTICATION
+               ? "Until it is fixed, what it selects is closed."
+               : "Until it is fixed, what it selects is STRICT.";
+}
+
+struct event {
+    const char *reason, *why, *effect; /* why is NULL if there is nothing to report */
+    bool is_normal, is_pending;
+};
+
+static struct event
+rollout_event(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
+{
+    static const struct event events[] = {
+        [ROLLOUT_PENDING] = { "Pending", NULL, "The rollout starts when that is resolved.",
+                              .is_pending = true },
+        [ROLLOUT_REFUSED] = { "Refused", NULL, "To try again, delete it and apply it again." },
+        [ROLLOUT_ENDED] = { "Ended", NULL, "The route's own weights apply." },
+        [ROLLOUT_PROMOTED] = { "Promoted", NULL, "The new version gets all requests.", true },
+        [ROLLOUT_ROLLED_BACK] = { "RolledBack", NULL, "The stable version gets all requests." },
+        [ROLLOUT_KEPT] = { "Promoted", NULL, "The new version gets all requests." },
+    };
+    struct event e = { NULL };
+    struct rollout r;
+
+    for (size_t at = 0; progress_next(m, &at, &r);) {
+        if (r.state == ROLLOUT_RUNNING || !gs_slice_eq(r.object->ns, p->ns) ||
+            !gs_slice_eq(r.object->name, p->name))
+            continue;
+        e = events[r.state];
+        e.why = e.is_pending ? rollout_obstacle(m, &r, a) : gs_arena_strdup(a, r.last->reason.text);
+    }
+    return e;
+}
+
+static struct event
+event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
+{
+    enum policy_kind kind = kube_resources[p->kind].policy;
+    const char *confined = model_why_confined(m, kind, p->ns, p->name, a);
+    const char *left_out = effect_why_left_out(m, kind, p->ns, p->name, a);
+    const char *undefined = effect_why_undefined(m, kind, p->ns, p->name, a);
+    struct model_object o;
+
+    if (p->refusal)
+        return (struct event){ "Refused", p->refusal, outcome_of(p) };
+    if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
+        return (struct event){ "Pending", o.why,
+                               o.state == MODEL_PENDING ? PENDING_EFFECT
+                               : o.active               ? outcome_of(p)
+                                                        : "The object has no effect.",
+                               .is_pending = true };
+    if (undefined)
+        return (struct event){ "UndefinedSubset", undefined,
+                               "Correct the route, or define the subset.", .is_pending = true };
+    if (left_out)
+        return (struct event){ "LeftOut", left_out, "What exceeds the limit has no effect there.",
+                               .is_pending = true };
+    if (kind == POLICY_ROLLOUT)
+        return rollout_event(m, p, a);
+    return (struct event){ "Confined", confined, CONFINED_EFFECT, .is_pending = true };
+}
+
+struct subject { /* The object that a Kubernetes Event is about. */
+    const char *api, *kind;
+    struct gs_slice ns, name; /* ns: empty if it has none */
+    const char *uid;
+    uint64_t generation;
+    struct kube_report *report;
+};
+
+/* Writes a Kubernetes Event as JSON. The name of an Event depends only on its content, so if the
+ * same Event is sent twice, the server refuses the duplicate. */
+static void
+write_event(struct json_out *j, const struct kube *k, const struct subject *p, struct event e)
+{
+    char text[1200];
+
+    json_obj(j);
+    json_kobj(j, "metadata");
+    (void)snprintf(text, sizeof(text), "gossamer.%016" PRIx64, p->report->hash);
+    json_kstr(j, "name", text);
+    json_obj_end(j);
+    json_kobj(j, "involvedObject");
+    json_kstr(j, "apiVersion", p->api);
+    json_kstr(j, "kind", p->kind);
+    json_kslice(j, "namespace", p->ns);
+    json_kslice(j, "name", p->name);
+    json_kstr(j, "uid", p->uid);
+    json_obj_end(j);
+    json_kobj(j, "source");
+    json_kstr(j, "component", "gossamer");
+    json_kstr(j, "host", k->node->config->node);
+    json_obj_end(j);
+    json_kstr(j, "type", e.is_normal ? "Normal" : "Warning");
+    json_kstr(j, "reason", e.reason);
+    (void)snprintf(text, sizeof(text), "%s. %s", e.why, e.effect);
+    json_kstr(j, "message", text);
+    json_kstr(j, "firstTimestamp", gs_time_text(gs_clock_wall_ms(), text));
+    json_kstr(j, "lastTimestamp", text);
+    json_ku64(j, "count", 1);
+    json_obj_end(j);
+}
+
+static void
+report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms)
+{
+    struct gs_slice ns = p->ns.len > 0 ? p->ns : GS_SLICE("default");
+    const char *why = e.why;
+    GS_BUF_LOCAL(body, 16384);
+    char path[128];
+    uint64_t hash;
+
+    gs_pulse_beat();
+    hash = why ? gs_hash(why, strlen(why), gs_hash(p->uid, strlen(p->uid), p->generation)) : 0;
+    if (hash != p->report->hash && k->reported == p->report)
+        k->reported = NULL;
+    if (hash != p->report->hash)
+        p->report->due_ms = kube_now_ms(k) + wait_ms + (e.is_pending ? PENDING_MS : 0);
+    p->report->hash = hash;
+    if (!why || kube_now_ms(k) < p->report->due_ms || k->event.is_active)
+        return;
+    p->report->due_ms = kube_now_ms(k) + EVENT_RETRY_MS;
+    k->reported = p->report;
+    struct json_out j = { &body };
+    write_event(&j, k, p, e);
+    (void)snprintf(path, sizeof(path), "/api/v1/namespaces/%.*s/events", GS_SLICE_FMT(ns));
+    kube_request_start(&k->event, "POST", path, gs_buf_slice(&body));
+}
+
+static void
+report_policy(struct kube *k, struct kube_policy *p, struct gs_arena *a, uint64_t wait_ms)
+{
+    enum policy_kind kind = kube_resources[p->kind].policy;
+
+    report(k,
+           &(struct subject){ .api = policy_kind_api(kind),
+                              .kind = policy_kind_name(kind),
+                              .ns = p->ns,
+                              .name = p->name,
+                              .uid = p->uid,
+                              .generation = p->generation,
+                              .report = &p->report },
+           event_of(k->node->model, p, a), wait_ms);
+}
+
+static void
+report_ignored(struct kube *k, struct kube_other *kind, struct gs_arena *a, uint64_t wait_ms)
+{
+    const char *why = gs_arena_printf(a, "gossamer does not apply %s of %s", kind->name, kind->api);
+
+    GS_VEC_EACH_POINTER(struct kube_ignored, o, &kind->objects) {
+        report(k,
+               &(struct subject){ .api = kind->api,
+                                  .kind = kind->name,
+                                  .ns = gs_slice_str(o->ns),
+                                  .name = gs_slice_str(o->name),
+                                  .uid = o->uid,
+                                  .generation = o->restricts,
+                                  .report = &o->report },
+               (struct event){ "Ignored", kube_ignored_matters(k, kind, o) ? why : NULL,
+                               o->restricts ? "Calls that the object would refuse are allowed."
+                                            : "The object has no effect on meshed pods." },
+               wait_ms);
+    }
+}
+
+static void
+on_reported(struct kube_request *r)
+{
+    struct kube *k = GS_CONTAINER(r, struct kube, event);
+
+    if (r->status / 100 != 2 && r->status != 409)
+        return;
+    if (k->reported)
+        k->reported->due_ms = kube_now_ms(k) + EVENT_AGAIN_MS;
+    kube_writer_run(k);
+}
+
+/* ---- deleted Nodes ---- */
+
+/* Removes from the mesh the dead members that have the name of a deleted Node. A member that is
+ * still alive is left until it has stopped. Returns false if no member has that name. */
+static bool
+forget_member(struct kube *k, struct gs_slice name, bool is_writer)
+{
+    const struct roster_node *n;
+    bool found = false;
+
+    for (size_t at = 0; roster_next(k->node->peers.members, &at, &n);) {
+        struct change *c;
+
+        if (!gs_slice_eq(n->name, name) || is_foreign(k, n))
+            continue;
+        found = true;
+        if (gossip_is_live(n->state) || !is_writer)
+            continue;
+        LOG_INFO("kubernetes.node_deleted", "node=%.*s", GS_SLICE_FMT(name));
+        c = gs_alloc(sizeof(*c));
+        *c = (struct change){ { .run = run_change, .done = on_changed }, .member = n->id };
+        gossip_loop_call(k->node->peers.gossip, &c->call);
+    }
+    return found;
+}
+
+static void
+forget_deleted(struct kube *k, bool is_writer)
+{
+    for (size_t i = k->deleted_nodes.count; i-- > 0;) {
+        struct gs_slice name = gs_slice_str(k->deleted_nodes.items[i]);
+
+        if (!view_find(&k->view, KUBE_NODE, "", name) && forget_member(k, name, is_writer))
+            continue;
+        gs_free(k->deleted_nodes.items[i]);
+        GS_VEC_REMOVE(&k->deleted_nodes, i);
+    }
+}
+
+void
+kube_writer_run(struct kube *k)
+{
+    unsigned rank = rank_of(k);
+    GS_ARENA_LOCAL(arena, 4096);
+
+    if (k->node->duty != NODE_ACTIVE || !gs_fsm_is(&k->node->phase, NODE_READY))
+        return;
+    forget_deleted(k, rank < WRITERS);
+    model_speak_for_cluster(k->node->model, rank < WRITERS);
+    if (rank >= WRITERS) {
+        k->reported = NULL; /* this node is no writer, so other nodes send the Events */
+        return;
+    }
+    write_copies(k, (uint64_t)rank * TURN_MS);
+    (void)node_records_flush(k->node->records);
+    GS_VEC_EACH_POINTER(struct kube_policy, p, &k->policies) {
+        if (p->exists || !kube_is_foreign(k, p->copy_cluster))
+            delete_ended_override(k, p, (uint64_t)rank * TURN_MS);
+        if (p->exists)
+            report_policy(k, p, &arena, (uint64_t)rank * TURN_MS);
+    }
+    for (size_t i = 0; i < k->discovery.kinds.count; i++)
+        report_ignored(k, k->discovery.kinds.items[i], &arena, (uint64_t)rank * TURN_MS);
+}
+
+void
+kube_writer_init(struct kube *k)
+{
+    k->event = (struct kube_request){ &k->client, .done = on_reported };
+}
