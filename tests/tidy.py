@@ -26,7 +26,7 @@ LAYERS = {
     'records': ('base', 'records'),
     'catalog': ('base', 'records', 'catalog'),
     'compile': ('base', 'records', 'catalog', 'compile'),
-    'operator': ('base', 'records', 'catalog', 'compile', 'operator'),
+    'admin': ('base', 'records', 'catalog', 'compile', 'admin'),
     'config': ('base', 'config'),
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
@@ -57,7 +57,7 @@ FOLDERS = (  # first match wins
     ('mesh/model/records/', 'records'),
     ('mesh/model/catalog/', 'catalog'),
     ('mesh/model/compile/', 'compile'),
-    ('mesh/model/operator/', 'operator'),
+    ('mesh/model/admin/', 'admin'),
     ('mesh/config/', 'config'),
     ('mesh/node/node.c', 'core'),  # these start and stop everything but the features
     ('mesh/node/node_', 'core'),

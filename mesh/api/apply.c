@@ -14,7 +14,7 @@
 #include "mesh/config/json.h"
 #include "mesh/config/value.h"
 #include "mesh/api/edit.h"
-#include "mesh/model/operator/rollout.h"
+#include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/api/object_key.h"

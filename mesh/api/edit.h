@@ -73,11 +73,11 @@ struct edit {
     struct gs_slice ns;
 
     /* The set that the objects of the files join, or empty. With `prune`, the edit also deletes the
-     * members of that set that the files lack. See mesh/model/operator/sets.h. */
+     * members of that set that the files lack. See mesh/model/admin/sets.h. */
     struct gs_slice set;
     bool prune;
     /* Only for an edit without `plan`: the change as it will route requests, with the weights of
-     * the WeightOverrides that outlast it. See mesh/model/operator/reapply.h. */
+     * the WeightOverrides that outlast it. See mesh/model/admin/reapply.h. */
     struct model_change in_effect;
     bool names_override; /* the operator has named a WeightOverride, not only its route */
 

@@ -3,7 +3,7 @@
 #include "mesh/api/edit.h"
 
 #include "mesh/config/config.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/peers/survey.h"
 
 #define NOT_SAVED_HINT                                                                             \

@@ -3,8 +3,8 @@
  * apply to edits whose objects the operator has named, and not to those that e->plan() computes. */
 #include "mesh/api/edit.h"
 #include "mesh/api/params.h"
-#include "mesh/model/operator/reapply.h"
-#include "mesh/model/operator/sets.h"
+#include "mesh/model/admin/reapply.h"
+#include "mesh/model/admin/sets.h"
 #include "mesh/model/records/host.h"
 
 /* Once a response has this size, further objects get no manifests. */

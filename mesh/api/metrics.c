@@ -19,7 +19,7 @@
 #include "mesh/host/build_text.h"
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/instances/workloads.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"

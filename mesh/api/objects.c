@@ -8,7 +8,7 @@
 #include "mesh/api/versions.h"
 #include "mesh/api/object_key.h"
 
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)
 

@@ -2,8 +2,8 @@
 subdir('records')
 subdir('catalog')
 subdir('compile')
-subdir('operator')
+subdir('admin')
 
 # Without the operating system: for the simulator.
-model_portable_dep = model_operator_dep
+model_portable_dep = model_admin_dep
 model_dep = declare_dependency(dependencies: [model_portable_dep, base_dep])

@@ -6,7 +6,7 @@ foreach name, layer : {
     'gossip': gossip_lib,
     'model_compile': model_compile_lib,
     'model_catalog': model_catalog_lib,
-    'model_operator': model_operator_lib,
+    'model_admin': model_admin_lib,
     'model_records': model_records_lib,
     'proxy': proxy_lib,
 }

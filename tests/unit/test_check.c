@@ -7,7 +7,7 @@
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/check/check_recent.h"
 #include "mesh/config/config.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/record_log.h"
 #include "mesh/history/journal.h"

@@ -1,7 +1,7 @@
 /* test_split.c - `gossamer split`: the VirtualService that it writes, or its error. */
 #include "tests/unit/models.h"
 
-#include "mesh/model/operator/moves.h"
+#include "mesh/model/admin/moves.h"
 
 /* The route that `split` would write. */
 static gs_err

@@ -7,7 +7,7 @@
 #include <gossamer/workload.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "proxy/route/match.h"
 #include "proxy/route/rate.h"
 

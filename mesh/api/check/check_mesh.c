@@ -11,7 +11,7 @@
 #include <gossamer/crypto.h>
 
 #include "mesh/config/config.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/node/location.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"

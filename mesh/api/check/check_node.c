@@ -26,7 +26,7 @@
 #include "mesh/host/crashes.h"
 #include "mesh/host/notify.h"
 #include "mesh/host/log_level.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/node/faults.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"

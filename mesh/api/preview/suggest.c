@@ -22,7 +22,7 @@
 #include "mesh/api/preview/predict.h"
 #include "mesh/api/preview/seen_calls.h"
 #include "mesh/history/history.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 

@@ -14,7 +14,7 @@
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 #include "mesh/model/catalog/progress.h"
-#include "mesh/model/operator/sets.h"
+#include "mesh/model/admin/sets.h"
 #include "mesh/features/rollout/estimate.h"
 
 #define POLL_MS 500

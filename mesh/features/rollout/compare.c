@@ -6,7 +6,7 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "mesh/model/operator/versions.h"
+#include "mesh/model/admin/versions.h"
 
 #define HOP_MS 1 /* an instance on another node may be this much slower, whatever its version */
 #define CLUSTERED_CALLS 20

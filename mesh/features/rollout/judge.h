@@ -21,7 +21,7 @@
 
 #include <gossamer/stats.h>
 
-#include "mesh/model/operator/rollout.h"
+#include "mesh/model/admin/rollout.h"
 
 /* Each step needs at least this many finished requests to the canary. */
 #define JUDGE_REQUESTS_MIN 100

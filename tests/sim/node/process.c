@@ -17,7 +17,7 @@
 #include "mesh/features/features.h"
 #include "mesh/history/recorder.h"
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/model/operator/rollout.h"
+#include "mesh/model/admin/rollout.h"
 #include "mesh/node/running.h"
 #include "mesh/peers/roster.h"
 #include "mesh/node/node_run.h"

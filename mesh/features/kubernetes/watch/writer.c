@@ -16,8 +16,8 @@
 #include <gossamer/limits/gossip.h>
 
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/model/operator/effect.h"
-#include "mesh/model/operator/rollout.h"
+#include "mesh/model/admin/effect.h"
+#include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/peers/roster.h"

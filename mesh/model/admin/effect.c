@@ -1,15 +1,15 @@
 /* effect.c - finds the objects that apply to no request. It calls the functions that build
  * snapshots, so its result agrees with what the proxy does. Each why_*() returns why the object has
  * no effect, or NULL if it has one. */
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/analyze.h"
-#include "mesh/model/operator/rollout.h"
+#include "mesh/model/admin/analyze.h"
+#include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/security.h"
 #include "mesh/model/records/override_name.h"
 #include "mesh/model/records/host.h"

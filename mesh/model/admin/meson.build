@@ -1,5 +1,5 @@
 # Listings, analysis and commands for operators. Uses the other parts of mesh/model.
-model_operator_lib = static_library('model_operator', files(
+model_admin_lib = static_library('model_operator', files(
     'analyze.c',
     'analyze_maint.c',
     'analyze_match.c',
@@ -30,6 +30,6 @@ model_operator_lib = static_library('model_operator', files(
     include_directories: inc,
     dependencies: model_compile_dep)
 
-model_operator_dep = declare_dependency(
-    link_with: model_operator_lib,
+model_admin_dep = declare_dependency(
+    link_with: model_admin_lib,
     dependencies: model_compile_dep)

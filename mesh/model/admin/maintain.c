@@ -14,7 +14,7 @@
  *
  * An object refers to a node by the node's name, so that it still applies if the node gets a new
  * id. An annotation also stores the node's id, in case the node gets a new name. */
-#include "mesh/model/operator/maintain.h"
+#include "mesh/model/admin/maintain.h"
 
 #include "mesh/model/records/codes.h"
 

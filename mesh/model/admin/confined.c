@@ -4,7 +4,7 @@
  * as many such objects as it may have. */
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/model/records/host.h"
 
 static bool

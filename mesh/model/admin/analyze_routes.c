@@ -1,7 +1,7 @@
 /* analyze_routes.c - warns about likely mistakes in HTTPRoutes, GRPCRoutes, RateLimits and Pricing
  * objects, such as an unknown backend, a match that another one hides, or a price that never
  * applies. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include <gossamer/base/pulse.h>
 

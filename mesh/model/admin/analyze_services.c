@@ -1,6 +1,6 @@
 /* analyze_services.c - warns about services instead of policy objects: nodes disagree about the
  * protocol, there are too many endpoints, or a workloadSelector selects none or too many. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include <gossamer/base/pulse.h>
 #include <gossamer/limits/services.h>

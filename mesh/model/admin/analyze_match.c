@@ -2,7 +2,7 @@
  * wins, so a rule has no effect if earlier rules match all of its requests. A match may also ask
  * for something that no request has. Only cases that are beyond doubt are reported: a regex is
  * tested against exact values, and otherwise compared by its literal beginning. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include <gossamer/base/pulse.h>
 #include <gossamer/base/regex.h>

@@ -1,6 +1,6 @@
 /* versions.c - builds a DestinationRule with a subset for each value of the label "version", or
  * for each site. It is used for a service for which no other rule defines subsets. */
-#include "mesh/model/operator/versions.h"
+#include "mesh/model/admin/versions.h"
 
 #include <gossamer/limits/services.h>
 

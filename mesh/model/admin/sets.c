@@ -1,5 +1,5 @@
 /* sets.c - labels the members of a set, and finds those that have left the files. */
-#include "mesh/model/operator/sets.h"
+#include "mesh/model/admin/sets.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/vec.h>

@@ -1,6 +1,6 @@
 /* explain_rule.c - describes in sentences what a rule does to a request, and the traffic policy of
  * a subset. `gossamer explain` shows these sentences. */
-#include "mesh/model/operator/explain_rule.h"
+#include "mesh/model/admin/explain_rule.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -2,7 +2,7 @@
  * service's VirtualService, HTTPRoute or GRPCRoute, or makes a new VirtualService. If the route
  * comes from Kubernetes or from files that will be applied again, the result is a WeightOverride
  * instead. Start reading at split_plan(). */
-#include "mesh/model/operator/split.h"
+#include "mesh/model/admin/split.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,8 +11,8 @@
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/policy.h>
 
-#include "mesh/model/operator/sets.h"
-#include "mesh/model/operator/versions.h"
+#include "mesh/model/admin/sets.h"
+#include "mesh/model/admin/versions.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/model/records/http_route.h"

@@ -1,10 +1,10 @@
 /* reapply.c - keeps, shortens or deletes the WeightOverride of each route in a change. */
-#include "mesh/model/operator/reapply.h"
+#include "mesh/model/admin/reapply.h"
 
 #include <limits.h>
 
 #include "mesh/model/catalog/catalog.h"
-#include "mesh/model/operator/split.h"
+#include "mesh/model/admin/split.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/http_route.h"
 #include "mesh/model/records/override_name.h"

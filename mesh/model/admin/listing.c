@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/model/records/kinds.h"
 
 static bool

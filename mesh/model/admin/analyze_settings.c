@@ -1,6 +1,6 @@
 /* analyze_settings.c - warns about settings that undo other settings. For example, a timeout may
  * end a request before its retry, or the settings for a port may drop the service's `tls`. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/codes.h"

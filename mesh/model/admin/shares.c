@@ -1,12 +1,12 @@
 /* shares.c - computes where the rules of a route send requests. With that, it detects a change that
  * moves requests from healthy instances to a destination without any. Start reading at
  * shares_check_health(). */
-#include "mesh/model/operator/shares.h"
+#include "mesh/model/admin/shares.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
-#include "mesh/model/operator/moves.h"
+#include "mesh/model/admin/moves.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/model/records/http_route.h"

@@ -3,7 +3,7 @@
  * Each match is a list of conditions on named values, such as the path or a header. So the question
  * becomes whether, for each name, some value meets a set of conditions. gs_regex_overlap() decides
  * that. Each name is assumed to have at most one value. */
-#include "mesh/model/operator/moves.h"
+#include "mesh/model/admin/moves.h"
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/pulse.h>

@@ -1,12 +1,12 @@
 /* split_rules.c - decides which rules of a VirtualService a split changes. The main rule always
  * gets the new weights, and other rules follow it if they route to the same versions. The rules
  * that keep sending requests to the former version are named in a warning. */
-#include "mesh/model/operator/split.h"
+#include "mesh/model/admin/split.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
-#include "mesh/model/operator/shares.h"
+#include "mesh/model/admin/shares.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 

@@ -2,7 +2,7 @@
  * `split` and rollouts work for a service for which no DestinationRule defines subsets. */
 #pragma once
 
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 /* The name of the subset for a version: "1.2.0" becomes "1-2-0". */
 struct gs_slice versions_subset(struct gs_slice version, struct gs_arena *a);

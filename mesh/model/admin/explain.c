@@ -1,7 +1,7 @@
 /* explain.c - writes the JSON for `gossamer explain`: the rule that a request matches, its
  * backends, and which endpoints get requests or why they do not. It works on a snapshot, in which
  * the caller has already found the rule. */
-#include "mesh/model/operator/explain_rule.h"
+#include "mesh/model/admin/explain_rule.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,9 +5,9 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
-#include "mesh/model/operator/analyze.h"
-#include "mesh/model/operator/rollout.h"
-#include "mesh/model/operator/shares.h"
+#include "mesh/model/admin/analyze.h"
+#include "mesh/model/admin/rollout.h"
+#include "mesh/model/admin/shares.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/kinds.h"
 

@@ -7,7 +7,7 @@
 #include <gossamer/workload.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/kinds.h"
 #include "mesh/model/records/security.h"

@@ -1,6 +1,6 @@
 /* analyze_subsets.c - warns about likely mistakes in a DestinationRule, such as a subset that
  * matches no instance, or one that an older rule already defines. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"

@@ -2,7 +2,7 @@
  * routes. A "share" is one destination of one rule, with the part of the requests that it gets. */
 #pragma once
 
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 struct route_share {
     /* The index of the rule. The rules of a VirtualService are numbered as for vs_rule_at(). */

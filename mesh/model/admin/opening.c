@@ -6,7 +6,7 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/sets.h"
+#include "mesh/model/admin/sets.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/security.h"
 

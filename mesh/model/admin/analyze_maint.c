@@ -1,6 +1,6 @@
 /* analyze_maint.c - warns about Maintenances that have an unknown target, have no effect, or leave
  * a service without endpoints. Each kind of finding is reported once for each object. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include <gossamer/base/pulse.h>
 

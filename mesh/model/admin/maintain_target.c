@@ -11,7 +11,7 @@
  * The target of an instance includes its node, because 127.0.0.1:9001 exists on every node. An
  * unknown target is an error without --force. But a stored Maintenance can always be undone with
  * the same target text, even if the target no longer exists. */
-#include "mesh/model/operator/maintain.h"
+#include "mesh/model/admin/maintain.h"
 
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"

@@ -1,14 +1,14 @@
 /* analyze.c - finds settings that are allowed but probably a mistake. Start reading at
  * analyze_run(). If no node is known (`gossamer analyze FILE`), nothing is reported about
  * services. */
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
-#include "mesh/model/operator/effect.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"

@@ -2,7 +2,7 @@
  * route. The public functions are in model.h. */
 #pragma once
 
-#include "mesh/model/operator/analyze.h"
+#include "mesh/model/admin/analyze.h"
 
 struct split_plan {
     struct gs_slice stable; /* input: the stable version of a rollout; otherwise empty */

@@ -1,7 +1,7 @@
 /* rollout.c - is the model's part of a rollout. It checks whether a rollout can start, finds its
  * stable version, reports the health of both versions, and builds the objects that record a
  * decision. mesh/features/rollout/ makes the decisions. */
-#include "mesh/model/operator/rollout.h"
+#include "mesh/model/admin/rollout.h"
 
 #include <inttypes.h>
 
@@ -9,8 +9,8 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/model/compile/build.h"
-#include "mesh/model/operator/split.h"
-#include "mesh/model/operator/versions.h"
+#include "mesh/model/admin/split.h"
+#include "mesh/model/admin/versions.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
