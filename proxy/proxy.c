@@ -13,7 +13,7 @@
 
 #include "proxy/agents/calls/handles.h"
 #include "proxy/agents/calls/siblings.h"
-#include "proxy/inference/load.h"
+#include "proxy/agents/inference/load.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/mesh.h"

@@ -37,7 +37,7 @@
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/pace.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/state/directory.h"
 #include "proxy/state/secure.h"

@@ -1,5 +1,5 @@
 /* mux.h - the transport between nodes: an HTTP/2 session (h2.h) that carries CONNECT streams to
- * endpoints, GET requests between admin APIs, and bids (proxy/inference/bid.h).
+ * endpoints, GET requests between admin APIs, and bids (proxy/agents/inference/bid.h).
  *
  *     pool ─▶ mux_open ─▶ CONNECT stream ═╗                     ╔═ opened ─▶ mux_accept ─▶ server.c
  *     mux_call ─▶ request stream ═════════╬═ one struct stream ═╬═ begin ─▶ http_handler

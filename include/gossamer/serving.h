@@ -1,6 +1,6 @@
 /* serving.h - what an instance declares about its capacity: which models it has, and how many
  * requests it can work on at once. Both travel in the instance's gossip record, and
- * proxy/inference/ acts on them.
+ * proxy/agents/inference/ acts on them.
  *
  * A list of models is one text, with commas between the names, such as "qwen3,llama-*". A name with
  * a star is a pattern. The same text is used in the configuration's structs, in annotations and in

@@ -71,7 +71,7 @@ struct slot_evidence {
     _Atomic uint64_t work_failed_ms; /* when a task or tool call last failed; 0: never */
     _Atomic uint32_t work_successes; /* successful tasks and tool calls, of all callers; it wraps */
     /* The calls in a row that it has won in an auction and then refused, and the auctions that it
-     * still has to sit out for that (proxy/inference/auction.c). */
+     * still has to sit out for that (proxy/agents/inference/auction.c). */
     _Atomic uint8_t refusals, auctions_to_skip;
     /* If other nodes report that an ejected endpoint works again, this node allows a trial request
      * early. Until this time, their reports cannot cause another one. Control thread. */

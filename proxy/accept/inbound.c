@@ -24,7 +24,7 @@
 #include "proxy/accept/inbound_parts.h"
 #include "proxy/accept/peer.h"
 #include "proxy/authz/enforce.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/mesh.h"
 #include "proxy/state/secure.h"
 #include "proxy/tcp/tcp_server.h"

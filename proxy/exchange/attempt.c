@@ -32,7 +32,7 @@
 #include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/request.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"

@@ -12,7 +12,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/limits.h"
 #include "proxy/exchange/request.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/trace.h"
 

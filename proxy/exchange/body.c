@@ -9,7 +9,7 @@
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/exchange.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 struct body_buffer { /* in the arena of the exchange */
     struct gs_buf buf;

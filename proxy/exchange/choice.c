@@ -5,7 +5,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/request.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/details.h"
 

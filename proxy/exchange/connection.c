@@ -7,7 +7,7 @@
 
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/upgrade.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/upstream/fair.h"
 
 /* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in

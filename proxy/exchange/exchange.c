@@ -29,7 +29,7 @@
 #include "proxy/exchange/pace.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/http/grpc.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"

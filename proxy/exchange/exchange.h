@@ -407,7 +407,7 @@ bool attempt_fail_over(struct exchange *x, enum reason r);
 /* Records the status of a response for its endpoint. Returns true if the request is retried. */
 bool attempt_judge_status(struct exchange *x, const struct head *h);
 
-/* For proxy/inference. */
+/* For proxy/agents/inference. */
 /* Picks an instance again for a request that none has got. That is not a retry. */
 void attempt_move(struct exchange *x);
 void attempt_restart_timer(struct exchange *x); /* the attempt gets its whole timeout again */

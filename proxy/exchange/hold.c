@@ -5,7 +5,7 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/exchange/pace.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #define FIELD_HELD "gossamer-held"
 /* The most blanks that are skipped at the start of a body. There is a limit because the start is

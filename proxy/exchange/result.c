@@ -25,7 +25,7 @@
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/tunnel.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/breakdown.h"
 #include "proxy/upstream/latency.h"

@@ -14,7 +14,7 @@
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/exchange/exchange.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/telemetry/details.h"
 
 #define FLUSH_MS 200

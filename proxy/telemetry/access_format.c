@@ -5,7 +5,7 @@
 #include <gossamer/base/path.h>
 
 #include "proxy/agents/models/llm.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #define PUT(out, literal) (void)gs_buf_put(out, literal, sizeof(literal) - 1)
 /* Forces inlining, so that the length of a literal argument becomes a constant. */

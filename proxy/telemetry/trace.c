@@ -8,7 +8,7 @@
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/models/llm.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace_context.h"
 

@@ -302,7 +302,7 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
     return e;
 }
 
-/* ---- for auctions (proxy/inference) ---- */
+/* ---- for auctions (proxy/agents/inference) ---- */
 
 static bool
 is_among(const struct endpoint *const *list, uint32_t count, const struct endpoint *e)

@@ -19,7 +19,7 @@ policies (those of other projects are sketches of their ideas, not their code)
   bounded  a hash of that key, but at most 1.25 times the mean load of all callers (the idea of KubeAI)
   picker   one process that sees all requests stays with a warm instance until it is 14 s behind (the idea of llm-d)
   pickers  that rule in each calling node, without shared state
-  bids     the rule of proxy/inference/bid.c, with the measurements of load.c
+  bids     the rule of proxy/agents/inference/bid.c, with the measurements of load.c
   free     the same, but only a free slot may win; if none is free, the shortest queue wins"""
 import collections
 import heapq
@@ -37,7 +37,7 @@ TRACE_HELP = ("the path of conversation_trace.jsonl, plain or as .xz; it is publ
               "of https://github.com/kvcache-ai/Mooncake")
 UNSEEN_S = 0.005  # a bid does not yet show what other nodes have sent this recently
 
-# These follow bid.c, load.c and prefix.c in proxy/inference, which explain them.
+# These follow bid.c, load.c and prefix.c in proxy/agents/inference, which explain them.
 NEW_BLOCK_WEIGHT, ANY_BLOCK_WEIGHT, WAIT_WEIGHT, CALL_TO_PROMPT = 2, 0.25, 1 / 3, 8
 CALL_STEP, BLOCK_STEP, MEASURED_BLOCKS_MIN, SEEN_BLOCKS_MAX = 1 / 16, 0.125, 4, 16384
 HASHED_BLOCKS = [*range(1, 33), *(n << doublings for doublings in range(6) for n in range(34, 65, 2))]

@@ -3,7 +3,7 @@
  * bid may have a cost that cannot be compared. */
 #include <math.h>
 
-#include "proxy/inference/bid.h"
+#include "proxy/agents/inference/bid.h"
 #include "tests/fuzz/fuzz.h"
 
 static bool

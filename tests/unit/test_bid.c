@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "proxy/inference/bid.h"
+#include "proxy/agents/inference/bid.h"
 
 #define HASHES 20 /* of the request */
 #define MOST "4294967295"

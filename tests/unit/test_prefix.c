@@ -8,7 +8,7 @@
 
 #include <gossamer/base/buf.h>
 
-#include "proxy/inference/prefix.h"
+#include "proxy/agents/inference/prefix.h"
 
 #define BLOCK PREFIX_BLOCK_BYTES
 

@@ -12,7 +12,7 @@
 
 #include <gossamer/base/check.h>
 
-#include "proxy/inference/queue.h"
+#include "proxy/agents/inference/queue.h"
 
 static struct queue q;
 static struct ticket tickets[SLOT_WAITING_MAX + 8];

@@ -1,4 +1,5 @@
-/* inference.h - the limits of instances that declare `models` or `slots` (proxy/inference). */
+/* inference.h - the limits of instances that declare `models` or `slots`
+ * (proxy/agents/inference). */
 #pragma once
 
 /* ---- models ---- */

@@ -14,7 +14,7 @@
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 /* The most bytes of a response that are held back. This is large because the first events of a
  * response may repeat all tools of the request. */

@@ -1,5 +1,5 @@
 /* bid.c - writes and parses bids and claims, and computes the cost of a bid. */
-#include "proxy/inference/bid.h"
+#include "proxy/agents/inference/bid.h"
 
 #include <stdio.h>
 

@@ -14,7 +14,7 @@
  * A bid reserves nothing, so the instance's node keeps no state for it. */
 #pragma once
 
-#include "proxy/inference/prefix.h"
+#include "proxy/agents/inference/prefix.h"
 
 struct bid {                   /* the state of one instance, as it concerns one request */
     uint32_t in_flight, slots; /* slots is 0 if the instance has no limit */

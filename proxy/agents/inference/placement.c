@@ -3,7 +3,7 @@
  *
  * This reading only chooses an instance, so it is lenient: if it finds nothing, the request goes to
  * any instance. Policies and budgets have their own, strict reader (agents/read/model_read.h). */
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/http.h>

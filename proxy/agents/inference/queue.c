@@ -1,6 +1,6 @@
 /* queue.c - a round robin over the lines of the callers. A line exists only while it has a ticket,
  * so there are at most SLOT_WAITING_MAX, and a linear search is fast enough. */
-#include "proxy/inference/queue.h"
+#include "proxy/agents/inference/queue.h"
 
 #include <gossamer/base/alloc.h>
 

@@ -1,5 +1,5 @@
 /* load.c - the queue of each instance, the prompts that it has seen, and how fast it works. */
-#include "proxy/inference/load.h"
+#include "proxy/agents/inference/load.h"
 
 #include <math.h>
 

@@ -11,7 +11,7 @@
 #pragma once
 
 #include "proxy/exchange/exchange.h"
-#include "proxy/inference/load.h"
+#include "proxy/agents/inference/load.h"
 
 struct placement { /* in the arena of the exchange */
     struct exchange *exchange;

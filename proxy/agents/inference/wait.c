@@ -7,7 +7,7 @@
  *
  * The slot belongs to the attempt, and is freed however that ends. So a caller that dies cannot
  * leak one. */
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/exchange/hold.h"

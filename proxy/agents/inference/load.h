@@ -6,8 +6,8 @@
  * because one server may be an instance of several services. It is not passed on in a take-over. */
 #pragma once
 
-#include "proxy/inference/bid.h"
-#include "proxy/inference/queue.h"
+#include "proxy/agents/inference/bid.h"
+#include "proxy/agents/inference/queue.h"
 #include "proxy/state/local.h"
 
 struct stay { /* one request at an instance. Zeroed at first; only load.c writes it */

@@ -1,6 +1,6 @@
 /* request.c - what the other files of this folder need to know about a request: whether it calls a
  * model, whether it needs a slot, and who has sent it. */
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/mcp_read.h"

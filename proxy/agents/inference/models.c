@@ -8,7 +8,7 @@
  *      So does one that has just pulled the model through this node.
  *   3. If an instance has the model or might have it, but can get no requests, the response is 503.
  *   4. Otherwise it is 404, and names the models that exist. */
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #define LISTED_BYTES_MAX 300 /* of the names in an error response */
 

@@ -5,7 +5,7 @@
  * any service. The auction can only replace its choice with another usable instance of the same
  * group. If bids are lost or late, or a node is too old to send any, the balancer's choice stands,
  * so no bid can fail a request. */
-#include "proxy/inference/placement.h"
+#include "proxy/agents/inference/placement.h"
 
 #include <stdio.h>
 

@@ -1,7 +1,7 @@
 /* prefix.c - computes, writes and parses the hashes of a prompt. They are the running CRC-32C of
  * its bytes, which processors compute at several GB per second. Anyone can forge a collision, but
  * gains only that their own request goes to another instance. */
-#include "proxy/inference/prefix.h"
+#include "proxy/agents/inference/prefix.h"
 
 #include "proxy/agents/read/mcp_read.h"
 
