@@ -518,7 +518,6 @@ init_ports(struct worker *w)
     const struct proxy_options *o = w->opts;
 
     w->exchanges.begin = outbound_begin_inner;
-    w->exchanges.actions = &exchange_all_actions;
     w->clients.ports =
         gs_calloc(o->outbound_count + PROXY_FOR_TENANT + 1, sizeof(*w->clients.ports));
     for (uint32_t i = 0; i <= o->outbound_count + PROXY_FOR_TENANT; i++) {

@@ -6,7 +6,6 @@
 
 #include "proxy/agents/agents.h"
 #include "proxy/agents/providers/failover.h"
-#include "proxy/authz/enforce.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
@@ -15,21 +14,6 @@
 #include "proxy/agents/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/trace.h"
-
-const struct exchange_actions exchange_all_actions = {
-    .resume = steps_resume,
-    .restart = steps_restart,
-    .fail = exchange_fail,
-    .reply = exchange_reply,
-    .reply_json = exchange_reply_json,
-    .cancel = attempt_cancel,
-    .move = attempt_move,
-    .restart_timer = attempt_restart_timer,
-    .fail_over = attempt_fail_over,
-    .judge_status = attempt_judge_status,
-    .may_reach = attempt_may_reach,
-    .current_endpoint = enforce_current_endpoint,
-};
 
 /* Returns true if the caller has the name of the service that it calls. That happens when an
  * operator runs curl as root to try a service that also runs as root: both have the same user, and

@@ -157,7 +157,6 @@ struct side *exchange_connect(struct worker *w, struct side *downstream, struct 
 struct side *exchange_respond(struct worker *w, struct side *downstream, struct head *h,
                               const struct exchange_route *route);
 void exchange_pool_free(struct worker *w);
-extern const struct exchange_actions exchange_all_actions; /* for worker.exchanges */
 
 /* unhealthy.c */
 /* After a change of the snapshot from `previous` to w->root: retry the requests that wait for a

@@ -321,31 +321,6 @@ struct reply { /* a response that the node has as a whole, such as an error or a
     bool is_of_endpoint; /* the node has not made it, but has kept it from an earlier attempt */
 };
 
-/* How a feature acts on its exchange during a wait, or after the request was sent. These are
- * pointers, so that the features in other folders do not depend on the code that calls them. Each
- * is the function that its comment names. */
-struct exchange_actions {
-    void (*resume)(struct exchange *x, struct step_result r);             /* steps_resume() */
-    void (*restart)(struct exchange *x, enum step from);                  /* steps_restart() */
-    void (*fail)(struct exchange *x, enum reason r, const char *details); /* exchange_fail() */
-    void (*reply)(struct exchange *x, const struct reply *r);             /* exchange_reply() */
-    bool (*reply_json)(struct exchange *x, struct gs_slice json);   /* exchange_reply_json() */
-    void (*cancel)(struct exchange *x, enum reason r);              /* attempt_cancel() */
-    void (*move)(struct exchange *x);                               /* attempt_move() */
-    void (*restart_timer)(struct exchange *x);                      /* attempt_restart_timer() */
-    bool (*fail_over)(struct exchange *x, enum reason r);           /* attempt_fail_over() */
-    bool (*judge_status)(struct exchange *x, const struct head *h); /* attempt_judge_status() */
-    bool (*may_reach)(const struct exchange *x, const struct endpoint *e); /* attempt_may_reach() */
-    /* enforce_current_endpoint() */
-    const struct endpoint *(*current_endpoint)(const struct exchange *x);
-};
-
-static inline const struct exchange_actions *
-exchange_actions(const struct exchange *x)
-{
-    return x->worker->exchanges.actions;
-}
-
 /* memory.c */
 /* Of the new exchange's members, only arena_size is initialized. */
 struct exchange *exchange_alloc(struct worker *w, const struct head *h);

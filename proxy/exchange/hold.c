@@ -221,8 +221,7 @@ hold_end(struct exchange *x, enum hold_result result)
     const struct hold *h = x->hold;
 
     hold_cancel(x);
-    exchange_actions(x)->resume(x,
-                                h->on_over ? h->on_over(x, result, h->arg) : step_then(THEN_NEXT));
+    steps_resume(x, h->on_over ? h->on_over(x, result, h->arg) : step_then(THEN_NEXT));
 }
 
 void

@@ -232,8 +232,7 @@ struct worker_exchanges {
     /* Starts a child request (exchange/child.h). It points to outbound_begin_inner(). */
     struct side *(*begin)(struct worker *w, struct side *downstream, struct head *h,
                           struct route_query *q, struct exchange_route *route);
-    const struct exchange_actions *actions; /* see exchange.h */
-    struct gs_list open;                    /* all of them, oldest first */
+    struct gs_list open; /* all of them, oldest first */
     /* Operators' questions about those; see telemetry/open.c. */
     _Atomic(struct open_part *) questions;
     /* The requests in flight that authorization has admitted, linked by attempt.admitted. They are

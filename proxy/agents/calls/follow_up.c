@@ -384,22 +384,22 @@ search_on(struct exchange *x, struct search *s)
         if (x->canary)
             canary_ignore(x);
         retries_undo_attempt(x);
-        exchange_actions(x)->cancel(x, REASON_MOVED);
+        attempt_cancel(x, REASON_MOVED);
         x->route.is_unjudged = true;
         s->chosen = next.endpoint->hash;
         go_to(x, &next);
-        exchange_actions(x)->restart(x, STEP_PICK);
+        steps_restart(x, STEP_PICK);
         return true;
     }
     if (x->call->request.is_doubtful || (!has_next && !is_left_out && !s->has_gap &&
                                          x->retries.attempts == 1 && !is_home_away(x, s)))
         return false;
-    exchange_actions(x)->fail(
-        x, REASON_NO_ENDPOINT,
-        gs_arena_printf(&x->arena, "%u instances do not have the task, but %s; try again", s->count,
-                        has_next      ? "a request may not ask any more"
-                        : is_left_out ? "another service of the route could not be asked"
-                                      : "another one is unavailable"));
+    exchange_fail(x, REASON_NO_ENDPOINT,
+                  gs_arena_printf(&x->arena, "%u instances do not have the task, but %s; try again",
+                                  s->count,
+                                  has_next      ? "a request may not ask any more"
+                                  : is_left_out ? "another service of the route could not be asked"
+                                                : "another one is unavailable"));
     return true;
 }
 

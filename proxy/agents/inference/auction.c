@@ -402,7 +402,7 @@ find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *p
     for (uint32_t i = 0; i < count; i++) {
         const struct endpoint *e = group[i];
 
-        if (e == picked || !is_candidate(x, e, tried) || !exchange_actions(x)->may_reach(x, e))
+        if (e == picked || !is_candidate(x, e, tried) || !attempt_may_reach(x, e))
             continue;
         if ((e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
             (void)offer(&drawn, e, gs_rng_next(rng));
@@ -451,7 +451,7 @@ leave(struct auction *a)
     worker_service(x->worker, x->service_id)->recheck_ms = 0; /* more slots may be free there */
     stop_asking(a);
     if (x->attempt.endpoint->local) {
-        exchange_actions(x)->move(x);
+        attempt_move(x);
         return;
     }
     x->placement->claim.is_movable = x->body.is_needed = true;
@@ -524,7 +524,7 @@ has_other_place(const struct exchange *x, const struct subset *s)
         const struct endpoint *e = s->endpoints[i];
 
         if (e->tier == TIER_HEALTHY && is_candidate(x, e, &x->retries.tried) &&
-            exchange_actions(x)->may_reach(x, e))
+            attempt_may_reach(x, e))
             return true;
     }
     return false;
@@ -593,7 +593,7 @@ auction_start(struct exchange *x)
     if (count == 1 && picked->serving.slots == 0)
         return step_then(THEN_NEXT);
     /* An instance that denies its callers is always idle, so it would win every auction. */
-    if (count > 1 && !exchange_actions(x)->may_reach(x, picked))
+    if (count > 1 && !attempt_may_reach(x, picked))
         all[0] = all[--count];
     a = auction_new(x, count);
     /* There may be no choice now, but a second instance may start while the request waits. */

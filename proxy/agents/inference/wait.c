@@ -10,6 +10,7 @@
 #include "proxy/agents/inference/placement.h"
 
 #include "proxy/agents/calls/call.h"
+#include "proxy/authz/enforce.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/pace.h"
 
@@ -28,7 +29,7 @@ hand_back(struct exchange *x, const char *details)
 static void
 fail(struct exchange *x, struct step_result refusal)
 {
-    exchange_actions(x)->fail(x, refusal.reason, refusal.details);
+    exchange_fail(x, refusal.reason, refusal.details);
 }
 
 /* Two nodes may choose the last free slot at the same moment. The loser is handed back at once. */
@@ -41,7 +42,7 @@ wait_on_request(struct exchange *x, const struct head *h)
 
     claim_parse(head_value(h, GS_SLICE(CLAIM_FIELD)), c);
     if (!claim_is_missed(c, load_bid(x->worker, e, wait_line_of(x), &none).position) ||
-        !exchange_actions(x)->may_reach(x, e))
+        !attempt_may_reach(x, e))
         return true;
     fail(x, hand_back(x, NULL));
     return false;
@@ -73,7 +74,7 @@ static void
 review(struct exchange *x)
 {
     struct placement *p = x->placement;
-    const struct endpoint *e = exchange_actions(x)->current_endpoint(x);
+    const struct endpoint *e = enforce_current_endpoint(x);
     bool is_excluded = e && e->excluded != EXCLUDE_NONE;
 
     if (e && e->serving.slots + x->attempt.endpoint->serving.slots > 0)
@@ -83,9 +84,9 @@ review(struct exchange *x)
         (is_excluded || x->worker->end == PROXY_RETIRE))
         fail(x, hand_back(x, "no slot is free, and the instance or its node is leaving"));
     else if (p->claim.is_movable && is_excluded)
-        exchange_actions(x)->move(x);
+        attempt_move(x);
     else if (is_excluded)
-        exchange_actions(x)->fail(x, REASON_EXCLUDED, NULL);
+        exchange_fail(x, REASON_EXCLUDED, NULL);
 }
 
 void
@@ -188,7 +189,7 @@ wait_for_slot(struct exchange *x)
     if (!wait_needs_slot(x, e))
         return step_then(THEN_NEXT);
     if (x->root != w->root) /* the number of slots may have changed while the request was held */
-        e = exchange_actions(x)->current_endpoint(x) ?: e;
+        e = enforce_current_endpoint(x) ?: e;
     state = load_enter(w, e, wait_line_of(x), &p->claim, &p->stay);
     if (state == TICKET_DROPPED)
         return refuse(x, "the queue is full");
@@ -349,6 +350,6 @@ wait_on_report(struct exchange *x)
         auction_on_wait(x);
     } else if (!is_waiting && wait_is_open(x)) {
         p->dequeued_ns = x->attempt.resent_ns = loop->now_ns;
-        exchange_actions(x)->restart_timer(x);
+        attempt_restart_timer(x);
     }
 }

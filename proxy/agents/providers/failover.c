@@ -167,7 +167,7 @@ failover_open(struct exchange *x)
 {
     GS_ASSERT(!x->failover->preview); /* the last attempt's preview has been stopped */
     x->failover->has_callers_key = origin_has_callers_key(x);
-    x->failover->preview = preview_new(x, first_token_ms(x), exchange_actions(x)->fail_over);
+    x->failover->preview = preview_new(x, first_token_ms(x));
     x->failover->preview->has_alternative =
         x->failover->kept.rank == RANK_RETRYABLE || failover_has_usable(x);
     return &x->failover->preview->side;
@@ -242,17 +242,16 @@ send_kept(struct exchange *x, enum reason r)
 
     GS_ASSERT(e.rank != RANK_NONE);
     x->failover->kept.rank = RANK_NONE;
-    exchange_actions(x)->cancel(x, r);
+    attempt_cancel(x, r);
     x->to.name = e.target;
     if (!h) {
-        exchange_actions(x)->fail(x, e.reason,
-                                  gs_arena_printf(&x->arena,
-                                                  "%s, endpoint %s, and no fallback could serve",
-                                                  reason_info(e.reason)->text, e.target));
+        exchange_fail(x, e.reason,
+                      gs_arena_printf(&x->arena, "%s, endpoint %s, and no fallback could serve",
+                                      reason_info(e.reason)->text, e.target));
         return;
     }
     if (!side_accepts(x->downstream, h)) {
-        exchange_actions(x)->fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+        exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
         return;
     }
     x->llm = NULL; /* an error has no tokens */
@@ -261,9 +260,8 @@ send_kept(struct exchange *x, enum reason r)
         h->has_length = true;
         h->length = e.response->len;
     }
-    exchange_actions(x)->reply(x, &(struct reply){ e.reason, h,
-                                                   gs_slice(e.response->body, e.response->len),
-                                                   .is_of_endpoint = true });
+    exchange_reply(x, &(struct reply){ e.reason, h, gs_slice(e.response->body, e.response->len),
+                                       .is_of_endpoint = true });
 }
 
 bool
@@ -353,16 +351,16 @@ failover_on_response(struct exchange *x, const struct head *h)
     bool is_ordinary;
 
     if (p->blame == BLAME_NOBODY)
-        return exchange_actions(x)->judge_status(x, h);
+        return attempt_judge_status(x, h);
     if (h->status == 404 && names_stored_object(&x->head))
         p->blame = BLAME_STORED;
     is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
     if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
-        if (exchange_actions(x)->judge_status(x, h)) /* `retries` of the rule decides */
+        if (attempt_judge_status(x, h)) /* `retries` of the rule decides */
             return true;
     } else {
         r = record_error(x, p);
-        if (wants_next(x, p) && exchange_actions(x)->fail_over(x, r))
+        if (wants_next(x, p) && attempt_fail_over(x, r))
             return true;
     }
     x->result.status = h->status;

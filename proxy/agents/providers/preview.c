@@ -434,12 +434,12 @@ on_timer(struct gs_timer *t)
     else if (pace_is_spent(p->exchange, p->exchange->body.kept.len))
         gs_loop_arm(loop_of(p), t, 1); /* is_follow_up() would read the whole request */
     else if (p->head.status >= 400 || p->limit_ms == 0 || is_follow_up(p->exchange) ||
-             !p->on_late(p->exchange, REASON_RESPONSE_TIMEOUT))
+             !attempt_fail_over(p->exchange, REASON_RESPONSE_TIMEOUT))
         (void)release(p);
 }
 
 struct preview *
-preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
+preview_new(struct exchange *x, uint64_t limit_ms)
 {
     static const struct side_ops ops = { .head = on_head,
                                          .data = on_data,
@@ -451,11 +451,9 @@ preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
                                          .probe = probe };
     struct preview *p = gs_arena_zalloc(&x->arena, sizeof(*p));
 
-    GS_ASSERT(limit_ms == 0 || on_late);
     p->side.ops = &ops;
     p->exchange = x;
     p->limit_ms = limit_ms;
-    p->on_late = on_late;
     p->content_ms = loop_of(p)->now_ms;
     gs_timer_init(&p->timer, on_timer);
     if (limit_ms > 0)
@@ -466,7 +464,7 @@ preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late)
 struct preview *
 preview_new_for_errors(struct exchange *x)
 {
-    struct preview *p = preview_new(x, 0, NULL);
+    struct preview *p = preview_new(x, 0);
 
     p->reads_only_errors = true;
     return p;

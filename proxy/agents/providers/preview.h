@@ -11,9 +11,6 @@
 #include "proxy/agents/read/tokens.h"
 #include "proxy/exchange/exchange.h"
 
-/* Called when the first content is overdue. Returns true if it has ended the attempt. */
-typedef bool (*preview_late_cb)(struct exchange *x, enum reason r);
-
 struct preview { /* of one attempt; in the arena of the exchange */
     struct side side;
     struct exchange *exchange;
@@ -43,12 +40,12 @@ struct preview { /* of one attempt; in the arena of the exchange */
     uint64_t limit_ms;   /* how long to wait for the first content; 0: no limit */
     uint64_t content_ms; /* when content last arrived, or else when the attempt began */
     uint64_t longest_ms; /* the longest wait for content so far */
-    preview_late_cb on_late;
     struct gs_timer timer;
     struct tokens tokens; /* reads the response up to its first content */
 };
 
-struct preview *preview_new(struct exchange *x, uint64_t limit_ms, preview_late_cb on_late);
+/* If the first content takes longer than limit_ms, the call fails over. 0: no limit. */
+struct preview *preview_new(struct exchange *x, uint64_t limit_ms);
 /* Creates a preview for a request that goes to a target, but is not a model call. It holds only
  * error responses, to find out whether the request itself has caused them. Without it, a caller
  * could get a target ejected by provoking errors on a path that is not a model's. */

@@ -242,7 +242,7 @@ merge(struct exchange *x, struct listing *l)
     GS_ASSERT(count <= l->count);
     counter_add(&x->worker->counters.model_lists_missed, l->count - count);
     targets_end_list(x);
-    has_replied = count > 0 && exchange_actions(x)->reply_json(x, gs_buf_slice(&merged));
+    has_replied = count > 0 && exchange_reply_json(x, gs_buf_slice(&merged));
     return step_then(has_replied ? THEN_ENDED : THEN_NEXT);
 }
 
