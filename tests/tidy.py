@@ -98,6 +98,10 @@ INTERFACES = {
 # The one file that holds both objects.
 BOTH_SIDES = ('mesh/node/node.c',)
 
+# proxy/exchange calls only the public parts of this folder, and the steps that steps.def names.
+AGENTS = 'proxy/agents/'
+AGENTS_PUBLIC = ('proxy/agents/agents.h', 'proxy/agents/read/')
+
 # Library, its headers, its homes. libuv's types may also stand in the private headers *_uv.h.
 LIBRARIES = (
     ('libuv', r'uv\.h|uv/.*', ('*_uv.c', '*_uv.h')),
@@ -185,6 +189,7 @@ TEST_TREES = 'tests/tidy.py'  # its self-test names files that do not exist
 RULES = {
     'layer': 'a layer includes only what lies below it',
     'both-sides': 'only mesh/node/node.c uses both gossip and proxy',
+    'agents': 'an exchange reaches proxy/agents only through agents.h, steps.def and the readers',
     'home': 'a library is used in its home files only',
     'library': 'every library has home files',
     'banned': 'functions with a better replacement',
@@ -417,6 +422,23 @@ def check_both_sides(tree, f):
             yield Finding(f.path, line, 'both-sides', 'with %s, this file uses both gossip and '
                           'proxy: connect them in mesh/node/node.c' % include)
             return
+
+
+def check_agents(tree):
+    """agents.h includes the other headers, so a look at the includes alone would not do."""
+    def is_private(path):
+        return path.startswith(AGENTS) and not path.startswith(AGENTS_PUBLIC)
+
+    private = {fn.name for f in tree.c.values() if is_private(f.path) for fn in functions(f.code)}
+    for f in tree.c.values():
+        if not f.path.startswith('proxy/exchange/'):
+            continue
+        for line, include in f.includes:
+            if is_private(tree.resolve(f.path, include) or ''):
+                yield Finding(f.path, line, 'agents', 'include proxy/agents/agents.h instead')
+        own = {fn.name for fn in functions(f.code)}  # a static function may have the same name
+        for line, name in calls(f.code, private - own) if private - own else ():
+            yield Finding(f.path, line, 'agents', 'reach %s() through a hook of agents.h' % name)
 
 
 def check_homes(f):
@@ -654,6 +676,7 @@ def check(tree, notes):
         found += check_words(f)
         found += check_form(tree, f)
         found += check_sizes(f, notes)
+    found += check_agents(tree)
     found += check_folders(tree)
     found += check_references(tree)
     found += check_pages(tree)
@@ -702,6 +725,12 @@ GOOD = {
     'proxy/proxy.c': '#include <gossamer/proxy.h>\n#include <gossamer/snapshot.h>\n',
     'proxy/http/README.md': 'h1.c\n',
     'proxy/http/h1.c': '#include <gossamer/h1.h>\n#include <llhttp.h>\n',
+    'proxy/agents/README.md': 'llm.c\n',
+    'proxy/agents/agents.h': '#pragma once\n#include "proxy/agents/call.h"\n',
+    'proxy/agents/call.h': '#pragma once\n',
+    'proxy/agents/llm.c': 'int\nllm_count(void)\n{\n}\n',
+    'proxy/exchange/README.md': 'begin.c\n',
+    'proxy/exchange/begin.c': '#include "proxy/agents/agents.h"\n',
     'proxy/pool.h': '#pragma once\n/* %s */\n' % ('─' * (WIDTH_MAX - 6)),
     'proxy/pool.c':
         '#include "proxy/pool.h"\n'
@@ -782,6 +811,9 @@ def cases():
                      'proxy/README.md': GOOD['proxy/README.md'] + 'tap_uv.c\n',
                      'gossip/gossip.c': GOOD['gossip/gossip.c'] + '#include <gossamer/tap.h>\n'},
            'gossip/gossip.c', 6)
+
+    yield case('agents', 'proxy/exchange/begin.c', '#include "proxy/agents/call.h"\n')
+    yield case('agents', 'proxy/exchange/begin.c', 'int x = llm_count();\n')
 
     yield case('both-sides', 'mesh/main.c', '#include <gossamer/gossip.h>\n')
     yield case('both-sides', 'mesh/main.c', '#include <gossamer/gossip_loop.h>\n')

@@ -18,9 +18,6 @@
 #include <stdio.h>
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/providers/failover.h"
-#include "proxy/agents/providers/model_names.h"
-#include "proxy/agents/providers/preview.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/authz/record.h"
 #include "proxy/exchange/body.h"
@@ -32,7 +29,6 @@
 #include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/request.h"
-#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"
@@ -40,16 +36,6 @@
 #include "proxy/telemetry/trace.h"
 
 /* ---- the end of an attempt ---- */
-
-static void
-stop_previews(struct exchange *x, enum reason r)
-{
-    if (x->failover)
-        failover_on_attempt_end(x, r);
-    if (x->attempt.errors)
-        preview_stop(x->attempt.errors);
-    x->attempt.errors = NULL;
-}
 
 void
 attempt_cancel(struct exchange *x, enum reason r)
@@ -59,11 +45,9 @@ attempt_cancel(struct exchange *x, enum reason r)
 
     if (x->wait != WAIT_NONE)
         hold_cancel(x);
-    stop_previews(x, r);
     agents_on_attempt_end(x, r);
     result_end(x, r);
-    if (x->placement)
-        placement_on_attempt_end(x, r);
+    agents_release_slot(x, r);
     a->upstream = NULL;
     /* The details of a failure do not apply to the next attempt. */
     x->worker->upstream.failure = NULL;
@@ -130,20 +114,6 @@ admit_origin(struct exchange *x, struct upstream *conn)
     return false;
 }
 
-static struct side *
-open_response(struct exchange *x)
-{
-    const struct origin *o = x->attempt.endpoint->origin;
-    bool calls_own_model = x->placement && placement_is_model_call(&x->head);
-
-    if (x->failover)
-        return failover_open(x);
-    if (!((o ? o->is_target : calls_own_model) || x->body.edit) || x->head.is_connect)
-        return &x->response;
-    x->attempt.errors = preview_new_for_errors(x);
-    return &x->attempt.errors->side;
-}
-
 static inline bool
 leaves_unencrypted(const struct exchange *x, const struct upstream *conn)
 {
@@ -156,8 +126,8 @@ open_upstream(struct exchange *x, struct upstream *conn, const struct head *h)
     char identity[ENFORCE_IDENTITY_MAX];
     struct upstream_request request = { h, enforce_identity(x, identity) };
 
-    return conn ? upstream_open(conn, &request, open_response(x))
-                : inner_open(x, h, open_response(x));
+    return conn ? upstream_open(conn, &request, agents_response_side(x))
+                : inner_open(x, h, agents_response_side(x));
 }
 
 /* Connections copy what they need of a head. So the attempt's head, which may have a key, need not
@@ -166,18 +136,15 @@ static struct side *
 open_with_own_head(struct exchange *x, struct upstream *conn)
 {
     _Alignas(16) char bytes[EXCHANGE_ARENA_BYTES];
-    struct field claim = { .id = FIELD_OTHER };
     struct request_of_attempt r;
     struct gs_arena scratch;
     struct side *upstream;
 
     gs_arena_init(&scratch, bytes, sizeof(bytes), 2 * sizeof(bytes));
-    if (x->placement)
-        claim = placement_on_send(x, &scratch);
-    r = request_for_attempt(x, claim, &scratch);
+    r = request_for_attempt(x, agents_claim(x, &scratch), &scratch);
     upstream = open_upstream(x, conn, &r.head);
     gs_arena_fini(&scratch);
-    return r.names ? model_names_wrap(r.names, upstream) : upstream;
+    return agents_request_side(r.names, upstream);
 }
 
 struct step_result
@@ -240,7 +207,7 @@ reset_connection(struct exchange *x)
 
     if (x->wait != WAIT_NONE)
         hold_cancel(x);
-    stop_previews(x, REASON_NONE);
+    agents_on_disconnect(x, REASON_NONE);
     a->upstream = NULL;
     a->connection = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
@@ -395,11 +362,13 @@ struct step_result
 attempt_use(struct exchange *x)
 {
     const struct endpoint *e = x->attempt.picked;
+    const char *why = NULL;
 
     if (x->route.source.netns != 0)
         e = pod_path_avoid_denied(x, e);
-    if (e->origin && (e->origin->serves.len > 0 || e->origin->apis) && !(e = targets_insist(x, e)))
-        return step_refuse(REASON_NO_MODEL, targets_why_none(x));
+    e = agents_find_target(x, e, &why);
+    if (!e)
+        return step_refuse(REASON_NO_MODEL, why);
     if (x->attempt.trial.token != 0)
         counter_add(&x->worker->counters.trials, 1);
     use_endpoint(x, e);
@@ -407,7 +376,7 @@ attempt_use(struct exchange *x)
     agents_on_attempt(x);
     if (x->trace)
         trace_on_attempt(x);
-    if (e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head))
+    if (agents_cannot_map_model(x, e))
         return step_refuse(REASON_DENIED,
                            "this target maps models; send UTF-8 without compression");
     return x->route.source.netns != 0 ? enforce_admit_pod(x) : step_then(THEN_NEXT);
@@ -442,7 +411,7 @@ attempt_move(struct exchange *x)
     counter_add(&x->worker->counters.moves, 1);
     /* An instance that the request has waited for still counts as tried during the next choice. Its
      * queue has just become shorter, so it might win again, although it is leaving or stuck. */
-    if (wait_is_open(x))
+    if (agents_await_slot(x))
         x->retries.attempts--;
     else
         retries_undo_attempt(x);
@@ -490,15 +459,14 @@ decide(struct exchange *x, const struct failure *why)
     /* If a model call has no other usable target, send it to the same one once more. llama.cpp
      * needs this, because it closes its connection after each stream, although it announces
      * keep-alive. */
-    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->failover &&
-        !failover_has_usable(x))
+    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && agents_lack_other_target(x))
         d.action = RETRY_SAME;
     /* An instance that has only closed an idle connection still has the state of a session, which
      * no other one has. A crash looks the same, so a new connection finds out which it was, without
      * spending one of the rule's retries. */
     if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->affinity.session)
         d.action = RETRY_SAME;
-    if (d.action == RETRY_OTHER && !wait_was_in_vain(x, why->progress) && !retries_spend(x)) {
+    if (d.action == RETRY_OTHER && !agents_waited_in_vain(x, why->progress) && !retries_spend(x)) {
         f.over_budget = true;
         d = retry_decide(&f);
     }
@@ -574,8 +542,7 @@ retry(struct exchange *x, const struct failure *why)
          * only taken too long still has the session's state, which no other one has. */
         if (r != REASON_NONE && r != REASON_RESPONSE_TIMEOUT)
             x->affinity.session = 0;
-        if (x->failover)
-            failover_on_retry(x, r);
+        agents_on_retry(x, r);
         x->retries.tried.may_return = may_be_accident(x, why);
         failed = retries_record(x, r);
         exchange_charge(x);
@@ -678,7 +645,7 @@ attempt_timed_out(struct exchange *x)
     uint64_t lasted_ns =
         x->worker->loop->now_ns - (a->resent_ns > a->started_ns ? a->resent_ns : a->started_ns);
 
-    if (wait_is_open(x)) {
+    if (agents_await_slot(x)) {
         x->route.retry_after_s = 1;
         result_failure(x, REASON_NO_SLOT);
         fail_exchange(x, REASON_NO_SLOT);
@@ -743,7 +710,7 @@ slot_refused(struct exchange *x, enum reason r)
         return true;
     }
     result_failure(x, REASON_NO_SLOT);
-    return (r == REASON_SLOT_TAKEN || !wait_is_open(x)) &&
+    return (r == REASON_SLOT_TAKEN || !agents_await_slot(x)) &&
            retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
 }
 
@@ -822,13 +789,9 @@ attempt_judge_status(struct exchange *x, const struct head *h)
         result_refused(x);
         return false;
     }
-    if (x->attempt.errors && status >= 400)
-        x->attempt.caller_erred = preview_blames_caller(x->attempt.errors);
-    /* Ollama responds with 500 to the pull of a mistyped name, and has many texts for that. */
-    if (status == 500 && x->placement && placement_manages_models(&x->head))
-        x->attempt.caller_erred = true;
+    agents_on_status(x, status);
     if (status == 401 && x->attempt.has_key && !x->attempt.caller_erred) {
-        failover_record_refusal(x, status, REASON_KEY_REFUSED);
+        agents_on_key_refused(x);
         if (attempt_fail_over(x, REASON_KEY_REFUSED))
             return true;
         x->result.reason = REASON_KEY_REFUSED;
@@ -900,9 +863,7 @@ attempt_response(struct exchange *x, const struct head *h)
         return true;
     }
     outcome = outcome_of(x, h);
-    if (outcome != OUTCOME_NONE ? node_responded(x, h, outcome)
-        : x->failover           ? failover_on_response(x, h)
-                                : attempt_judge_status(x, h))
+    if (outcome != OUTCOME_NONE ? node_responded(x, h, outcome) : agents_judge_response(x, h))
         return true;
     gs_loop_disarm(x->worker->loop, &x->attempt.timer);
     /* If this attempt is a trial, which tests an ejected endpoint, a timer ends the trial. Waiting

@@ -5,13 +5,11 @@
 #include "proxy/exchange/begin.h"
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/providers/failover.h"
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/limits.h"
 #include "proxy/exchange/request.h"
-#include "proxy/agents/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/trace.h"
 
@@ -150,8 +148,8 @@ take_route(struct exchange *x, const struct exchange_route *route)
         x->route.called = gs_arena_copy(&x->arena, route->called);
     if (route->client_host.len > 0)
         x->route.client_host = gs_arena_copy(&x->arena, route->client_host);
-    if (route->is_mirror || route->is_inner) /* it may outlive the snapshot of its parent */
-        x->route.from = billing_keep_caller(x);
+    if (route->is_mirror || route->is_inner)
+        agents_on_child(x);
     if (route->is_part) /* its parent reads the response */
         request_wish(x, REQUEST_UNCOMPRESSED);
     if (route->subset->balance && exchange_is_balanced(x))
@@ -178,14 +176,10 @@ prepare(struct exchange *x, const struct head *h)
         exchange_fail(x, REASON_MEMORY, NULL);
         return false;
     }
-    if (route->service->has_serving && exchange_is_for_node(x) && !wait_on_request(x, h))
+    if (!agents_on_request(x, h))
         return false;
     if (h->is_grpc)
         grpc_call_begin(x);
-    else
-        agents_on_request(x);
-    if (route->service->kind == SERVICE_TARGETS)
-        failover_begin(x);
     return true;
 }
 

@@ -5,11 +5,10 @@
 
 #include <gossamer/limits/agents.h>
 
-#include "proxy/agents/calls/follow_up.h"
+#include "proxy/agents/agents.h"
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/exchange/exchange.h"
-#include "proxy/agents/inference/placement.h"
 
 struct body_buffer { /* in the arena of the exchange */
     struct gs_buf buf;
@@ -23,7 +22,7 @@ attempt_may_repeat(const struct exchange *x)
         return true;
     if (exchange_retries(x) && exchange_retries(x)->count > 0)
         return true;
-    return models_have_chosen(x) || (x->call && follow_up_may_search(x));
+    return agents_may_move(x);
 }
 
 void
@@ -123,7 +122,7 @@ body_evict(struct replay *r)
 static bool
 may_resend_call(const struct exchange *x, size_t bytes)
 {
-    return x->call && (x->attempt.mesh || follow_up_may_search(x)) && bytes <= MCP_BODY_BYTES_MAX;
+    return x->call && (x->attempt.mesh || agents_may_search(x)) && bytes <= MCP_BODY_BYTES_MAX;
 }
 
 /* May a request body of this size be kept for sending it again? If so, this makes sure that the

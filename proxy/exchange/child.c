@@ -1,6 +1,8 @@
 /* child.c - builds the route and the head of a child request. */
 #include "proxy/exchange/child.h"
 
+#include "proxy/agents/agents.h"
+
 static struct exchange_route
 route_of(const struct exchange *parent, enum child_kind kind, const struct child_destination *to)
 {
@@ -11,7 +13,7 @@ route_of(const struct exchange *parent, enum child_kind kind, const struct child
         .subset = to->subset,
         .only = to->only,
         .charge = to->charge,
-        .counts_tokens = to->charge && spending_counts_tokens(to->charge),
+        .counts_tokens = agents_count_tokens(to->charge),
         .foreign = to->foreign,
         .stat = NO_ID,
         .caller = p->caller,

@@ -1,11 +1,9 @@
 /* choice.c - chooses the endpoint of an attempt. A session or a sticky client has its own. For any
  * other request the balancer picks one, which the caller may still have a reason to avoid. */
-#include "proxy/agents/providers/failover.h"
-#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/agents.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/request.h"
-#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/details.h"
 
@@ -50,15 +48,9 @@ attempt_pick(struct exchange *x)
     GS_ASSERT(x->attempt.trial.token == 0);
     if (x->user)
         request_set_claims(x, NULL);
-    if (x->route.service->has_serving || x->placement)
-        placement_on_pick(x);
+    agents_before_pick(x);
     if (!e)
         e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
                                        : choose_endpoint(x, exchange_tried(x, &room));
-    if (e && x->failover)
-        e = failover_pick(x, e);
-    if (!e)
-        return step_refuse(REASON_NO_ENDPOINT, details_of_subset(x));
-    x->attempt.picked = e;
-    return x->placement ? models_insist(x) : step_then(THEN_NEXT);
+    return e ? agents_on_pick(x, e) : step_refuse(REASON_NO_ENDPOINT, details_of_subset(x));
 }

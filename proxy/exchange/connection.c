@@ -5,9 +5,9 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/services.h>
 
+#include "proxy/agents/agents.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/upgrade.h"
-#include "proxy/agents/inference/placement.h"
 #include "proxy/upstream/fair.h"
 
 /* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in
@@ -65,7 +65,7 @@ connection_describe(struct exchange *x, struct upstream_options *o)
     o->usage = s->connections && !x->route.inbound && s->stat_out < STAT_CELLS_MAX
                    ? &x->worker->proxy->usages[s->stat_out]
                    : NULL;
-    o->has_slot = x->placement && e->local && e->serving.slots > 0 && wait_needs_slot(x, e);
+    o->has_slot = agents_need_slot(x, e);
 }
 
 /* Chooses which connections of the pool the request may use. We cannot know when a server outside

@@ -18,7 +18,6 @@
 #include <gossamer/limits/io.h>
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/providers/failover.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/authz/login.h"
 #include "proxy/exchange/body.h"
@@ -29,7 +28,6 @@
 #include "proxy/exchange/pace.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/http/grpc.h"
-#include "proxy/agents/inference/placement.h"
 #include "proxy/route/rule.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"
@@ -273,7 +271,7 @@ respond_with_error(struct exchange *x, enum reason r, const char *details)
                                              .retry_after_s = x->route.retry_after_s,
                                              .retries_used = x->retries.used_up,
                                              .to_head = x->head.is_head,
-                                             .json = failover_error_shape(&x->head) },
+                                             .json = agents_error_shape(x) },
                       &made);
     if (x->user)
         login_challenge(x, r, &made.head);
@@ -285,7 +283,7 @@ void
 exchange_cut(struct exchange *x, enum reason r, const char *details)
 {
     if (!gs_fsm_is(&x->fsm, X_RESPONDING)) {
-        if (!x->failover || !failover_on_own_error(x, r))
+        if (!agents_replace_error(x, r))
             respond_with_error(x, r, details);
         return;
     }
@@ -382,7 +380,7 @@ request_data(struct side *to, struct gs_slice bytes)
         body_keep(x, bytes);
         break;
     case X_RESPONDING:
-        if (x->socket && !x->response_ended && !socket_from_caller(x, bytes))
+        if (x->socket && !x->response_ended && !agents_socket_from_caller(x, bytes))
             end_socket(x);
         if (x->socket || x->body.unsent > 0)
             return;
@@ -428,8 +426,8 @@ request_end(struct side *to)
         exchange_fail(x, REASON_RATE_LIMITED, refusal);
     else if (up && x->body.unsent == 0)
         side_end(up);
-    else if (x->hold && wait_is_open(x))
-        wait_on_body_end(x);
+    else if (x->hold && agents_await_slot(x))
+        agents_on_body_end_in_queue(x);
     else if (x->hold)
         hold_on_request(x);
     check_done(x);
@@ -451,8 +449,8 @@ request_reset(struct side *to, enum reason why)
         exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
         exchange_abandon(x, why == REASON_NONE ? REASON_CLIENT_LEFT : why);
-    else if (why == REASON_RESPONSE_TIMEOUT && wait_is_open(x))
-        wait_on_stalled_upload(x);
+    else if (why == REASON_RESPONSE_TIMEOUT && agents_await_slot(x))
+        agents_on_stall_in_queue(x);
     else
         exchange_fail(x, why, NULL);
 }
@@ -510,7 +508,7 @@ request_held(struct side *to)
 {
     struct exchange *x = of_request(to);
 
-    return x->body.charged + side_held(x->attempt.upstream) + (x->listing ? targets_held(x) : 0);
+    return x->body.charged + side_held(x->attempt.upstream) + agents_held_bytes(x);
 }
 
 static uintptr_t
@@ -541,20 +539,6 @@ static const struct side_ops request_ops = {
 
 /* ---- the response, from the upstream connection ---- */
 
-/* llama.cpp closes its connection right after each stream, although it announces keep-alive. The
- * next call would often be sent on that connection before the close has arrived, and a POST cannot
- * be repeated then. Servers that are built on it may have other names, so the same is assumed of
- * every service with models or slots. Other services keep their connections. */
-static bool
-may_close_unannounced(const struct exchange *x, const struct head *response)
-{
-    if (!x->result.is_event_stream || !x->attempt.endpoint->local ||
-        !placement_is_model_call(&x->head))
-        return false;
-    return x->placement ||
-           gs_slice_starts(head_value(response, GS_SLICE("server")), GS_SLICE("llama.cpp"));
-}
-
 static void
 response_head(struct side *to, struct head *h)
 {
@@ -570,8 +554,7 @@ response_head(struct side *to, struct head *h)
         return;
     if (head_is_interim(h)) {
         if (hold_read_report(x, h)) {
-            if (x->placement)
-                wait_on_report(x);
+            agents_on_wait_report(x);
             return;
         }
         /* Each retry may bring another 100 response, but the client gets only the first one. */
@@ -598,7 +581,7 @@ response_head(struct side *to, struct head *h)
     gs_fsm_move(&x->fsm, X_RESPONDING);
     if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes */
         x->request_ended = false;
-        if (!wait_has_slot(x))
+        if (!agents_have_slot(x))
             gs_loop_disarm(w->loop, &x->time.timer);
     }
     refused_bytes = x->body.unsent;
@@ -615,7 +598,7 @@ response_head(struct side *to, struct head *h)
     else
         agents_on_response(x, h);
     if (x->placement)
-        wait_on_response(x);
+        agents_on_placed_response(x, h);
     if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
         h->tunnel == TUNNEL_NONE && !x->route.inbound)
         gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
@@ -623,7 +606,7 @@ response_head(struct side *to, struct head *h)
         local_reply_pass_on(h);
     /* An instance that closes the connection may not read the rest of the request. */
     h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
-    h->keep_alive = h->keep_alive && !may_close_unannounced(x, h);
+    h->keep_alive = h->keep_alive && !agents_expect_close(x, h);
     send_head(x, h);
 }
 
@@ -636,17 +619,14 @@ response_data(struct side *to, struct gs_slice bytes)
         result_first_event(x);
     x->result.sent += bytes.len;
     x->time.moved_ms = x->worker->loop->now_ms;
-    if (x->placement)
-        wait_on_data(x, bytes);
     if (x->tunnel)
         tunnel_sent(x->tunnel, bytes);
-    if (x->socket) {
-        if (!socket_from_model(x, bytes))
+    if (!agents_on_data(x, bytes)) {
+        if (x->socket && !agents_socket_from_model(x, bytes))
             end_socket(x);
         return;
     }
-    if (!agents_on_data(x, bytes) ||
-        (x->affinity.announcement && (bytes = affinity_on_data(x, bytes)).len == 0))
+    if (x->affinity.announcement && (bytes = affinity_on_data(x, bytes)).len == 0)
         return;
     side_data(x->downstream, bytes);
 }
@@ -678,8 +658,8 @@ response_end(struct side *to)
     gs_loop_disarm(x->worker->loop, &x->time.timer);
     /* The instance is done. No timeout limits the rest of an upload, so that must not keep the
      * slot. */
-    if (x->placement && !x->request_ended)
-        placement_on_attempt_end(x, x->result.reason);
+    if (!x->request_ended)
+        agents_release_slot(x, x->result.reason);
     if (x->request_ended && x->body.unsent == 0)
         x->attempt.upstream = NULL; /* the upstream connection returns to the pool */
     side_end(x->downstream);
@@ -730,8 +710,7 @@ response_room(struct side *to)
     struct exchange *x = of_response(to);
     size_t room;
 
-    if (x->llm)
-        llm_prefetch(x);
+    agents_before_data(x);
     room = side_room(x->downstream);
     if (room == 0 && x->time.blocked_since_ms == 0)
         x->time.blocked_since_ms = x->worker->loop->now_ms;
@@ -829,10 +808,10 @@ on_timer(struct gs_timer *t)
 {
     struct exchange *x = GS_CONTAINER(t, struct exchange, time.timer);
     uint64_t more_ms = exchange_extension_ms(x, x->time.uploaded_ns, x->time.timeout_ms);
-    bool has_slot = x->time.timeout_ms > 0 && wait_has_slot(x);
+    bool has_slot = x->time.timeout_ms > 0 && agents_have_slot(x);
 
     if (has_slot)
-        more_ms = wait_limit_extension(x, more_ms);
+        more_ms = agents_limit_extension(x, more_ms);
     if (grpc_call_is_overdue(x)) {
         result_abandoned(x);
         exchange_cut(x, REASON_DEADLINE, NULL);

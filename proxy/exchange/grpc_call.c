@@ -3,7 +3,7 @@
 
 #include <gossamer/h2.h>
 
-#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/agents.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/http/grpc.h"
 
@@ -129,7 +129,7 @@ grpc_call_on_reset(struct exchange *x)
     struct attempt *a = &x->attempt;
 
     a->reset_code = a->upstream && a->protocol == &upstream_http2 && !a->mesh
-                        ? h2_reset_code(model_names_unwrap(a->upstream))
+                        ? h2_reset_code(agents_connection_side(x))
                         : 0;
 }
 

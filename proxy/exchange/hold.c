@@ -4,8 +4,8 @@
 
 #include <gossamer/limits/agents.h>
 
+#include "proxy/agents/agents.h"
 #include "proxy/exchange/pace.h"
-#include "proxy/agents/inference/placement.h"
 
 #define FIELD_HELD "gossamer-held"
 /* The most blanks that are skipped at the start of a body. There is a limit because the start is
@@ -102,7 +102,7 @@ bool
 hold_may_cause(const struct exchange *x, enum reason r)
 {
     if (r == REASON_RESPONSE_TIMEOUT)
-        return is_imposed(x->attempt.held_for) || wait_is_open(x);
+        return is_imposed(x->attempt.held_for) || agents_await_slot(x);
     return x->attempt.held_for != WAIT_NONE &&
            (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_RESET);
 }

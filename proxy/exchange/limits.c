@@ -5,7 +5,6 @@
 #include <stdio.h>
 
 #include "proxy/agents/agents.h"
-#include "proxy/agents/calls/mcp_hold.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
@@ -48,7 +47,7 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
     route->account = w->last_value.text[0] ? w->last_value.text : NULL;
     route->account_is_header = route->account && w->last_value.is_header;
     if (!l) {
-        route->counts_tokens = route->charge && spending_counts_tokens(route->charge);
+        route->counts_tokens = agents_count_tokens(route->charge);
         return;
     }
     d->action = ROUTE_REFUSE;
@@ -191,7 +190,7 @@ limits_on_route(struct worker *w, const struct route_query *q, struct head *h,
     if (h->upgrade.len > 0 && upgrade_is_optional(h->upgrade))
         h->upgrade = GS_SLICE_NONE;
     reads = reading_of_route(q, d, route);
-    if (awaits_task || (reads != 0 && mcp_hold_bytes(h, reads) > 0)) {
+    if (awaits_task || agents_need_body(h, reads)) {
         leave_to_step(q, d, awaits_task || route_leads_elsewhere(d, route), route);
         return;
     }
@@ -203,7 +202,7 @@ limits_on_route(struct worker *w, const struct route_query *q, struct head *h,
     }
     gs_arena_init(&arena, NULL, 0, 512);
     if (reads != 0)
-        call = mcp_hold_read_head(h, reads, &arena);
+        call = agents_read_head(h, reads, &arena);
     limit_call(w, q, h, &call, d, route);
     gs_arena_fini(&arena);
 }
@@ -255,7 +254,7 @@ on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
 
     if (result == HOLD_TIMED_OUT)
         return step_refuse(REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
-    call = mcp_hold_read(x, &held->head, held->reads);
+    call = agents_read_body(x, &held->head, held->reads);
     d = find_limits(x, held);
     x->limits = NULL;
     x->route.counts_tokens = false; /* so far that was only assumed, and limit_call() finds out */
@@ -276,7 +275,7 @@ limits_apply(struct exchange *x)
     struct route_decision d = find_limits(x, held);
 
     held->reads = reading_of_route(&held->query, &d, &x->route);
-    return mcp_hold_start(x, WAIT_LIMITS_BODY, &held->head, held->reads, on_body);
+    return agents_hold_body(x, WAIT_LIMITS_BODY, &held->head, held->reads, on_body);
 }
 
 /* Copies the head into the arena, including the headers that are not forwarded. head_keep() alone

@@ -9,7 +9,7 @@
 
 #include <gossamer/base/alloc.h>
 
-#include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/agents.h"
 #include "proxy/exchange/child.h"
 #include "proxy/exchange/request.h"
 #include "proxy/route/rule.h"
@@ -274,19 +274,6 @@ find_destination(const struct exchange *x, const struct route_mirror *to,
     return true;
 }
 
-/* Charges the copy to the budgets of its destination, because a provider bills it like any other
- * call. Returns false if one of them is used up. */
-static bool
-charge_copy(struct exchange *x, struct child_destination *copy)
-{
-    struct billing_parties p = { x->route.from, NULL, copy->service,
-                                 billing_is_exempt(&x->head, copy->service) };
-    const char *details;
-
-    return copy->service->kind == SERVICE_MESH ||
-           billing_take(x, p, &copy->charge, &details) == REASON_NONE;
-}
-
 static bool
 has_room_for_copy(const struct exchange *x)
 {
@@ -310,7 +297,8 @@ mirror_start(struct exchange *x)
     for (uint32_t i = 0; i < a->mirror_count; i++) {
         if (!rule_is_hit(&w->loop->rng, a->mirrors[i].share))
             continue;
-        if (has_room_for_copy(x) && find_destination(x, &a->mirrors[i], &to) && charge_copy(x, &to))
+        if (has_room_for_copy(x) && find_destination(x, &a->mirrors[i], &to) &&
+            agents_charge_copy(x, to.service, &to.charge))
             start_copy(x, &to);
         else
             counter_add(&w->counters.mirrors_dropped, 1);

@@ -3,7 +3,7 @@
  * head that it started from stays as it was. */
 #include "proxy/exchange/request.h"
 
-#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/agents.h"
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/authz/end_user.h"
 #include "proxy/exchange/body.h"
@@ -277,7 +277,6 @@ request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scr
      * body, so it cannot be that of an earlier attempt. */
     if (x->body.edit && r.head.has_length)
         r.head.length += x->body.edit->text.len - x->body.edit->removed_bytes;
-    if (o && o->models.len > 0)
-        r.names = model_names_new(o, &r.head, &x->arena);
+    r.names = agents_map_models(x, o, &r.head);
     return r;
 }

@@ -25,7 +25,6 @@
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/tunnel.h"
-#include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/breakdown.h"
 #include "proxy/upstream/latency.h"
@@ -222,7 +221,7 @@ awaits_answer(const struct exchange *x)
 {
     if (!x->result.is_event_stream || x->head.idempotent || x->response_ended)
         return false;
-    return call_is_work(x) ? x->time.answered_ns == 0 : x->result.sent == 0;
+    return agents_is_work(x) ? x->time.answered_ns == 0 : x->result.sent == 0;
 }
 
 /* A trial is a request that tests an ejected endpoint. Returns how long its response must go on
@@ -245,7 +244,7 @@ result_trial_lasts(struct exchange *x)
         return;
     if (x->tunnel) /* no bytes have passed yet, so the trial proves nothing */
         outlier_trial_cancelled(a->slot, &a->trial);
-    else if (x->result.reason != REASON_NONE || call_is_work(x))
+    else if (x->result.reason != REASON_NONE || agents_is_work(x))
         return; /* for a task or a tool call, only the result of that work can end the trial */
     else if (awaits_answer(x))
         gs_loop_arm(x->worker->loop, &a->timer, OUTLIER_TRIAL_MS);
@@ -316,7 +315,7 @@ result_tunnel_moved(struct exchange *x)
 static void
 record_failed_work(struct exchange *x, struct endpoint_state *at)
 {
-    unsigned blamed = call_compare_siblings(x, true, at->evidence->work_successes);
+    unsigned blamed = agents_compare_instances(x, true, at->evidence->work_successes);
 
     at->evidence->work_failed_ms = x->worker->loop->now_ms;
     balance_count(x->worker, at, blamed > 0 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
@@ -334,7 +333,7 @@ static bool
 shows_success(struct exchange *x, const struct endpoint_state *at, enum call_verdict v)
 {
     const struct attempt *a = &x->attempt;
-    const struct method *m = call_method(x);
+    const struct method *m = agents_method(x);
     uint64_t failed_ms;
     bool is_unrelated = m ? m->kind == METHOD_READ : !x->head.has_mcp_session;
 
@@ -353,7 +352,7 @@ decide_by_verdict(struct exchange *x, struct endpoint_state *at, enum reason r)
     enum call_verdict v = x->call ? x->call->verdict : VERDICT_NONE;
     struct subject to;
 
-    if (call_is_work(x) && find_subject(x, &to)) {
+    if (agents_is_work(x) && find_subject(x, &to)) {
         if (x->time.answered_ns != 0 && (v == VERDICT_SUCCESS || v == VERDICT_STARTED))
             balance_observe(x->worker, to.endpoint, latency_ns(x));
         else
@@ -364,7 +363,7 @@ decide_by_verdict(struct exchange *x, struct endpoint_state *at, enum reason r)
     else if (v == VERDICT_MISTAKE)
         balance_count(x->worker, at, BALANCE_CLIENT_ERROR);
     else if (v == VERDICT_SUCCESS)
-        (void)call_compare_siblings(x, false, ++at->evidence->work_successes);
+        (void)agents_compare_instances(x, false, ++at->evidence->work_successes);
     return v < VERDICT_MISTAKE && r != REASON_TASK_UNKNOWN && shows_success(x, at, v);
 }
 
@@ -482,7 +481,7 @@ result_ignore(struct exchange *x)
 static bool
 has_given_up(const struct exchange *x)
 {
-    return x->result.sent == 0 || (x->llm && llm_is_unfinished(x)) ||
+    return x->result.sent == 0 || agents_model_is_busy(x) ||
            x->worker->loop->now_ms - x->time.moved_ms >= GAVE_UP_MS;
 }
 
@@ -561,7 +560,7 @@ judge(struct exchange *x, unsigned status, enum reason r)
     bool is_dropped =
         r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_RESET;
 
-    if (is_unrelated_to_version(r) || wait_is_open(x) ||
+    if (is_unrelated_to_version(r) || agents_await_slot(x) ||
         (is_dropped && x->head.count > HEAD_FIELDS_USUAL) || is_caused_by_caller(x, result))
         canary_ignore(x);
     else
@@ -573,9 +572,9 @@ judge(struct exchange *x, unsigned status, enum reason r)
 static void
 judge_answer(struct exchange *x, enum reason r)
 {
-    if (call_is_work(x) && x->call->task != 0)
+    if (agents_is_work(x) && x->call->task != 0)
         canary_name(x, x->call->task);
-    if (x->call && !call_is_work(x) && x->call->task != 0)
+    if (x->call && !agents_is_work(x) && x->call->task != 0)
         canary_on_latency(x, x->call->work_ms * UINT64_C(1000000));
     else if (x->time.answered_ns != x->time.responded_ns)
         canary_on_latency(x, latency_ns(x));
@@ -629,7 +628,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         hidden != REASON_NONE ? OUTLIER_GATEWAY : outlier_fault_of(x->route.subset, status);
     enum balance_result result =
         hidden != REASON_NONE ? BALANCE_FAILURE : balance_result_of(x->route.subset, e, status);
-    bool is_work = call_is_work(x) && exchange_is_balanced(x);
+    bool is_work = agents_is_work(x) && exchange_is_balanced(x);
 
     if (x->route.egress)
         return;
@@ -732,7 +731,7 @@ record_answer(struct exchange *x, struct slot_evidence *evidence, uint64_t took_
 void
 result_first_event(struct exchange *x)
 {
-    if (x->attempt.undecided && !call_is_work(x) && !x->head.idempotent)
+    if (x->attempt.undecided && !agents_is_work(x) && !x->head.idempotent)
         record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->worker->loop->now_ns));
 }
 
@@ -753,8 +752,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
             x->attempt.caller_erred || (is_broken && caller_was_slow(x)))
             return;
-        if (r == REASON_UPSTREAM_CUT && call_is_work(x) &&
-            call_method(x)->protocol != PROTOCOL_MCP) {
+        if (r == REASON_UPSTREAM_CUT && agents_is_work(x) &&
+            agents_method(x)->protocol != PROTOCOL_MCP) {
             record_failed_work(x, at); /* the SDK for A2A 0.3 cuts its stream at an exception */
             return;
         }
@@ -768,7 +767,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         record_outcome(x, at, result);
     if (awaits_answer(x))
         return;
-    if (!x->result.is_event_stream || call_is_work(x)) /* otherwise see result_first_event() */
+    if (!x->result.is_event_stream || agents_is_work(x)) /* otherwise see result_first_event() */
         record_answer(x, at->evidence, latency_ns(x));
     if (!exchange_is_balanced(x) || !decide_by_verdict(x, at, r))
         return;
@@ -833,7 +832,7 @@ result_abandoned(struct exchange *x)
 
     if (!awaits_headers && !(a->undecided && exchange_is_balanced(x) && awaits_answer(x)))
         return;
-    if (result_waits_for_caller(x) || wait_is_open(x) || slot_is_unreachable(a->slot))
+    if (result_waits_for_caller(x) || agents_await_slot(x) || slot_is_unreachable(a->slot))
         return;
     if (awaits_headers)
         record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);

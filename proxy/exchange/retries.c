@@ -4,7 +4,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/limits/io.h>
 
-#include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/agents.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/request.h"
@@ -322,7 +322,7 @@ retries_progress(const struct exchange *x, enum reason r)
     if (x->attempt.got_interim || x->attempt.held_for != WAIT_NONE)
         return REQUEST_SENT;
     return r == REASON_UPSTREAM_BROKE ||
-                   x->attempt.protocol->has_responded(model_names_unwrap(x->attempt.upstream))
+                   x->attempt.protocol->has_responded(agents_connection_side(x))
                ? REQUEST_PROCESSED
                : REQUEST_SENT;
 }

@@ -8,7 +8,6 @@
 #include "proxy/agents/agents.h"
 #include "proxy/authz/enforce.h"
 #include "proxy/exchange/limits.h"
-#include "proxy/agents/inference/placement.h"
 
 static void
 run(struct exchange *x, enum step from)
