@@ -120,6 +120,7 @@ proxy_sources = files(
     'exchange/origin.c',
     'exchange/pace.c',
     'exchange/request.c',
+    'exchange/response.c',
     'exchange/result.c',
     'exchange/retries.c',
     'exchange/steps.c',

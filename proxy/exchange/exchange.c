@@ -1,5 +1,6 @@
 /* exchange.c - a request and its response, from the request's headers to the end of both. It has
- * two sides: `request` receives what the client sends, `response` what the instance sends.
+ * two sides: `request` receives what the client sends, and `response` (response.c) what the
+ * instance sends.
  *
  *   begin ──▶ WAITING ──connection──▶ SENT ──final headers──▶ RESPONDING ──both ended──▶ DONE
  *                │  ▲                   │                         │ connection lost: the client's
@@ -24,12 +25,10 @@
 #include "proxy/exchange/grpc_call.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/mirror.h"
-#include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/http/grpc.h"
 #include "proxy/route/rule.h"
-#include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"
 
 static const char *const state_names[] = { "waiting",    "sent",   "paused",
@@ -50,12 +49,6 @@ static struct exchange *
 of_request(struct side *s)
 {
     return GS_CONTAINER(s, struct exchange, request);
-}
-
-static struct exchange *
-of_response(struct side *s)
-{
-    return GS_CONTAINER(s, struct exchange, response);
 }
 
 /* Asserts the invariants that must hold between two events. */
@@ -139,8 +132,8 @@ exchange_done(struct exchange *x)
     exchange_free_later(x);
 }
 
-static void
-check_done(struct exchange *x)
+void
+exchange_end_if_done(struct exchange *x)
 {
     if (x->request_ended && x->response_ended && !gs_fsm_is(&x->fsm, X_DONE))
         exchange_done(x);
@@ -155,13 +148,13 @@ exchange_abandon(struct exchange *x, enum reason r)
         x->result.reason = r;
     attempt_cancel(x, x->result.reason);
     x->request_ended = x->response_ended = true;
-    check_done(x);
+    exchange_end_if_done(x);
 }
 
 /* ---- the way out for every response ---- */
 
-static void
-record_response(struct exchange *x, unsigned status)
+void
+exchange_record_response(struct exchange *x, unsigned status)
 {
     x->result.status = status;
     x->time.responded_ns = x->time.answered_ns = x->worker->loop->now_ns;
@@ -170,8 +163,8 @@ record_response(struct exchange *x, unsigned status)
 
 /* Sends the final head of a response, whoever has made it. The rule's edits also apply to an error
  * of the proxy, because without the route's CORS headers, a browser would hide it from the page. */
-static void
-send_head(struct exchange *x, struct head *h)
+void
+exchange_send_head(struct exchange *x, struct head *h)
 {
     if (x->route.rule)
         rule_edit_response(&x->route, &x->head, h, &x->arena);
@@ -184,7 +177,7 @@ static void
 end_response(struct exchange *x)
 {
     x->response_ended = true;
-    check_done(x);
+    exchange_end_if_done(x);
 }
 
 void
@@ -197,12 +190,12 @@ exchange_reply(struct exchange *x, const struct reply *r)
     x->result.reason = r->reason;
     x->result.is_own_response = !r->is_of_endpoint;
     x->result.sent = r->is_of_endpoint ? r->body.len : 0;
-    record_response(x, r->status ?: r->head->status);
+    exchange_record_response(x, r->status ?: r->head->status);
     if (!x->request_ended && x->head.framing != FRAMING_NONE) {
         x->request_ended = true;
         side_reset(x->downstream, REASON_NONE); /* discard the rest of the request */
     }
-    send_head(x, r->head);
+    exchange_send_head(x, r->head);
     if (r->head->framing != FRAMING_NONE && r->body.len > 0)
         side_data(x->downstream, r->body);
     side_end(x->downstream);
@@ -334,8 +327,8 @@ exchange_reply_json(struct exchange *x, struct gs_slice json)
 /* Ends a WebSocket to a model after the caller has been sent an error inside it. Closing the
  * connection at once could destroy that error, so what the caller still sends is read and
  * discarded. */
-static void
-end_socket(struct exchange *x)
+void
+exchange_end_socket(struct exchange *x)
 {
     attempt_cancel(x, REASON_CLIENT_LEFT);
     side_end(x->downstream);
@@ -381,7 +374,7 @@ request_data(struct side *to, struct gs_slice bytes)
         break;
     case X_RESPONDING:
         if (x->socket && !x->response_ended && !agents_socket_from_caller(x, bytes))
-            end_socket(x);
+            exchange_end_socket(x);
         if (x->socket || x->body.unsent > 0)
             return;
         break;
@@ -430,7 +423,7 @@ request_end(struct side *to)
         agents_on_body_end_in_queue(x);
     else if (x->hold)
         hold_on_request(x);
-    check_done(x);
+    exchange_end_if_done(x);
     exchange_check(x);
 }
 
@@ -444,7 +437,7 @@ request_reset(struct side *to, enum reason why)
     result_abandoned(x);
     x->request_ended = true;
     if (x->response_ended)
-        check_done(x);
+        exchange_end_if_done(x);
     else if (why == REASON_CLIENT_LEFT && grpc_call_is_overdue(x))
         exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
@@ -535,217 +528,6 @@ static const struct side_ops request_ops = {
     .held = request_held,
     .endpoint = request_endpoint,
     .probe = request_probe,
-};
-
-/* ---- the response, from the upstream connection ---- */
-
-static void
-response_head(struct side *to, struct head *h)
-{
-    struct exchange *x = of_response(to);
-    struct worker *w = x->worker;
-    uint32_t refused_bytes;
-
-    if (!GS_HOLDS(!gs_fsm_is(&x->fsm, X_RESPONDING))) {
-        exchange_cut(x, REASON_OWN_FAULT, NULL);
-        return;
-    }
-    if (agents_take_response(x, h) || attempt_response(x, h))
-        return;
-    if (head_is_interim(h)) {
-        if (hold_read_report(x, h)) {
-            agents_on_wait_report(x);
-            return;
-        }
-        /* Each retry may bring another 100 response, but the client gets only the first one. */
-        if ((h->status != 100 || !x->continue_sent) && side_accepts(x->downstream, h))
-            side_head(x->downstream, h);
-        x->attempt.got_interim = true;
-        x->continue_sent = x->continue_sent || h->status == 100;
-        return;
-    }
-    if (h->status / 100 == 4 && exchange_reply_json(x, login_on_refusal(x, h)))
-        return;
-    if (!side_accepts(x->downstream, h)) {
-        /* The headers exceed the client's limit. If it got them, it might close its whole
-         * connection. */
-        exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
-        return;
-    }
-    if (x->body.unsent > 0 && h->status < 300) {
-        /* The instance has accepted the request, so it may still read the rest of the body. */
-        body_send(x, true);
-        if (!x->request_ended)
-            side_resume(x->downstream);
-    }
-    gs_fsm_move(&x->fsm, X_RESPONDING);
-    if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes */
-        x->request_ended = false;
-        if (!agents_have_slot(x))
-            gs_loop_disarm(w->loop, &x->time.timer);
-    }
-    refused_bytes = x->body.unsent;
-    record_response(x, h->status);
-    x->body.unsent = refused_bytes;
-    result_read_score(x, h);
-    if ((h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
-        exchange_is_balanced(x))
-        affinity_on_response(x, h);
-    if (h->status / 100 == 3)
-        origin_fix_location(x, h);
-    if (x->head.is_grpc)
-        grpc_call_on_head(x, h);
-    else
-        agents_on_response(x, h);
-    if (x->placement)
-        agents_on_placed_response(x, h);
-    if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
-        h->tunnel == TUNNEL_NONE && !x->route.inbound)
-        gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
-    if (h->status == 403 && x->attempt.mesh)
-        local_reply_pass_on(h);
-    /* An instance that closes the connection may not read the rest of the request. */
-    h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
-    h->keep_alive = h->keep_alive && !agents_expect_close(x, h);
-    send_head(x, h);
-}
-
-static void
-response_data(struct side *to, struct gs_slice bytes)
-{
-    struct exchange *x = of_response(to);
-
-    if (x->result.sent == 0 && x->result.is_event_stream)
-        result_first_event(x);
-    x->result.sent += bytes.len;
-    x->time.moved_ms = x->worker->loop->now_ms;
-    if (x->tunnel)
-        tunnel_sent(x->tunnel, bytes);
-    if (!agents_on_data(x, bytes)) {
-        if (x->socket && !agents_socket_from_model(x, bytes))
-            end_socket(x);
-        return;
-    }
-    if (x->affinity.announcement && (bytes = affinity_on_data(x, bytes)).len == 0)
-        return;
-    side_data(x->downstream, bytes);
-}
-
-static void
-response_trailers(struct side *to, struct head *t)
-{
-    struct exchange *x = of_response(to);
-
-    result_read_score(x, t);
-    if (!side_accepts(x->downstream, t))
-        exchange_cut(x, REASON_CLIENT_HEAD_LIMIT, NULL);
-    else if (x->head.is_grpc && !grpc_call_on_trailers(x, t))
-        exchange_cut(x, REASON_UPSTREAM_CUT, NULL);
-    else if (agents_on_trailers(x, t))
-        side_trailers(x->downstream, t);
-}
-
-static void
-response_end(struct side *to)
-{
-    struct exchange *x = of_response(to);
-
-    if (x->head.is_grpc)
-        grpc_call_on_end(x);
-    else
-        agents_on_end(x);
-    x->response_ended = true;
-    gs_loop_disarm(x->worker->loop, &x->time.timer);
-    /* The instance is done. No timeout limits the rest of an upload, so that must not keep the
-     * slot. */
-    if (!x->request_ended)
-        agents_release_slot(x, x->result.reason);
-    if (x->request_ended && x->body.unsent == 0)
-        x->attempt.upstream = NULL; /* the upstream connection returns to the pool */
-    side_end(x->downstream);
-    if (x->body.unsent > 0 && !x->request_ended) { /* discard the rest of a refused request */
-        x->request_ended = true;
-        side_reset(x->downstream, REASON_NONE);
-    }
-    check_done(x);
-}
-
-static void
-response_reset(struct side *to, enum reason why)
-{
-    struct exchange *x = of_response(to);
-
-    if (x->head.is_grpc)
-        grpc_call_on_reset(x);
-    x->attempt.upstream = NULL;
-    if (x->response_ended) {
-        /* The response is complete, and the instance does not read the rest of the request. */
-        x->request_ended = true;
-        side_reset(x->downstream, REASON_NONE);
-        check_done(x);
-    } else if (why == REASON_HEAD_TOO_LARGE) { /* no endpoint has failed */
-        exchange_cut(x, why, "it exceeds the endpoint's SETTINGS_MAX_HEADER_LIST_SIZE");
-    } else if (why == REASON_MEMORY && gs_fsm_is(&x->fsm, X_SENT)) {
-        attempt_lacked_memory(x);
-    } else if (why == REASON_OWN_FAULT || why == REASON_MEMORY) {
-        exchange_cut(x, why, NULL);
-    } else if (why == REASON_DENIED) {
-        exchange_cut(x, why, "denied: a policy on the instance's node has ended it");
-    } else if (x->request_ended && (x->tunnel ? x->result.sent > 0 : x->result.status == 101)) {
-        /* The client has already sent its FIN, and servers often reply to that with a reset. */
-        exchange_cut(x, REASON_CLIENT_LEFT, NULL);
-    } else if (gs_fsm_is(&x->fsm, X_RESPONDING)) {
-        if (!grpc_call_is_overdue(x))
-            x->result.details =
-                details_of_reason(x, why == REASON_NONE ? REASON_UPSTREAM_CUT : why);
-        exchange_cut(x, grpc_call_is_overdue(x) ? REASON_DEADLINE : REASON_UPSTREAM_CUT, NULL);
-    } else {
-        attempt_failed(x, why);
-    }
-}
-
-static size_t
-response_room(struct side *to)
-{
-    struct exchange *x = of_response(to);
-    size_t room;
-
-    agents_before_data(x);
-    room = side_room(x->downstream);
-    if (room == 0 && x->time.blocked_since_ms == 0)
-        x->time.blocked_since_ms = x->worker->loop->now_ms;
-    return room;
-}
-
-static void
-response_resume(struct side *to)
-{
-    struct exchange *x = of_response(to);
-
-    x->attempt.is_full = false;
-    if (x->body.unsent > 0 && gs_fsm_is(&x->fsm, X_SENT)) {
-        x->attempt.resent_ns = x->worker->loop->now_ns;
-        body_send(x, false);
-    }
-    if (!x->request_ended)
-        side_resume(x->downstream);
-}
-
-static void
-response_probe(struct side *to)
-{
-    side_probe(of_response(to)->downstream);
-}
-
-static const struct side_ops response_ops = {
-    .head = response_head,
-    .data = response_data,
-    .trailers = response_trailers,
-    .end = response_end,
-    .reset = response_reset,
-    .room = response_room,
-    .resume = response_resume,
-    .probe = response_probe,
 };
 
 /* ---- timeouts ---- */
@@ -861,7 +643,7 @@ exchange_new(struct worker *w, struct side *downstream, const struct head *h)
     gs_pulse_beat();
     memset(x, 0, offsetof(struct exchange, to));
     x->request.ops = &request_ops;
-    x->response.ops = &response_ops;
+    x->response.ops = &exchange_response_ops;
     x->downstream = downstream;
     x->worker = w;
     x->root = w->root;

@@ -355,6 +355,15 @@ void exchange_end_stream(struct exchange *x);
 uint64_t exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t limit_ms);
 void exchange_release_root(struct exchange *x); /* unpins the snapshot, once no retry is possible */
 
+/* exchange.c, for response.c */
+void exchange_record_response(struct exchange *x, unsigned status); /* its final head has come */
+void exchange_send_head(struct exchange *x, struct head *h);
+void exchange_end_socket(struct exchange *x);
+void exchange_end_if_done(struct exchange *x); /* once the request and the response have ended */
+
+/* response.c */
+extern const struct side_ops exchange_response_ops;
+
 /* attempt.c and choice.c: the steps of an attempt */
 struct step_result attempt_pause(struct exchange *x);
 struct step_result attempt_pick(struct exchange *x);
