@@ -843,8 +843,6 @@ attempt_response(struct exchange *x, const struct head *h)
     enum mux_outcome outcome;
 
     GS_ASSERT(gs_fsm_is(&x->fsm, X_SENT));
-    if (head_is_interim(h))
-        return false;
     if (x->wait != WAIT_NONE) /* the instance's node has not reported the end of its wait */
         hold_set_wait(x, WAIT_NONE);
     if (h->status == 101 && !upgrade_was_offered(x->head.upgrade, h->upgrade)) {

@@ -1,7 +1,7 @@
 /* exchange.h - the state of an exchange, which is one request and its response, and the functions
  * that the files of this folder call in each other. An exchange makes one or more attempts, each at
- * one endpoint. steps.def has the way of a request, exchange.c explains the states, and attempt.c
- * the retries. */
+ * one endpoint. steps.def has the way of a request, and response.def that of its response.
+ * exchange.c explains the states, and attempt.c the retries. */
 #pragma once
 
 #include <gossamer/base/fsm.h>
@@ -382,7 +382,8 @@ void attempt_lacked_memory(struct exchange *x);
 void attempt_timed_out(struct exchange *x); /* the time for all attempts is over */
 /* End the attempt. Closes the upstream connection if there is one. */
 void attempt_cancel(struct exchange *x, enum reason r);
-/* Response headers arrived. True: the request is retried, so they must not be forwarded. */
+/* The final response headers have arrived. True: the request is retried, so they must not be
+ * forwarded. */
 bool attempt_response(struct exchange *x, const struct head *h);
 
 /* For failover.c: retries the request at another endpoint, even if `retryOn` does not list the

@@ -1,4 +1,5 @@
-/* response.c - passes the response of an endpoint on to the caller. */
+/* response.c - passes the response of an endpoint on to the caller. Read response.def first: it
+ * has what happens to the head. The body then goes through response_data(). */
 #include "proxy/agents/agents.h"
 #include "proxy/authz/login.h"
 #include "proxy/exchange/body.h"
@@ -15,75 +16,114 @@ of_response(struct side *s)
     return GS_CONTAINER(s, struct exchange, response);
 }
 
+/* ---- the functions of response.def that live here ---- */
+
+static bool
+pass_interim(struct exchange *x, struct head *h)
+{
+    if (hold_read_report(x, h)) {
+        agents_on_wait_report(x);
+        return true;
+    }
+    /* Each retry may bring another 100 response, but the client gets only the first one. */
+    if ((h->status != 100 || !x->continue_sent) && side_accepts(x->downstream, h))
+        side_head(x->downstream, h);
+    x->attempt.got_interim = true;
+    x->continue_sent = x->continue_sent || h->status == 100;
+    return true;
+}
+
+static bool
+reply_with_login(struct exchange *x, struct head *h)
+{
+    return exchange_reply_json(x, login_on_refusal(x, h));
+}
+
+static bool
+refuse_large_head(struct exchange *x, struct head *h GS_UNUSED)
+{
+    exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
+    return true;
+}
+
+static void
+send_rest_of_body(struct exchange *x, struct head *h GS_UNUSED)
+{
+    body_send(x, true);
+    if (!x->request_ended)
+        side_resume(x->downstream);
+}
+
+static void
+commit(struct exchange *x, struct head *h)
+{
+    uint32_t refused_bytes = x->body.unsent; /* the part of the body that the endpoint never got */
+
+    gs_fsm_move(&x->fsm, X_RESPONDING);
+    if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes */
+        x->request_ended = false;
+        if (!agents_have_slot(x))
+            gs_loop_disarm(x->worker->loop, &x->time.timer);
+    }
+    exchange_record_response(x, h->status);
+    x->body.unsent = refused_bytes;
+}
+
+static bool
+may_bind_session(const struct exchange *x, const struct head *h)
+{
+    return (h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
+           exchange_is_balanced(x);
+}
+
+static bool
+may_stall(const struct exchange *x, const struct head *h)
+{
+    bool has_body = h->framing != FRAMING_NONE && h->tunnel == TUNNEL_NONE;
+
+    return x->worker->root->settings.stream_idle_ms > 0 && has_body && !x->route.inbound;
+}
+
+static void
+watch_for_stall(struct exchange *x, struct head *h GS_UNUSED)
+{
+    gs_loop_arm(x->worker->loop, &x->time.stall, x->worker->root->settings.stream_idle_ms);
+}
+
+static void
+pass_refusal_on(struct exchange *x GS_UNUSED, struct head *h)
+{
+    local_reply_pass_on(h);
+}
+
+static void
+decide_reuse(struct exchange *x, struct head *h)
+{
+    /* An instance that closes the connection may not read the rest of the request. */
+    h->close_after = !x->request_ended && (!h->keep_alive || x->body.unsent > 0);
+    h->keep_alive = h->keep_alive && !agents_expect_close(x, h);
+}
+
+/* ---- the side ---- */
+
 static void
 response_head(struct side *to, struct head *h)
 {
     struct exchange *x = of_response(to);
-    struct worker *w = x->worker;
-    uint32_t refused_bytes;
 
     if (!GS_HOLDS(!gs_fsm_is(&x->fsm, X_RESPONDING))) {
         exchange_cut(x, REASON_OWN_FAULT, NULL);
         return;
     }
-    if (agents_take_response(x, h) || attempt_response(x, h))
+#define TAKE(name, condition, function)                                                            \
+    if ((condition) && function(x, h))                                                             \
         return;
-    if (head_is_interim(h)) {
-        if (hold_read_report(x, h)) {
-            agents_on_wait_report(x);
-            return;
-        }
-        /* Each retry may bring another 100 response, but the client gets only the first one. */
-        if ((h->status != 100 || !x->continue_sent) && side_accepts(x->downstream, h))
-            side_head(x->downstream, h);
-        x->attempt.got_interim = true;
-        x->continue_sent = x->continue_sent || h->status == 100;
-        return;
-    }
-    if (h->status / 100 == 4 && exchange_reply_json(x, login_on_refusal(x, h)))
-        return;
-    if (!side_accepts(x->downstream, h)) {
-        /* The headers exceed the client's limit. If it got them, it might close its whole
-         * connection. */
-        exchange_fail(x, REASON_CLIENT_HEAD_LIMIT, NULL);
-        return;
-    }
-    if (x->body.unsent > 0 && h->status < 300) {
-        /* The instance has accepted the request, so it may still read the rest of the body. */
-        body_send(x, true);
-        if (!x->request_ended)
-            side_resume(x->downstream);
-    }
-    gs_fsm_move(&x->fsm, X_RESPONDING);
-    if (h->tunnel == TUNNEL_BYTES) { /* the request continues as bytes */
-        x->request_ended = false;
-        if (!agents_have_slot(x))
-            gs_loop_disarm(w->loop, &x->time.timer);
-    }
-    refused_bytes = x->body.unsent;
-    exchange_record_response(x, h->status);
-    x->body.unsent = refused_bytes;
-    result_read_score(x, h);
-    if ((h->has_mcp_session || x->affinity.cookie || h->framing >= FRAMING_CHUNKED) &&
-        exchange_is_balanced(x))
-        affinity_on_response(x, h);
-    if (h->status / 100 == 3)
-        origin_fix_location(x, h);
-    if (x->head.is_grpc)
-        grpc_call_on_head(x, h);
-    else
-        agents_on_response(x, h);
-    if (x->placement)
-        agents_on_placed_response(x, h);
-    if (w->root->settings.stream_idle_ms > 0 && h->framing != FRAMING_NONE &&
-        h->tunnel == TUNNEL_NONE && !x->route.inbound)
-        gs_loop_arm(w->loop, &x->time.stall, w->root->settings.stream_idle_ms);
-    if (h->status == 403 && x->attempt.mesh)
-        local_reply_pass_on(h);
-    /* An instance that closes the connection may not read the rest of the request. */
-    h->close_after = !x->request_ended && (!h->keep_alive || refused_bytes > 0);
-    h->keep_alive = h->keep_alive && !agents_expect_close(x, h);
-    exchange_send_head(x, h);
+#define PASS(name, condition, function)                                                            \
+    if (condition)                                                                                 \
+        function(x, h);
+#include "proxy/exchange/response.def"
+#undef TAKE
+#undef PASS
 }
 
 static void
