@@ -164,7 +164,7 @@ mesh_sources = files(
     'host/state.c',
     'host/watchdog.c',
     'identity/delegated.c',
-    'identity/doors.c',
+    'identity/keydist.c',
     'identity/files.c',
     'identity/holders.c',
     'identity/identity.c',

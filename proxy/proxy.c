@@ -105,7 +105,7 @@ proxy_new(const struct proxy_options *o)
     p->opts = *o;
     taps_init(&p->taps);
     (void)pthread_mutex_init(&p->spans.lock, NULL);
-    GS_ASSERT(!o->trust || o->on_handout);
+    GS_ASSERT(!o->trust || o->on_key_bundle);
     p->trust = o->trust ? trust_ref(o->trust) : trust_new(0);
     (void)pthread_mutex_init(&p->trust_lock, NULL);
     guests_init(&p->guests);

@@ -38,7 +38,7 @@ struct credentials *credentials_derive(const struct credentials_mesh *m);
 /* Computes the signature of the CA's own certificate, for key_share.root_signature. */
 void credentials_sign_root(const struct credentials_ca *ca, uint8_t out[64]);
 /* Makes a self-signed certificate that proves that this node has its node key. The node presents it
- * at the key door, the TLS protocol by which nodes exchange mesh keys (trust.h). `grant` is the
+ * at the key service, the TLS protocol by which nodes exchange mesh keys (trust.h). `grant` is the
  * encoded grant of an invite, or empty. */
 struct credentials *credentials_self_signed(const uint8_t node_seed[CREDENTIALS_SEED_BYTES],
                                             struct gs_slice grant);

@@ -136,9 +136,9 @@ enum invite_verdict {
     INVITE_WAITS,   /* it has no record, but the rules are partial */
     INVITE_STALE,   /* no record vouches for it, and a rotation has ended such grants */
 };
-/* May `node` show a grant from the invite with this key now? Gossip, the key door and port 4143 all
- * ask this function. A renewed grant names no invite, so its key is zero. is_newest says whether
- * the grant is under the newest mesh key.
+/* May `node` show a grant from the invite with this key now? Gossip, the key service and port 4143
+ * all ask this function. A renewed grant names no invite, so its key is zero. is_newest says
+ * whether the grant is under the newest mesh key.
  *
  * `terms` is the crypto_digest() of the grant's terms. If the node is a member, `held` is that of
  * the terms that it has already, and otherwise NULL. A member keeps exactly those terms when their

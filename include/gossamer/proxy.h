@@ -62,11 +62,11 @@ struct proxy_options {
     /* The certificates to present and the peers to accept; see proxy_set_trust(). NULL: all
      * connections are plaintext. */
     struct trust *trust;
-    /* Called when a member has sent its handout, which is a key record with its mesh key, to this
-     * node's key door. The key door is the TLS protocol by which nodes pass on keys (trust.h). The
-     * callback runs on a worker's thread, and borrows its arguments. NULL: the inbound port has no
-     * TLS and no key door. */
-    void (*on_handout)(void *arg, const struct gs_id *from, struct gs_slice handout);
+    /* Called when a member has sent its key bundle, which is a key record with its mesh key, to
+     * this node's key service. The key service is the TLS protocol by which nodes pass on keys
+     * (trust.h). The callback runs on a worker's thread, and borrows its arguments. NULL: the
+     * inbound port has no TLS and no key service. */
+    void (*on_key_bundle)(void *arg, const struct gs_id *from, struct gs_slice bundle);
     /* Called in the same way when a peer shows a valid grant from an invite that the mesh has not
      * recorded. If it returns false, the node cannot record the invite now, and refuses the
      * peer. */

@@ -67,26 +67,26 @@ struct trust {
     /* A ban is in progress. The banned node still has the older mesh keys, so we accept those keys
      * only from members that the key record lists as entitled to the newest key. */
     bool revoking;
-    /* The certificate that this node presents at the key door, the protocol by which nodes pass on
-     * mesh keys. One reference. */
-    struct credentials *door;
+    /* The certificate that this node presents at the key service, the protocol by which nodes pass
+     * on mesh keys. One reference. */
+    struct credentials *keydist_credentials;
     bool limited; /* This node is limited: it has an invite instead of the mesh key. */
     /* For a limited node, the terms of its invite: a name, a number of nodes, and the services that
      * it may run. All zero for a full node. */
     struct terms own;
     struct site_place place; /* of this node */
-    /* What full members get at the key door, the protocol by which nodes pass on mesh keys. It has
-     * the mesh key, so it is secret. */
-    struct gs_buf handout;
-    /* What limited members get at the key door, the protocol by which nodes pass on mesh keys. It
-     * lacks the mesh key. A new grant for the member is sent after it. */
-    struct gs_buf limited_handout;
-    /* A full node's table of invites. At the key door, it is sent after `handout` or
-     * `limited_handout`. */
+    /* What full members get at the key service, the protocol by which nodes pass on mesh keys. It
+     * has the mesh key, so it is secret. */
+    struct gs_buf bundle;
+    /* What limited members get at the key service, the protocol by which nodes pass on mesh keys.
+     * It lacks the mesh key. A new grant for the member is sent after it. */
+    struct gs_buf limited_bundle;
+    /* A full node's table of invites. At the key service, it is sent after `bundle` or
+     * `limited_bundle`. */
     struct gs_buf appendix;
     struct invite_rules invites;
     /* The CA key that derives from the newest mesh key; secret. It signs the new grants that
-     * limited nodes get when keys are exchanged (the key door). */
+     * limited nodes get when keys are exchanged (the key service). */
     struct crypto_node_key ca;
     struct gs_arena terms; /* owns the texts that each struct terms in this struct points to */
     /* The key for hashing the credentials in requests, such as API keys. It is secret, and the same
@@ -108,7 +108,7 @@ struct trust_grant {
     /* crypto_digest() of the invite's terms as text: its name, number of nodes and services. */
     struct gs_digest terms;
     /* The public key of the invite. It is zero if the CA has signed the node's own key instead,
-     * which happens when a grant is renewed at the key door. */
+     * which happens when a grant is renewed at the key service. */
     uint8_t key[CRYPTO_PUBLIC_BYTES];
     struct site_place place;
 };
@@ -124,9 +124,9 @@ struct trust_peer { /* the other end of a connection */
     struct gs_slice principal; /* verified SPIFFE ID; the stream owns it; empty for plaintext */
     struct gs_digest root;     /* the fingerprint of the root that has verified its certificate */
     uint64_t not_after_ms;     /* when its certificate expires; since 1970 */
-    /* The connection is for the key door (the exchange of mesh keys), so the handshake proves only
-     * `node`, and no SPIFFE ID. */
-    bool door;
+    /* The connection is for the key service (the exchange of mesh keys), so the handshake proves
+     * only `node`, and no SPIFFE ID. */
+    bool is_keydist;
     bool is_called; /* this node has opened the connection */
     /* The peer is a limited node: its certificate has a grant, the CA's signature of its invite's
      * terms. */
@@ -198,10 +198,10 @@ uint64_t trust_principal_hash(struct gs_slice spiffe_id);
  * present, as in credentials_principal(), and is copied. */
 struct stream *mutual_connect(struct stream *lower, struct trust *t, const struct gs_id *node,
                               const char *caller);
-/* Like mutual_connect(), but connects to a key door, the protocol by which nodes pass on the mesh
- * key. The peer may be any member that the key record lists. If this node is limited, it also
+/* Like mutual_connect(), but connects to a key service, the protocol by which nodes pass on the
+ * mesh key. The peer may be any member that the key record lists. If this node is limited, it also
  * accepts a peer that it does not know, because it may have nothing yet but its invite. */
-struct stream *mutual_connect_door(struct stream *lower, struct trust *t);
+struct stream *mutual_connect_keydist(struct stream *lower, struct trust *t);
 /* Accepts a connection. `first` has the bytes that were already read from `lower`, and is
  * copied. */
 struct stream *mutual_accept(struct stream *lower, struct trust *t, struct gs_slice first);
@@ -214,36 +214,36 @@ struct gs_slice mutual_grant(struct stream *s);
  * stream. */
 enum reason mutual_refusal(struct stream *s);
 
-/* ---- the key door ----
+/* ---- the key service ----
  *
- * Mesh keys never travel by gossip. Nodes exchange them at the key door, a TLS protocol on the
- * inbound port in which both sides prove their node id. Each side sends one message, its handout: a
- * key record with its key. The end of the TLS stream (close_notify) ends the message.
+ * Mesh keys never travel by gossip. Nodes exchange them at the key service, a TLS protocol on the
+ * inbound port in which both sides prove their node id. Each side sends one message, its key
+ * bundle: a key record with its key. The end of the TLS stream (close_notify) ends the message.
  *
- *     visitor ── TLS handshake; both prove their node key ──── door
- *     visitor ── flags, handout, close_notify ───────────────▶ door
- *     visitor ◀─ flags, handout, close_notify ──────────────── door
+ *     client ── TLS handshake; both prove their node key ──── server
+ *     client ── flags, key bundle, close_notify ────────────▶ server
+ *     client ◀─ flags, key bundle, close_notify ───────────── server
  *
- * A limited node gets a handout without the mesh key, followed by a new grant. A full node adds its
- * table of invites. */
+ * A limited node gets a key bundle without the mesh key, followed by a new grant. A full node adds
+ * its table of invites. */
 
-/* The largest handout, which is the message that each side sends at the key door. It is enough for
- * a key record that lists MEMBERS_MAX ids, together with a full table of invites. */
-#define DOOR_HANDOUT_MAX (2 * 1024 * 1024)
+/* The largest key bundle, which is the message that each side sends at the key service. It is
+ * enough for a key record that lists MEMBERS_MAX ids, together with a full table of invites. */
+#define KEY_BUNDLE_MAX (2 * 1024 * 1024)
 
-/* One exchange at the key door, in which each side sends its message with the mesh key (its
- * handout). The owner embeds this struct, and must keep it valid until `closed` is called. */
-struct door {
-    /* Returns the node's current struct trust. It is called again just before our message (the
-     * handout) is sent, because a node may have been banned during the handshake. */
-    const struct trust *(*trust)(struct door *d);
-    /* Bits that are set in the flags at the start of our message (the handout), in addition to
+/* One session with the key service, in which each side sends its key bundle. The owner embeds this
+ * struct, and must keep it valid until `closed` is called. */
+struct keydist_session {
+    /* Returns the node's current struct trust. It is called again just before our key
+     * bundle is sent, because a node may have been banned during the handshake. */
+    const struct trust *(*trust)(struct keydist_session *d);
+    /* Bits that are set in the flags at the start of our key bundle, in addition to
      * those that it has anyway. */
     uint64_t flags;
-    /* Called when the exchange is over, as the last callback. `received` is the peer's message (its
-     * handout), which is borrowed, or empty if the exchange failed. */
-    void (*closed)(struct door *d, struct gs_slice received);
-    struct stream *stream;                 /* abort it to end the exchange */
+    /* Called when the session is over, as the last callback. `received` is the peer's key
+     * bundle, which is borrowed, or empty if the session failed. */
+    void (*closed)(struct keydist_session *d, struct gs_slice received);
+    struct stream *stream;                 /* abort it to end the session */
     struct gs_id peer;                     /* zero until the handshake has verified the peer */
     uint8_t peer_key[CRYPTO_PUBLIC_BYTES]; /* the peer's public key, whose hash is `peer` */
     bool limited; /* The peer is a limited node, which has an invite instead of the mesh key. */
@@ -254,5 +254,5 @@ struct door {
 };
 
 /* Starts the exchange of keys on s, and takes ownership of s. The stream must come from
- * mutual_connect_door(), or from mutual_accept() after it has connected. */
-void door_start(struct door *d, struct stream *s);
+ * mutual_connect_keydist(), or from mutual_accept() after it has connected. */
+void keydist_session_start(struct keydist_session *d, struct stream *s);

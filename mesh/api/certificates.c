@@ -11,7 +11,7 @@
 #include "mesh/api/metrics.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/peers.h"
@@ -147,8 +147,8 @@ metrics_identity_put(const struct node *n, struct gs_buf *o)
     metrics_value(o, "gossamer_key_number", "gauge", "Rotations of the mesh key.",
                   (double)keychain_number(&i->keychain));
     metrics_value(o, "gossamer_key_handouts_malformed_total", "counter",
-                  "Invalid messages of members at the key door.",
-                  (double)doors_malformed(i->doors));
+                  "Invalid messages of members at the key service.",
+                  (double)keydist_malformed(i->keydist));
     if (i->level == TRUST_ISSUED)
         metrics_value(o, "gossamer_identity_source_up", "gauge",
                       "1 if the last attempt to load certificates succeeded.",

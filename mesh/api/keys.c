@@ -30,7 +30,7 @@
 #include "mesh/api/edit.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
@@ -208,7 +208,7 @@ try_invite(struct node *n, struct admin_call *c, const struct admin_request *r)
     gs_buf_init_secret(&w.invite, CONFIG_KEY_FILE_BYTES_MAX);
     if (invites_make(n->identity, &t, life_ms, &w.invite, &why) == GS_E_OK) {
         identity_update(n->identity);
-        doors_share_invites(n->identity->doors);
+        keydist_share_invites(n->identity->keydist);
         start_waiting(w);
         return;
     }

@@ -1,7 +1,8 @@
 /* server.c - the HTTP server of the admin API. It runs on the control loop, and uses the proxy's
- * code for HTTP connections. Requests arrive through three doors: the unix socket, the TCP port,
- * and the workers, which relay the requests of other nodes. When a request is complete, dispatch()
- * finds its route, checks that this door and this sender may use it, and calls the handler. */
+ * code for HTTP connections. Requests arrive through three listeners: the unix socket, the TCP
+ * port, and the workers, which relay the requests of other nodes. When a request is complete,
+ * dispatch() finds its route, checks that this listener and this sender may use it, and calls the
+ * handler. */
 #include "mesh/api/server.h"
 
 #include <gossamer/base/alloc.h>
@@ -20,27 +21,28 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 
-enum door_kind { DOOR_UNIX, DOOR_TCP, DOOR_PEERS };
+enum listener_kind { LISTENER_UNIX, LISTENER_TCP, LISTENER_PEERS };
 
-/* A door is one way in which requests reach the server: a listener, or the connections that carry
- * the requests of other nodes. `handler` must be the first member, because callbacks cast a pointer
- * to it to struct door. */
-struct door {
+/* A listener is one way in which requests reach the server: a listening socket, or the connections
+ * that carry the requests of other nodes. `handler` must be the first member, because callbacks
+ * cast a pointer to it to struct admin_listener. */
+struct admin_listener {
     struct http_handler handler;
     struct http_server_options opts;
     struct admin *admin;
-    struct gs_listener *listener;
-    uint32_t conn_count; /* limited for each door, so that TCP clients cannot lock out operators */
-    size_t body_bytes;   /* the total size of the request bodies that are held now */
-    enum door_kind kind;
-    bool is_loopback; /* it is the TCP door, and listens on a loopback address */
+    struct gs_listener *socket;
+    uint32_t
+        conn_count; /* limited for each listener, so that TCP clients cannot lock out operators */
+    size_t body_bytes; /* the total size of the request bodies that are held now */
+    enum listener_kind kind;
+    bool is_loopback; /* it is the TCP listener, and listens on a loopback address */
 };
 
 struct admin {
     struct node *node;
     const struct admin_routes *routes;
     struct gs_loop *loop;
-    struct door unix_door, tcp_door, peer_door;
+    struct admin_listener unix_listener, tcp_listener, peer_listener;
     struct gs_list conns;
     struct gs_list streams; /* streamed responses */
     uint32_t calls;         /* calls that are not freed yet; some have outlived their connection */
@@ -65,7 +67,7 @@ struct admin {
 struct admin_call {
     struct side side;
     struct side *answer; /* NULL: the client left */
-    struct door *door;
+    struct admin_listener *listener;
     struct gs_arena arena;
     struct gs_buf body;
     struct gs_buf text; /* the JSON text that admin_json() has begun */
@@ -104,10 +106,10 @@ static void
 do_free(struct gs_defer *g)
 {
     struct admin_call *c = GS_CONTAINER(g, struct admin_call, deferred_free);
-    struct admin *a = c->door->admin;
+    struct admin *a = c->listener->admin;
 
     a->calls--;
-    c->door->body_bytes -= c->body.len;
+    c->listener->body_bytes -= c->body.len;
     if (a->closed)
         gs_loop_defer(a->loop, &a->finish);
     gs_buf_fini(&c->body);
@@ -120,7 +122,7 @@ static void
 call_maybe_over(struct admin_call *c)
 {
     if (c->request_over && c->replied && !gs_list_linked(&c->deferred_free.link))
-        gs_loop_free_later(c->door->admin->loop, &c->deferred_free, do_free);
+        gs_loop_free_later(c->listener->admin->loop, &c->deferred_free, do_free);
 }
 
 static struct admin_call *
@@ -140,7 +142,7 @@ void
 admin_continue(struct admin_call *c, struct admin_turn *t)
 {
     t->origin = c->turn.origin;
-    admin_peers_queue_turn(&c->door->admin->peers, t);
+    admin_peers_queue_turn(&c->listener->admin->peers, t);
 }
 
 int
@@ -195,7 +197,7 @@ admin_reply(struct admin_call *c, unsigned status, const char *content_type, str
                       .count = GS_COUNT(fields),
                       .framing = c->head.is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true,
-                      .close_after = status >= 400 && c->door->kind == DOOR_TCP,
+                      .close_after = status >= 400 && c->listener->kind == LISTENER_TCP,
                       .length = body->len };
 
     GS_ASSERT(!c->replied);
@@ -267,7 +269,7 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     GS_ASSERT(!c->stream);
     /* Streamed responses stay open for a long time. They may take only half of the connections, so
      * that an operator's other commands can still connect. */
-    if (!c->scrapes && c->door->admin->stream_count >= ADMIN_CONNECTIONS_MAX / 2) {
+    if (!c->scrapes && c->listener->admin->stream_count >= ADMIN_CONNECTIONS_MAX / 2) {
         admin_error(c, 503, "GS0503", "end one of them", "too many clients follow this node");
         return false;
     }
@@ -282,8 +284,8 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     }
     c->stream = s;
     s->call = c;
-    c->door->admin->stream_count += !c->scrapes;
-    gs_list_push_back(&c->door->admin->streams, &s->link);
+    c->listener->admin->stream_count += !c->scrapes;
+    gs_list_push_back(&c->listener->admin->streams, &s->link);
     return true;
 }
 
@@ -313,7 +315,7 @@ stream_over(struct admin_stream *s)
 
     GS_ASSERT(c->stream == s);
     gs_list_remove(&s->link);
-    c->door->admin->stream_count -= !c->scrapes;
+    c->listener->admin->stream_count -= !c->scrapes;
     c->stream = NULL;
     c->replied = true;
 }
@@ -404,8 +406,8 @@ is_for_another_node(const struct admin_call *c)
 {
     struct gs_id id;
 
-    return c->door->kind == DOOR_PEERS && gs_id_parse(&id, c->head.authority) == GS_E_OK &&
-           !gs_id_eq(&id, &c->door->admin->node->id);
+    return c->listener->kind == LISTENER_PEERS && gs_id_parse(&id, c->head.authority) == GS_E_OK &&
+           !gs_id_eq(&id, &c->listener->admin->node->id);
 }
 
 /* Closes the stalled TCP clients whose unread responses take too much memory. Returns the bytes
@@ -418,7 +420,7 @@ shed_readers(struct admin *a)
     GS_LIST_EACH_SAFE(n, &a->conns) {
         struct conn_usage u = conn_usage(n);
 
-        if (conn_of_link(n)->handler != &a->tcp_door.handler)
+        if (conn_of_link(n)->handler != &a->tcp_listener.handler)
             continue;
         if (u.stalled_ms >= BUDGET_CHECK_MS && held + u.bytes > ADMIN_HELD_BYTES / 2)
             conn_shed(n);
@@ -435,11 +437,11 @@ shed_readers(struct admin *a)
 static bool
 can_afford(struct admin_call *c, admin_fn fn)
 {
-    struct admin *a = c->door->admin;
+    struct admin *a = c->listener->admin;
 
-    if (c->door->kind == DOOR_UNIX || a->routes->is_urgent(fn))
+    if (c->listener->kind == LISTENER_UNIX || a->routes->is_urgent(fn))
         return true;
-    if (c->door->kind == DOOR_PEERS)
+    if (c->listener->kind == LISTENER_PEERS)
         return admin_peers_may_respond(&a->peers, c->turn.origin);
     c->scrapes = true;
     return shed_readers(a) < ADMIN_HELD_BYTES;
@@ -460,17 +462,17 @@ admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin
     admin_error(c, 403, "GS0403", LIMITED_HINT, "a limited node may not ask for that");
 }
 
-/* May this door and this sender use the route? Returns false after it has sent 403. */
+/* May this listener and this sender use the route? Returns false after it has sent 403. */
 static bool
 admit(struct admin_call *c, const struct admin_route *route, const struct admin_request *r)
 {
-    const struct node *n = c->door->admin->node;
-    enum door_kind door = c->door->kind;
+    const struct node *n = c->listener->admin->node;
+    enum listener_kind listener = c->listener->kind;
 
-    if (door == DOOR_PEERS && route->access != ACCESS_FULL && route->access != ACCESS_PEER)
+    if (listener == LISTENER_PEERS && route->access != ACCESS_FULL && route->access != ACCESS_PEER)
         admin_error(c, 403, "GS0403", "use the unix socket of that node",
                     "other nodes may not use %.*s", GS_SLICE_FMT(r->path));
-    else if (door == DOOR_TCP && route->access != ACCESS_OPEN)
+    else if (listener == LISTENER_TCP && route->access != ACCESS_OPEN)
         admin_error(c, 403, "GS0403", "use the unix socket: curl --unix-socket PATH ...",
                     "this port answers only /live, /ready and /metrics");
     else if (route->access != ACCESS_OPEN && head_find(&c->head, GS_SLICE("origin")))
@@ -491,7 +493,7 @@ dispatch(struct admin_call *c)
 {
     ptrdiff_t q = gs_slice_find(c->head.path, '?');
     struct admin_request r = { .method = c->head.method, .arena = &c->arena };
-    const struct admin_route *routes = c->door->admin->routes->items;
+    const struct admin_route *routes = c->listener->admin->routes->items;
     bool path_known = false;
 
     r.path = q < 0 ? c->head.path : gs_slice_head(c->head.path, (size_t)q);
@@ -502,13 +504,13 @@ dispatch(struct admin_call *c)
         admin_error(c, 421, "GS0421", NULL, "another node has this address now");
         return;
     }
-    if (c->door->is_loopback && c->head.authority.len > 0 &&
+    if (c->listener->is_loopback && c->head.authority.len > 0 &&
         !admin_host_is_fixed(c->head.authority)) {
         admin_error(c, 403, "GS0403", "use localhost or an IP address in the URL",
                     "this loopback port refuses other host names");
         return;
     }
-    for (size_t i = 0; i < c->door->admin->routes->count; i++) {
+    for (size_t i = 0; i < c->listener->admin->routes->count; i++) {
         if (!path_fits(routes[i].path, r.path))
             continue;
         path_known = true;
@@ -521,7 +523,7 @@ dispatch(struct admin_call *c)
             return;
         }
         r.rest = gs_slice_from(r.path, routes[i].path.len);
-        routes[i].fn(c->door->admin->node, c, &r);
+        routes[i].fn(c->listener->admin->node, c, &r);
         return;
     }
     if (path_known)
@@ -558,11 +560,11 @@ on_data(struct side *to, struct gs_slice bytes)
         return;
     /* The workers already limit the number and the size of the bodies of other nodes. A common
      * limit here would let limited nodes lock out full ones. */
-    if (c->door->kind != DOOR_PEERS && c->body.len + bytes.len > BUDGET_SMALL_BYTES &&
-        c->door->body_bytes + bytes.len > ADMIN_HELD_BYTES)
+    if (c->listener->kind != LISTENER_PEERS && c->body.len + bytes.len > BUDGET_SMALL_BYTES &&
+        c->listener->body_bytes + bytes.len > ADMIN_HELD_BYTES)
         refuse_body(c, 503, "GS0503", "too many large requests are in flight; try again");
     else if (gs_buf_put_slice(&c->body, bytes) == GS_E_OK)
-        c->door->body_bytes += bytes.len;
+        c->listener->body_bytes += bytes.len;
     else
         refuse_body(c, 413, "GS0413",
                     gs_arena_printf(&c->arena, "the body is larger than %u bytes", ADMIN_BODY_MAX));
@@ -576,8 +578,8 @@ on_end(struct side *to)
     c->request_over = true;
     if (c->replied)
         call_maybe_over(c);
-    else if (c->door->kind == DOOR_PEERS)
-        admin_peers_take_turn(&c->door->admin->peers, &c->turn);
+    else if (c->listener->kind == LISTENER_PEERS)
+        admin_peers_take_turn(&c->listener->admin->peers, &c->turn);
     else
         dispatch(c);
 }
@@ -632,8 +634,8 @@ begin(struct http_handler *handler, struct side *answer, struct head *h)
 
     c->side.ops = &call_ops;
     c->answer = answer;
-    c->door = (struct door *)(void *)handler;
-    c->door->admin->calls++;
+    c->listener = (struct admin_listener *)(void *)handler;
+    c->listener->admin->calls++;
     gs_arena_init(&c->arena, NULL, 0, 2048);
     gs_buf_init(&c->body, ADMIN_BODY_MAX);
     gs_list_init(&c->deferred_free.link);
@@ -641,9 +643,9 @@ begin(struct http_handler *handler, struct side *answer, struct head *h)
     head_keep(&c->head, &c->arena);
     gs_list_init(&c->turn.link);
     c->turn.run = on_turn;
-    if (c->door->kind == DOOR_PEERS)
+    if (c->listener->kind == LISTENER_PEERS)
         c->is_limited = admin_peers_cut_sender(&c->head.authority, &c->turn.origin, &c->sender);
-    if (c->door->kind == DOOR_TCP && (h->framing == FRAMING_CHUNKED || h->length > 0)) {
+    if (c->listener->kind == LISTENER_TCP && (h->framing == FRAMING_CHUNKED || h->length > 0)) {
         c->early = c->request_over = true; /* no route of this port reads a body */
         side_reset(answer, REASON_NONE);
         if (gs_slice_eq(h->method, GS_SLICE("GET")) || h->is_head)
@@ -685,7 +687,7 @@ check_quiet(struct admin *a)
 {
     void (*quiet)(void *arg) = a->quiet;
 
-    if (!quiet || a->unix_door.conn_count > a->stream_count)
+    if (!quiet || a->unix_listener.conn_count > a->stream_count)
         return;
     a->quiet = NULL;
     quiet(a->quiet_arg);
@@ -694,7 +696,7 @@ check_quiet(struct admin *a)
 static void
 on_conn_closed(struct http_handler *handler)
 {
-    struct door *d = (struct door *)(void *)handler;
+    struct admin_listener *d = (struct admin_listener *)(void *)handler;
     struct admin *a = d->admin;
 
     GS_ASSERT(d->conn_count > 0);
@@ -707,7 +709,7 @@ on_conn_closed(struct http_handler *handler)
 static void
 on_accepted(void *arg, int fd)
 {
-    struct door *d = arg;
+    struct admin_listener *d = arg;
     struct admin *a = d->admin;
 
     if (d->conn_count >= ADMIN_CONNECTIONS_MAX && !conn_evict(&a->conns, &d->handler)) {
@@ -736,7 +738,8 @@ admin_serve_peers(struct admin *a, int fd)
 }
 
 static void
-door_open(struct admin *a, struct door *d, int fd, enum door_kind kind, struct h1_pool *pool)
+listener_open(struct admin *a, struct admin_listener *d, int fd, enum listener_kind kind,
+              struct h1_pool *pool)
 {
     struct gs_listener_events events = { on_accepted, NULL, d };
     struct gs_addr bound;
@@ -745,14 +748,14 @@ door_open(struct admin *a, struct door *d, int fd, enum door_kind kind, struct h
     d->opts = (struct http_server_options){ .handler = &d->handler,
                                             .pool = pool,
                                             .head_ms = 10000,
-                                            .idle_ms = kind == DOOR_UNIX ? 60000 : 5000,
+                                            .idle_ms = kind == LISTENER_UNIX ? 60000 : 5000,
                                             .body_idle_ms = 10000,
                                             .via = "gossamer-admin" };
     d->admin = a;
     d->kind = kind;
-    d->is_loopback =
-        kind == DOOR_TCP && gs_listen_addr(fd, &bound) == GS_E_OK && gs_addr_is_loopback(&bound);
-    d->listener = gs_listener_new(a->loop, fd, &events);
+    d->is_loopback = kind == LISTENER_TCP && gs_listen_addr(fd, &bound) == GS_E_OK &&
+                     gs_addr_is_loopback(&bound);
+    d->socket = gs_listener_new(a->loop, fd, &events);
 }
 
 struct admin *
@@ -765,26 +768,27 @@ admin_start(const struct admin_options *o)
     a->loop = o->loop;
     gs_list_init(&a->conns);
     gs_list_init(&a->streams);
-    a->peer_door =
-        (struct door){ .handler = { begin, NULL, NULL }, .admin = a, .kind = DOOR_PEERS };
+    a->peer_listener = (struct admin_listener){ .handler = { begin, NULL, NULL },
+                                                .admin = a,
+                                                .kind = LISTENER_PEERS };
     a->peers = (struct admin_peers){
-        .handler = &a->peer_door.handler, .loop = a->loop, .ended = on_peer_ended, .arg = a
+        .handler = &a->peer_listener.handler, .loop = a->loop, .ended = on_peer_ended, .arg = a
     };
     admin_peers_init(&a->peers);
     gs_defer_init(&a->finish, finish);
     gs_timer_init(&a->cut, on_cut);
-    door_open(a, &a->unix_door, o->unix_fd, DOOR_UNIX, o->pool);
-    door_open(a, &a->tcp_door, o->tcp_fd, DOOR_TCP, o->pool);
+    listener_open(a, &a->unix_listener, o->unix_fd, LISTENER_UNIX, o->pool);
+    listener_open(a, &a->tcp_listener, o->tcp_fd, LISTENER_TCP, o->pool);
     return a;
 }
 
 void
 admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg)
 {
-    gs_listener_pause(a->unix_door.listener);
-    a->unix_door.opts.drain_idle_ms = a->tcp_door.opts.drain_idle_ms = DRAIN_IDLE_MS;
+    gs_listener_pause(a->unix_listener.socket);
+    a->unix_listener.opts.drain_idle_ms = a->tcp_listener.opts.drain_idle_ms = DRAIN_IDLE_MS;
     GS_LIST_EACH_SAFE(n, &a->conns) {
-        if (conn_of_link(n)->handler == &a->unix_door.handler)
+        if (conn_of_link(n)->handler == &a->unix_listener.handler)
             conn_drain(n);
     }
     a->quiet = quiet;
@@ -796,17 +800,17 @@ void
 admin_resume(struct admin *a)
 {
     a->quiet = NULL;
-    gs_listener_resume(a->unix_door.listener);
-    a->unix_door.opts.drain_idle_ms = a->tcp_door.opts.drain_idle_ms = 0;
+    gs_listener_resume(a->unix_listener.socket);
+    a->unix_listener.opts.drain_idle_ms = a->tcp_listener.opts.drain_idle_ms = 0;
 }
 
 void
 admin_release(struct admin *a)
 {
     a->quiet = NULL;
-    gs_listener_close(a->unix_door.listener);
-    gs_listener_close(a->tcp_door.listener);
-    a->unix_door.listener = a->tcp_door.listener = NULL;
+    gs_listener_close(a->unix_listener.socket);
+    gs_listener_close(a->tcp_listener.socket);
+    a->unix_listener.socket = a->tcp_listener.socket = NULL;
     GS_LIST_EACH_ENTRY_SAFE(struct admin_stream, s, &a->streams, link)
         s->stop(s);
     GS_LIST_EACH_SAFE(n, &a->conns)

@@ -301,7 +301,7 @@ has_rule_for(const struct invite_rules *r, const struct gs_id *node, const struc
     return false;
 }
 
-/* The key door has judged the node before it renewed its grant, which holds until the next
+/* The key service has judged the node before it renewed its grant, which holds until the next
  * rotation. After that, the grant needs an invite with the same terms that admits the node. */
 enum invite_verdict
 invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,

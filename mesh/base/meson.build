@@ -46,7 +46,7 @@ base_sources = files(
     'tls/ca.c',
     'tls/credentials.c',
     'tls/crypto.c',
-    'tls/door.c',
+    'tls/keydist_session.c',
     'tls/external.c',
     'tls/jwt.c',
     'tls/mutual.c',

@@ -224,7 +224,7 @@ shows_newest_key(const struct keychain *k, struct holder *h)
  * ban stays if the current key record still admits the node, or while two concurrent bans are being
  * merged. During that merge no new member is listed either, because whoever the other side has
  * banned may have our newest key, or a grant under it. A limited node whose invite is open gets the
- * next key at the door. */
+ * next key from the key service. */
 static void
 update_listing(struct keychain *k, struct holder *h)
 {
@@ -401,9 +401,9 @@ holder_has_other_invites(const struct keychain *k, const struct holder *h)
 {
     bool has_other_table = h->invites != 0 && h->invites != k->invites_digest;
     bool is_listed_full = !h->member.limited && h->member.listing == TRUST_LISTED;
-    bool has_door = h->member.inbound.family != 0 && holder_is_up(h);
+    bool has_key_service = h->member.inbound.family != 0 && holder_is_up(h);
 
-    return has_other_table && is_listed_full && has_door && holder_has(h, KEY_NEWEST);
+    return has_other_table && is_listed_full && has_key_service && holder_has(h, KEY_NEWEST);
 }
 
 void

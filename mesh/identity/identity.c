@@ -13,7 +13,7 @@
 #include "mesh/config/config.h"
 #include "mesh/host/keys.h"
 #include "mesh/host/state.h"
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "mesh/identity/source.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/peers/peers.h"
@@ -102,24 +102,24 @@ copy_members(const struct keychain *k, struct trust *t)
 }
 
 static void
-set_handouts(const struct identity *i, struct trust *t, unsigned changed)
+set_bundles(const struct identity *i, struct trust *t, unsigned changed)
 {
     const struct keychain *k = &i->keychain;
     bool has_limited = k->invites.entries.count > 0 || GS_ANY(n, t->count, t->items[n].limited);
 
-    rotation_handout(k, &t->handout);
+    rotation_bundle(k, &t->bundle);
     if (i->trust && !(changed & (KEYCHAIN_KEYS | KEYCHAIN_INVITES)))
         gs_buf_put_slice(&t->appendix, gs_buf_slice(&i->trust->appendix));
     else if (!k->limited)
         rotation_appendix(k, &t->appendix);
     if (k->limited || !has_limited)
         return;
-    if (!(changed & KEYCHAIN_KEYS) && i->trust->limited_handout.len > 0) {
-        gs_buf_put_slice(&t->limited_handout, gs_buf_slice(&i->trust->limited_handout));
+    if (!(changed & KEYCHAIN_KEYS) && i->trust->limited_bundle.len > 0) {
+        gs_buf_put_slice(&t->limited_bundle, gs_buf_slice(&i->trust->limited_bundle));
         t->ca = i->trust->ca;
         return;
     }
-    rotation_handout_limited(k, &t->limited_handout);
+    rotation_bundle_limited(k, &t->limited_bundle);
     crypto_ca_key(k->keys[0].bytes, &t->ca);
 }
 
@@ -146,13 +146,13 @@ replace_trust(struct identity *i, unsigned changed)
         t->credentials[TRUST_MESH] = changed & KEYCHAIN_KEYS
                                          ? derive_credentials(i)
                                          : credentials_ref(i->trust->credentials[TRUST_MESH]);
-    t->door = i->trust && !(k->limited && (changed & KEYCHAIN_KEYS))
-                  ? credentials_ref(i->trust->door)
-                  : credentials_self_signed(i->o.key->seed, k->invite_grant);
+    t->keydist_credentials = i->trust && !(k->limited && (changed & KEYCHAIN_KEYS))
+                                 ? credentials_ref(i->trust->keydist_credentials)
+                                 : credentials_self_signed(i->o.key->seed, k->invite_grant);
     invite_rules_copy(&t->invites, &k->rules);
     t->credential_key = gs_hash(k->keys[0].share.gossip, CRYPTO_KEY_BYTES, 0);
     copy_members(k, t);
-    set_handouts(i, t, changed);
+    set_bundles(i, t, changed);
     trust_unref(i->trust);
     i->trust = t;
 }
@@ -369,7 +369,7 @@ identity_credentials(const struct identity *i)
 bool
 identity_is_locked_out(const struct identity *i)
 {
-    return doors_locked_out(i->doors) && holders_alive(&i->keychain) == 0 &&
+    return keydist_locked_out(i->keydist) && holders_alive(&i->keychain) == 0 &&
            loop_of(i)->now_ms >= i->no_room_ms;
 }
 
@@ -390,7 +390,7 @@ ask_if_behind(struct identity *i)
         bool may_be_ahead = h->differs || (h->number > 0 && keychain_number(k) == 0);
 
         if (holder_is_up(h) && !h->member.limited && may_be_ahead)
-            doors_ask(i->doors, &h->member.id);
+            keydist_ask(i->keydist, &h->member.id);
     }
 }
 
@@ -455,7 +455,7 @@ on_update(struct gs_defer *d)
 }
 
 static void
-on_doors(void *arg)
+on_keydist(void *arg)
 {
     identity_update(arg);
 }
@@ -479,7 +479,7 @@ identity_on_event(struct identity *i, const struct gossip_event *e)
     else if (e->type == GOSSIP_EVENT_FORGOTTEN)
         holders_on_forgotten(&i->keychain, &e->node);
     else if (e->type == GOSSIP_EVENT_UNKNOWN_KEY)
-        doors_ask(i->doors, &e->node.id);
+        keydist_ask(i->keydist, &e->node.id);
     else if (e->type == GOSSIP_EVENT_READY)
         i->floor_ms = loop_of(i)->now_ms + FLOOR_DELAY_MS;
     else
@@ -632,7 +632,7 @@ gs_err
 identity_may_rotate(const struct identity *i, const struct identity_rotation *r, struct gs_why *why)
 {
     const struct keychain *k = &i->keychain;
-    bool has_door = i->o.config->proxy.mode == CONFIG_PROXY_ON || holders_alive(k) == 0;
+    bool has_key_service = i->o.config->proxy.mode == CONFIG_PROXY_ON || holders_alive(k) == 0;
 
     GS_VEC_EACH(const struct holder, h, &k->holders) {
         if (!holder_is_up(h) || h->member.limited || bans(i, r, h))
@@ -641,9 +641,9 @@ identity_may_rotate(const struct identity *i, const struct identity_rotation *r,
             return gs_refuse(why, GS_E_INVALID,
                              "this node has not admitted %.64s yet; try again, or use another node",
                              h->name);
-        has_door = has_door || h->member.inbound.family != 0;
+        has_key_service = has_key_service || h->member.inbound.family != 0;
     }
-    if (!has_door)
+    if (!has_key_service)
         return gs_refuse(why, GS_E_INVALID,
                          "no node has a proxy that could pass the key on; replace gossip.key_file "
                          "on all nodes, and reload them");
@@ -686,7 +686,7 @@ identity_rotate(struct identity *i, const struct identity_rotation *r)
     explicit_bzero(random, sizeof(random));
     invites_log_ended(i);
     identity_update(i);
-    doors_announce(i->doors);
+    keydist_announce(i->keydist);
 }
 
 /* Is it time for the periodic rotation of the key? It needs a majority of the full members to be
@@ -742,7 +742,7 @@ on_tick(struct gs_timer *t)
     }
     if (k->key_count > 1)
         call_gossip(i, NULL);
-    doors_tick(i->doors);
+    keydist_tick(i->keydist);
     identity_update(i);
     issued_tick(i);
     rotate_in_turn(i, now_ms);
@@ -841,8 +841,8 @@ identity_new(const struct identity_options *o, struct identity **out, struct gs_
     i->level = levels[o->config->identity.mode];
     k->self = o->key;
     k->limited = terms_are_limited(&o->config->invite);
-    i->doors = doors_new(&(struct doors_options){
-        .loop = loop_of(i), .keychain = k, .trust = &i->trust, .changed = on_doors, .arg = i });
+    i->keydist = keydist_new(&(struct keydist_options){
+        .loop = loop_of(i), .keychain = k, .trust = &i->trust, .changed = on_keydist, .arg = i });
     gs_list_init(&i->watches);
     gs_timer_init(&i->tick, on_tick);
     gs_defer_init(&i->update, on_update);
@@ -891,7 +891,7 @@ identity_prepare(struct identity *i, struct gossip *core)
     i->keychain.changed |= KEYCHAIN_INVITES; /* for the workers */
     i->partial_ms = loop_of(i)->now_ms + PARTIAL_MS;
     gossip_set_invites(core, &i->keychain.rules);
-    doors_start(i->doors);
+    keydist_start(i->keydist);
     i->holds_policy = i->keychain.unconfirmed;
     if (i->holds_policy)
         gossip_hold_policy(core);
@@ -915,7 +915,7 @@ identity_close(struct identity *i)
         i->save_ms = 1;
         key_files_save(i);
     }
-    doors_close(i->doors);
+    keydist_close(i->keydist);
     if (i->source)
         i->source->close(i->source);
     i->phase = IDENTITY_CLOSED;
@@ -930,7 +930,7 @@ identity_free(struct identity *i)
     if (!i)
         return;
     GS_ASSERT(!i->saving);
-    doors_free(i->doors);
+    keydist_free(i->keydist);
     gs_free(i->source);
     credentials_unref(i->issued);
     trust_unref(i->trust);

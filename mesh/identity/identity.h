@@ -1,7 +1,7 @@
 /* identity.h - manages this node's keys and certificates, and decides which nodes it trusts
  * (mesh/ARCHITECTURE.md, "Trust"). Control thread.
  *
- *     gossip events, key doors, operators ─▶ keychain ─┬─▶ the keys of gossip, keys.state
+ *     gossip, the key service, operators ──▶ keychain ─┬─▶ the keys of gossip, keys.state
  *     files, the Workload API ─────────────────────────┴─▶ struct trust ─▶ workers */
 #pragma once
 
@@ -50,7 +50,7 @@ struct identity { /* read-only outside this folder, except `watches` */
     uint64_t cluster; /* see identity_set_cluster() */
     struct keychain keychain;
     struct trust *trust;
-    struct doors *doors;
+    struct keydist *keydist;
     /* Set when this node is refused because its invite is full. The refusal counts as current until
      * this time. */
     uint64_t no_room_ms;
@@ -174,7 +174,7 @@ gs_err invites_read_terms(struct gs_arena *arena, struct gs_slice name, const ch
                           struct gs_slice nodes, struct gs_slice runs, struct terms *out,
                           struct gs_why *why) GS_MUST_CHECK;
 /* Makes an invite, records it, and appends the content of its file, which is secret. Then call
- * identity_update() and doors_share_invites(), to pass it on to the other full nodes.
+ * identity_update() and keydist_share_invites(), to pass it on to the other full nodes.
  * life_ms: for how long it admits new machines; 0: without an end.
  * GS_E_LIMIT: the table of invites is full. */
 gs_err invites_make(struct identity *i, const struct terms *t, uint64_t life_ms, struct gs_buf *out,

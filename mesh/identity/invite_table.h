@@ -9,7 +9,7 @@
  *       └────────────────────────┴──a ban──▶ ENDED
  *
  * The table belongs to the newest mesh key, and nodes send it to each other together with that key
- * (doors.h). Between two key rotations, full nodes merge their tables, and an entry never returns
+ * (keydist.h). Between two key rotations, full nodes merge their tables, and an entry never returns
  * to an earlier state. At a rotation, the table of the node that rotates becomes the basis of the
  * new table. Ending an invite always rotates the key, because whoever has the invite also has the
  * key that encrypts gossip.

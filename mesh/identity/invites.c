@@ -8,7 +8,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/history/journal.h"
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "mesh/identity/identity.h"
 #include "mesh/peers/peers.h"
 
@@ -174,7 +174,7 @@ void
 invites_settle(struct identity *i)
 {
     struct keychain *k = &i->keychain;
-    bool may_lack = i->floor_ms == 0 || doors_are_asking(i->doors);
+    bool may_lack = i->floor_ms == 0 || keydist_is_asking(i->keydist);
 
     if (!k->rules.is_partial || i->phase != IDENTITY_RUNNING)
         return;

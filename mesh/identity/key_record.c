@@ -1,5 +1,5 @@
 /* key_record.c - encodes, decodes and compares the signed records of key rotations, and the
- * handouts that carry them. A record names its key and all former keys by their hashes, so two
+ * key bundles that carry them. A record names its key and all former keys by their hashes, so two
  * records show which one follows the other, and whether it includes the other's last ban. */
 #include "mesh/identity/key_record.h"
 
@@ -13,7 +13,7 @@
 #define MASKED_LABEL GS_SLICE("gossamer key masked 1")
 #define APPENDIX_LABEL GS_SLICE("gossamer invites 1")
 #define ITEM_BYTES 16
-/* The limit for an encoded key record. It leaves room in a handout (DOOR_HANDOUT_MAX) for the
+/* The limit for an encoded key record. It leaves room in a key bundle (KEY_BUNDLE_MAX) for the
  * appendix, which has the table of invites. */
 #define RECORD_BYTES_MAX (511 * 1024)
 
@@ -218,7 +218,7 @@ key_record_cmp(const struct key_record *a, const struct key_record *b)
 }
 
 void
-key_handout_write(const struct key_handout *o, struct gs_buf *out)
+key_bundle_write(const struct key_bundle *o, struct gs_buf *out)
 {
     cursor_put_be(out, o->flags, 8);
     cursor_put_bytes(out, o->record.bytes);
@@ -237,12 +237,12 @@ key_appendix_write(const struct key_appendix *a, struct gs_buf *out)
     cursor_put_bytes(out, a->invites);
 }
 
-/* Reads the appendix at the end of a handout, the message in which one node passes a mesh key to
+/* Reads the appendix at the end of a key bundle, the message in which one node passes a mesh key to
  * another. If there is no appendix, the result's `signature` is NULL.
  *
- * In a handout for a limited node, the sender puts the signature of that node's grant before the
- * appendix. It does so even if the handout has no key record. The signature is not needed then, and
- * is skipped here. */
+ * In a key bundle for a limited node, the sender puts the signature of that node's grant before the
+ * appendix. It does so even if the key bundle has no key record. The signature is not needed then,
+ * and is skipped here. */
 static struct key_appendix
 read_appendix(struct cursor c)
 {
@@ -253,15 +253,15 @@ read_appendix(struct cursor c)
     c.failed = !gs_slice_eq(cursor_take(&c, APPENDIX_LABEL.len), APPENDIX_LABEL);
     cursor_copy(&c, &a.key, sizeof(a.key));
     a.signature = (const uint8_t *)cursor_take(&c, CRYPTO_SIGNATURE_BYTES).ptr;
-    a.invites = cursor_bytes(&c, DOOR_HANDOUT_MAX);
+    a.invites = cursor_bytes(&c, KEY_BUNDLE_MAX);
     return c.failed ? (struct key_appendix){ .signature = NULL } : a;
 }
 
-/* Reads the mesh key that follows the record in a handout. A handout for a limited node has a
+/* Reads the mesh key that follows the record in a key bundle. A key bundle for a limited node has a
  * masked record, which is followed by the node's share of the key and the signature of its grant
  * instead. Returns the name (hash) of the key, which the caller compares with the record. */
 static struct gs_digest
-read_key(struct cursor *c, struct key_handout *o)
+read_key(struct cursor *c, struct key_bundle *o)
 {
     if (!o->record.is_masked) {
         o->key = (const uint8_t *)cursor_take(c, CRYPTO_KEY_BYTES).ptr;
@@ -273,10 +273,10 @@ read_key(struct cursor *c, struct key_handout *o)
 }
 
 gs_err
-key_handout_read(struct gs_slice bytes, struct key_handout *out)
+key_bundle_read(struct gs_slice bytes, struct key_bundle *out)
 {
     struct cursor c = { .rest = bytes };
-    struct key_handout o = { .flags = cursor_number(&c, UINT64_MAX) };
+    struct key_bundle o = { .flags = cursor_number(&c, UINT64_MAX) };
     struct gs_slice record = cursor_bytes(&c, RECORD_BYTES_MAX);
 
     if (record.len > 0) {

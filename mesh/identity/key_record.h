@@ -1,6 +1,7 @@
-/* key_record.h - the signed record of a rotation of the mesh key, and the *handout*, the message
- * that carries such a record together with its key. Nodes exchange handouts over the *key door*, a
- * TLS protocol on the inbound port. Readers skip bytes after the fields that they know. */
+/* key_record.h - the signed record of a rotation of the mesh key, and the *key bundle*, the message
+ * that carries such a record together with its key. Nodes exchange key bundles over the *key
+ * service*, a TLS protocol on the inbound port. Readers skip bytes after the fields that they
+ * know. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -69,23 +70,23 @@ bool key_record_knows_ban(const struct key_record *r, const struct key_record *o
  * written later. */
 int key_record_cmp(const struct key_record *a, const struct key_record *b);
 
-enum key_handout_flag {
-    KEY_HANDOUT_NEW = 1,    /* the sender has just written the record */
-    KEY_HANDOUT_IN_USE = 2, /* the sender encrypts with the key */
+enum key_bundle_flag {
+    KEY_BUNDLE_NEW = 1,    /* the sender has just written the record */
+    KEY_BUNDLE_IN_USE = 2, /* the sender encrypts with the key */
 };
 
-/* What a full node appends to each handout of its key. A limited node appends nothing. */
+/* What a full node appends to each key bundle of its key. A limited node appends nothing. */
 struct key_appendix {
     /* Identifies the sender's newest mesh key, by the `name` in its struct key_share. */
     struct gs_digest key;
     /* The CA's signature of the sender's grant under that mesh key, which proves that the sender is
-     * a full node. It is NULL if the handout has no appendix. */
+     * a full node. It is NULL if the key bundle has no appendix. */
     const uint8_t *signature;
     /* The sender's table of invites for that key, from invite_table_write(). */
     struct gs_slice invites;
 };
 
-struct key_handout {
+struct key_bundle {
     uint64_t flags;
     /* The record of the last key rotation; zeroed if the sender has no record. */
     struct key_record record;
@@ -93,16 +94,16 @@ struct key_handout {
     /* A limited node gets these two instead of `key`, together with a masked record
      * (key_record_mask()). `share` has the values that are derived from the mesh key. `signature`
      * is the CA's signature that admits the receiver under the new key (its grant). The signature
-     * is appended only when the handout is sent. */
+     * is appended only when the key bundle is sent. */
     const struct key_share *share;
     const uint8_t *signature;
     struct key_appendix appendix;
 };
 
 /* Appends the flags, the record, and the key or its share (struct key_share). The code that sends
- * the handout to another node (the key door) adds `signature` and `appendix` later. */
-void key_handout_write(const struct key_handout *o, struct gs_buf *out);
+ * the key bundle to another node (the key service) adds `signature` and `appendix` later. */
+void key_bundle_write(const struct key_bundle *o, struct gs_buf *out);
 void key_appendix_write(const struct key_appendix *a, struct gs_buf *out);
-/* Decodes a handout. *out points into `bytes`. Returns GS_E_MALFORMED if the handout is malformed,
- * or its key is not the key of its record. */
-gs_err key_handout_read(struct gs_slice bytes, struct key_handout *out) GS_MUST_CHECK;
+/* Decodes a key bundle. *out points into `bytes`. Returns GS_E_MALFORMED if the key bundle is
+ * malformed, or its key is not the key of its record. */
+gs_err key_bundle_read(struct gs_slice bytes, struct key_bundle *out) GS_MUST_CHECK;

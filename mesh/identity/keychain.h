@@ -204,19 +204,19 @@ size_t holders_waiting_limited(const struct keychain *k);
 /* Rotates to `key`, which must never have been used, and writes a record that admits all listed
  * members. To ban members, mark them as banned before the call. */
 void rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint8_t *key);
-/* Appends the handout that this node sends to full members. If this node is limited, the handout
- * has no key and no record. */
-void rotation_handout(const struct keychain *k, struct gs_buf *out);
-/* Only on a full node: appends the handout that it sends to limited members. */
-void rotation_handout_limited(const struct keychain *k, struct gs_buf *out);
-/* Only on a full node: appends what follows each handout, such as the table of invites. */
+/* Appends the key bundle that this node sends to full members. If this node is limited, the key
+ * bundle has no key and no record. */
+void rotation_bundle(const struct keychain *k, struct gs_buf *out);
+/* Only on a full node: appends the key bundle that it sends to limited members. */
+void rotation_bundle_limited(const struct keychain *k, struct gs_buf *out);
+/* Only on a full node: appends what follows each key bundle, such as the table of invites. */
 void rotation_appendix(const struct keychain *k, struct gs_buf *out);
 /* Call this on a limited node that cannot reach any of the members that it trusts (has listed). The
- * handout is a message with another node's mesh key. If it proves that its sender is a full node,
- * this function lists the sender as one. The proof is a grant that is signed by the certificate
- * authority of this node's mesh key, or by a successor of that authority. */
+ * key bundle is a message with another node's mesh key. If it proves that its sender is a full
+ * node, this function lists the sender as one. The proof is a grant that is signed by the
+ * certificate authority of this node's mesh key, or by a successor of that authority. */
 void rotation_list_sender(struct keychain *k, const uint8_t public_key[CRYPTO_PUBLIC_BYTES],
-                          const struct key_handout *o);
+                          const struct key_bundle *o);
 
 enum rotation_relation {
     ROTATION_STALE, /* their record is nothing new, or it must be ignored */
@@ -230,14 +230,14 @@ enum rotation_relation {
     ROTATION_CONFLICT,
 };
 enum rotation_relation rotation_relation(const struct keychain *k, const struct key_record *theirs);
-/* Can this node use the handout, a message with another node's mesh key? For a full node, it must
- * contain the key itself. For a limited node, it must contain the masked form of the key record
- * (key_record_mask()), and a valid grant for this node. */
-bool rotation_can_use(const struct keychain *k, const struct key_handout *o);
-/* Acts on a handout that rotation_can_use() has accepted. Its sender must be a listed full
+/* Can this node use the key bundle, a message with another node's mesh key? For a full node, it
+ * must contain the key itself. For a limited node, it must contain the masked form of the key
+ * record (key_record_mask()), and a valid grant for this node. */
+bool rotation_can_use(const struct keychain *k, const struct key_bundle *o);
+/* Acts on a key bundle that rotation_can_use() has accepted. Its sender must be a listed full
  * member. */
 void rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
-                   const struct key_handout *o);
+                   const struct key_bundle *o);
 /* Returns true if this node must rotate the key again, because two nodes have written bans at the
  * same time. Neither writer had seen the other's ban, so a banned member has the newest key. */
 bool rotation_is_needed(const struct keychain *k);

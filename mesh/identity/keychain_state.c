@@ -70,7 +70,7 @@ put_limited(const struct keychain *k, struct gs_buf *out)
 static void
 put_invites(const struct keychain *k, struct gs_buf *out)
 {
-    GS_BUF_LOCAL(invites, DOOR_HANDOUT_MAX);
+    GS_BUF_LOCAL(invites, KEY_BUNDLE_MAX);
 
     invite_table_write(&k->invites, &invites);
     cursor_put_bytes(out, gs_buf_slice(&invites));
@@ -176,7 +176,7 @@ read_limited(struct keychain *k, uint64_t now_ms, uint64_t since_wall_ms, struct
             keychain_install_share(k, now_ms, since_wall_ms, share, &grant);
     }
     invite_table_clear(&k->invites);
-    if (!invite_table_read(cursor_bytes(c, DOOR_HANDOUT_MAX), &k->invites))
+    if (!invite_table_read(cursor_bytes(c, KEY_BUNDLE_MAX), &k->invites))
         c->failed = true;
 }
 
@@ -189,7 +189,7 @@ read_frame(struct keychain *k, uint64_t now_ms, struct cursor *c)
 
     k->floor = (enum trust_level)cursor_number(c, TRUST_ISSUED);
     since_wall_ms = cursor_number(c, UINT64_MAX);
-    record = cursor_bytes(c, DOOR_HANDOUT_MAX);
+    record = cursor_bytes(c, KEY_BUNDLE_MAX);
     if (record.len > 0 && key_record_read(record, &valid) != GS_E_OK)
         return false;
     if (record.len > 0)

@@ -24,27 +24,27 @@ rotation_set_record(struct keychain *k, struct gs_slice bytes)
 static uint64_t
 flags_of(const struct keychain *k)
 {
-    return keychain_uses_newest(k) ? KEY_HANDOUT_IN_USE : 0;
+    return keychain_uses_newest(k) ? KEY_BUNDLE_IN_USE : 0;
 }
 
 void
-rotation_handout(const struct keychain *k, struct gs_buf *out)
+rotation_bundle(const struct keychain *k, struct gs_buf *out)
 {
-    struct key_handout o = { .flags = flags_of(k) };
+    struct key_bundle o = { .flags = flags_of(k) };
 
     if (keychain_number(k) > 0 && !k->limited) {
         o.record = k->record;
         o.key = k->keys[0].bytes;
     }
-    key_handout_write(&o, out);
+    key_bundle_write(&o, out);
 }
 
 void
-rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
+rotation_bundle_limited(const struct keychain *k, struct gs_buf *out)
 {
-    struct key_handout o = { .flags = flags_of(k) };
+    struct key_bundle o = { .flags = flags_of(k) };
     struct key_share share;
-    GS_BUF_LOCAL(masked, DOOR_HANDOUT_MAX);
+    GS_BUF_LOCAL(masked, KEY_BUNDLE_MAX);
 
     if (keychain_number(k) > 0) {
         key_record_write_masked(&k->record, &masked);
@@ -52,14 +52,14 @@ rotation_handout_limited(const struct keychain *k, struct gs_buf *out)
         o.record.bytes = gs_buf_slice(&masked);
         o.share = &share;
     }
-    key_handout_write(&o, out);
+    key_bundle_write(&o, out);
     explicit_bzero(&share, sizeof(share));
 }
 
 void
 rotation_appendix(const struct keychain *k, struct gs_buf *out)
 {
-    GS_BUF_LOCAL(invites, DOOR_HANDOUT_MAX);
+    GS_BUF_LOCAL(invites, KEY_BUNDLE_MAX);
     struct grant own;
 
     GS_ASSERT(grant_read(k->keys[0].grant, &own));
@@ -140,7 +140,7 @@ put_ids(const struct keychain *k, enum trust_listing listing, struct gs_buf *out
 {
     const struct gs_id *self = listing == TRUST_LISTED ? &k->self->id : NULL;
 
-    gs_buf_init(out, DOOR_HANDOUT_MAX);
+    gs_buf_init(out, KEY_BUNDLE_MAX);
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct trust_member *m = &k->holders.items[i].member;
 
@@ -159,7 +159,7 @@ put_ids(const struct keychain *k, enum trust_listing listing, struct gs_buf *out
 static struct gs_slice
 put_limited(const struct keychain *k, struct gs_buf *out)
 {
-    gs_buf_init(out, DOOR_HANDOUT_MAX);
+    gs_buf_init(out, KEY_BUNDLE_MAX);
     for (size_t i = 0; i < k->holders.count; i++) {
         const struct trust_member *m = &k->holders.items[i].member;
         struct key_limited item = { m->id, m->terms_hash };
@@ -177,7 +177,7 @@ rotation_write(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const uint
     struct key_record r = { .number = k->record.number + (k->record.number < UINT64_MAX),
                             .time_ms = wall_ms };
     struct gs_buf members, banned, limited;
-    GS_BUF_LOCAL(bytes, DOOR_HANDOUT_MAX);
+    GS_BUF_LOCAL(bytes, KEY_BUNDLE_MAX);
 
     if (bans)
         unlist_unseen(k);
@@ -317,12 +317,12 @@ list_by(const struct keychain *k, struct holder *h, const struct key_record *r)
         holder_set_role(h, limited ? &limited->terms : NULL);
 }
 
-/* Builds this limited node's new grant from the CA's signature in a handout. The signature covers
- * the terms of the node's invite, but the handout does not contain these terms. So this function
- * tries the terms of each grant that the node already has. Returns false if the signature fits none
- * of them. */
+/* Builds this limited node's new grant from the CA's signature in a key bundle. The signature
+ * covers the terms of the node's invite, but the key bundle does not contain these terms. So this
+ * function tries the terms of each grant that the node already has. Returns false if the signature
+ * fits none of them. */
 static bool
-find_grant(const struct keychain *k, const struct key_handout *o, struct grant *out)
+find_grant(const struct keychain *k, const struct key_bundle *o, struct grant *out)
 {
     for (size_t i = 0; i < k->key_count; i++) {
         GS_ASSERT(grant_read(k->keys[i].grant, out));
@@ -336,7 +336,7 @@ find_grant(const struct keychain *k, const struct key_handout *o, struct grant *
 }
 
 bool
-rotation_can_use(const struct keychain *k, const struct key_handout *o)
+rotation_can_use(const struct keychain *k, const struct key_bundle *o)
 {
     struct grant grant;
 
@@ -346,16 +346,16 @@ rotation_can_use(const struct keychain *k, const struct key_handout *o)
 }
 
 static void
-adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_handout *o,
+adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_bundle *o,
       const struct invite_table *theirs)
 {
     const struct key_record *r = &o->record;
     bool bans = !key_record_knows_ban(&k->record, r);
     struct grant grant;
 
-    /* The grant in the handout was valid when the handout arrived. But this node may then have
-     * waited for the handouts of other members, to compare them (doors.c), and its keys may have
-     * changed meanwhile. So check the grant again. */
+    /* The grant in the key bundle was valid when the key bundle arrived. But this node may then
+     * have waited for the key bundles of other members, to compare them (keydist.c), and its keys
+     * may have changed meanwhile. So check the grant again. */
     if (k->limited && !find_grant(k, o, &grant))
         return;
     add_holders(k, r->members, sizeof(struct gs_id));
@@ -376,16 +376,16 @@ adopt(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct key_ha
         keychain_install(k, now_ms, wall_ms, o->key);
     if (bans && k->key_count > 1 && k->keys[1].role == KEY_FORMER)
         keychain_revoke_former(k, now_ms);
-    if (o->flags & KEY_HANDOUT_IN_USE)
+    if (o->flags & KEY_BUNDLE_IN_USE)
         k->switch_ms = now_ms;
 }
 
 /* ---- invites of other nodes ---- */
 
-/* Returns the table of invites in a handout. It is empty if the handout has none, or a malformed
- * one. */
+/* Returns the table of invites in a key bundle. It is empty if the key bundle has none, or a
+ * malformed one. */
 static struct invite_table
-read_invites(const struct key_handout *o)
+read_invites(const struct key_bundle *o)
 {
     struct invite_table theirs = { 0 };
 
@@ -397,7 +397,7 @@ read_invites(const struct key_handout *o)
 /* Merges the sender's table of invites, if it belongs to our newest key. A limited node records
  * nothing itself, so it replaces its table with the sender's. */
 static void
-take_invites(struct keychain *k, const struct key_handout *o, const struct invite_table *theirs)
+take_invites(struct keychain *k, const struct key_bundle *o, const struct invite_table *theirs)
 {
     if (!o->appendix.signature || !gs_digest_eq(&o->appendix.key, &k->keys[0].share.name))
         return;
@@ -406,13 +406,13 @@ take_invites(struct keychain *k, const struct key_handout *o, const struct invit
     invite_table_merge(&k->invites, theirs);
 }
 
-/* Returns true if the handout, a message with another node's mesh key, proves that its sender is a
- * full node. The proof is the sender's grant. It must be signed by the certificate authority of one
- * of our mesh keys, or by a later authority to which the sender's chain of signatures leads from
- * one of ours. If the sender's key was never rotated, the handout has no key record and names no
- * authority. In that case only our own authorities are tried. */
+/* Returns true if the key bundle, a message with another node's mesh key, proves that its sender is
+ * a full node. The proof is the sender's grant. It must be signed by the certificate authority of
+ * one of our mesh keys, or by a later authority to which the sender's chain of signatures leads
+ * from one of ours. If the sender's key was never rotated, the key bundle has no key record and
+ * names no authority. In that case only our own authorities are tried. */
 static bool
-is_from_full_node(const struct keychain *k, const uint8_t *public_key, const struct key_handout *o)
+is_from_full_node(const struct keychain *k, const uint8_t *public_key, const struct key_bundle *o)
 {
     struct invite_table theirs = read_invites(o);
     struct grant grant = { GRANT_FULL, .terms.text = GS_SLICE("") };
@@ -431,7 +431,7 @@ is_from_full_node(const struct keychain *k, const uint8_t *public_key, const str
 
 void
 rotation_list_sender(struct keychain *k, const uint8_t public_key[CRYPTO_PUBLIC_BYTES],
-                     const struct key_handout *o)
+                     const struct key_bundle *o)
 {
     struct gs_id id = crypto_key_id(public_key);
     struct holder *h;
@@ -448,7 +448,7 @@ rotation_list_sender(struct keychain *k, const uint8_t public_key[CRYPTO_PUBLIC_
 
 void
 rotation_take(struct keychain *k, uint64_t now_ms, uint64_t wall_ms, const struct gs_id *from,
-              const struct key_handout *o)
+              const struct key_bundle *o)
 {
     struct invite_table theirs = read_invites(o);
 

@@ -10,7 +10,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/config/config_apply.h"
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "mesh/identity/identity.h"
 #include "mesh/instances/workloads.h"
 #include "mesh/peers/peer_query.h"
@@ -87,9 +87,9 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .suspect_hints = options->suspect_hints,
                                .observations = evidence_wake(n->evidence),
                                .trust = n->identity->trust,
-                               .on_handout = doors_on_handout,
-                               .on_invite = doors_on_invite,
-                               .identity_arg = n->identity->doors,
+                               .on_key_bundle = keydist_on_bundle,
+                               .on_invite = keydist_on_invite,
+                               .identity_arg = n->identity->keydist,
                                .node = c->node,
                                .corporate = c->corporate.http.host || c->corporate.https.host
                                                 ? &c->corporate

@@ -15,7 +15,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/host/advertise.h"
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/node.h"
@@ -198,20 +198,20 @@ end_settling_if_seed(struct node *n, const struct update *u)
 }
 
 static void
-pass_seeds_to_doors(const struct node *n, const struct update *u)
+pass_seeds_to_keydist(const struct node *n, const struct update *u)
 {
-    struct gs_addr doors[2 * GOSSIP_SEEDS_MAX];
+    struct gs_addr servers[2 * GOSSIP_SEEDS_MAX];
     uint16_t ports[2];
     size_t count = 0, port_count = advertise_seed_ports(n->config, ports);
 
     for (size_t i = 0; i < u->count * port_count; i++) {
         struct gs_addr own = n->gossip_addr;
 
-        doors[count] = u->seeds[i / port_count];
-        doors[count].port = own.port = ports[i % port_count];
-        count += doors[count].family != 0 && !gs_addr_eq(&doors[count], &own);
+        servers[count] = u->seeds[i / port_count];
+        servers[count].port = own.port = ports[i % port_count];
+        count += servers[count].family != 0 && !gs_addr_eq(&servers[count], &own);
     }
-    doors_set_seeds(n->identity->doors, doors, count);
+    keydist_set_seeds(n->identity->keydist, servers, count);
 }
 
 /* A name in gossip.join may have both an A and an AAAA record for this machine. Gossip would never
@@ -248,7 +248,7 @@ update(struct location *l)
         (void)node_records_flush(n->records);
     }
     replace_own_seeds(n, u);
-    pass_seeds_to_doors(n, u);
+    pass_seeds_to_keydist(n, u);
     end_settling_if_seed(n, u);
     gossip_loop_call(n->peers.gossip, &u->call);
 }
@@ -385,7 +385,7 @@ location_join(struct location *l, struct gossip *core)
     struct update u = { .count = 0 };
 
     list_seeds(l, &u);
-    pass_seeds_to_doors(l->node, &u);
+    pass_seeds_to_keydist(l->node, &u);
     end_settling_if_seed(l->node, &u);
     /* A node without seeds creates a new mesh. But if keys.state lists other members, this node
      * already belonged to a mesh, and has perhaps only lost mesh.state. So we add the node's own

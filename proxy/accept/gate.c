@@ -2,9 +2,9 @@
  * is a struct arrival, which moves through these states:
  *
  *   SILENT ──first byte──▶ QUEUED ──a free place──▶ HANDSHAKE ──▶ inbound_open
- *      └──not TLS──▶ inbound_open, if plaintext is allowed    └──▶ DOOR
+ *      └──not TLS──▶ inbound_open, if plaintext is allowed    └──▶ KEYDIST
  *
- * A connection is in DOOR if its peer has come for the key door, the protocol in which nodes
+ * A connection is in KEYDIST if its peer has come for the key service, the protocol in which nodes
  * exchange the mesh key. A connection that is refused in any state is CLOSING until its stream has
  * closed.
  *
@@ -37,12 +37,12 @@
  * for the next tick. */
 #define FAILURES_PER_TICK 10
 #define BUCKETS 1024
-/* The most connections that a worker keeps in the state DOOR, in which nodes exchange the mesh key,
- * for the nodes that use one invite. Each connection holds a copy of the key message until the peer
- * has read it. */
-#define DOORS_PER_INVITE 8
+/* The most connections that a worker keeps in the state KEYDIST, in which nodes exchange the mesh
+ * key, for the nodes that use one invite. Each connection holds a copy of the key message until the
+ * peer has read it. */
+#define KEYDIST_PER_INVITE 8
 
-enum arrival_state { SILENT, QUEUED, HANDSHAKE, DOOR, CLOSING, ARRIVAL_STATES };
+enum arrival_state { SILENT, QUEUED, HANDSHAKE, KEYDIST, CLOSING, ARRIVAL_STATES };
 
 struct gate {
     struct worker *worker;
@@ -63,11 +63,11 @@ struct arrival {
     uint32_t bucket;
     /* Whether the peer's address is that of a full node, of a limited node, or of no known node. */
     enum { AT_FULL, AT_LIMITED, AT_STRANGER } at;
-    /* In the state DOOR, a key that identifies the invite of a limited peer (trust_peer_share()).
-     * It is 0 for any other peer. */
+    /* In the state KEYDIST, a key that identifies the invite of a limited peer
+     * (trust_peer_share()). It is 0 for any other peer. */
     uint64_t invite;
     uint64_t accepted_ms, state_ms;
-    struct door door;
+    struct keydist_session session;
 };
 
 static const struct stream_sink_ops arrival_ops;
@@ -100,7 +100,7 @@ move(struct arrival *a, enum arrival_state state)
 static uint32_t
 count_open(const struct gate *g)
 {
-    return g->counts[SILENT] + g->counts[QUEUED] + g->counts[HANDSHAKE] + g->counts[DOOR];
+    return g->counts[SILENT] + g->counts[QUEUED] + g->counts[HANDSHAKE] + g->counts[KEYDIST];
 }
 
 bool
@@ -175,14 +175,14 @@ pick_next(struct gate *g)
 static bool
 make_place(struct gate *g, const struct arrival *next)
 {
-    uint32_t running = g->counts[HANDSHAKE] + g->counts[DOOR];
+    uint32_t running = g->counts[HANDSHAKE] + g->counts[KEYDIST];
     struct arrival *victim;
 
     if (next->at == AT_STRANGER && g->failures >= FAILURES_PER_TICK)
         return false;
     if (running < HANDSHAKES_MIN || running < HANDSHAKES_MAX / g->worker->opts->workers)
         return true;
-    victim = pick_victim(g, HANDSHAKE, DOOR);
+    victim = pick_victim(g, HANDSHAKE, KEYDIST);
     if (rank(victim) < rank(next) + HANDSHAKES_MAX / 2 &&
         g->worker->loop->now_ms - victim->state_ms < HANDSHAKE_SAFE_MS)
         return false;
@@ -246,24 +246,24 @@ on_closed(void *sink)
 }
 
 static const struct trust *
-on_door_trust(struct door *d)
+on_keydist_trust(struct keydist_session *d)
 {
-    return GS_CONTAINER(d, struct arrival, door)->gate->worker->secure.trust;
+    return GS_CONTAINER(d, struct arrival, session)->gate->worker->secure.trust;
 }
 
 static void
-on_door_closed(struct door *d, struct gs_slice received)
+on_keydist_closed(struct keydist_session *d, struct gs_slice received)
 {
-    struct arrival *a = GS_CONTAINER(d, struct arrival, door);
+    struct arrival *a = GS_CONTAINER(d, struct arrival, session);
     const struct proxy_options *o = a->gate->worker->opts;
-    const struct trust_member *m = trust_find(on_door_trust(d), &d->peer);
+    const struct trust_member *m = trust_find(on_keydist_trust(d), &d->peer);
 
     /* Log the use of the invite here, because the machine may never show up in gossip. */
     if (d->limited && !(m && m->listing == TRUST_LISTED))
-        LOG_INFO("invite.used", "id=%s why=\"a new machine has got a grant at the key door\"",
+        LOG_INFO("invite.used", "id=%s why=\"a new machine has got a grant at the key service\"",
                  GS_ID_TEXT_OF(&d->peer));
     if (received.len > 0 && !d->limited)
-        o->on_handout(o->identity_arg, &d->peer, received);
+        o->on_key_bundle(o->identity_arg, &d->peer, received);
     else if (received.len > CRYPTO_KEY_BYTES)
         /* A limited node normally sends only flags, so anything longer is worth a warning. */
         LOG_WARN("peer.denied",
@@ -273,20 +273,20 @@ on_door_closed(struct door *d, struct gs_slice received)
 }
 
 static void
-open_door(struct arrival *a, const struct trust_peer *peer)
+start_keydist(struct arrival *a, const struct trust_peer *peer)
 {
     size_t open = 0;
 
     a->invite = trust_peer_share(a->gate->worker->secure.trust, peer);
-    GS_LIST_EACH(n, &a->gate->lists[DOOR])
+    GS_LIST_EACH(n, &a->gate->lists[KEYDIST])
         open += a->invite != 0 && GS_LIST_ENTRY(n, struct arrival, link)->invite == a->invite;
-    if (open >= DOORS_PER_INVITE) {
+    if (open >= KEYDIST_PER_INVITE) {
         refuse(a, REASON_TLS_BUSY);
         return;
     }
-    move(a, DOOR);
-    a->door = (struct door){ .trust = on_door_trust, .closed = on_door_closed };
-    door_start(&a->door, a->stream);
+    move(a, KEYDIST);
+    a->session = (struct keydist_session){ .trust = on_keydist_trust, .closed = on_keydist_closed };
+    keydist_session_start(&a->session, a->stream);
 }
 
 static void
@@ -299,8 +299,8 @@ on_connected(void *sink)
     counter_add(&w->counters.tls_handshakes, 1);
     if (!is_trusted(a, peer)) { /* the peer was banned during the handshake */
         refuse(a, REASON_TLS_NOT_MEMBER);
-    } else if (peer->door) {
-        open_door(a, peer);
+    } else if (peer->is_keydist) {
+        start_keydist(a, peer);
     } else if (trust_lacks_invite(w->secure.trust, peer) &&
                !w->opts->on_invite(w->opts->identity_arg, mutual_grant(a->stream))) {
         refuse(a, REASON_TLS_BUSY);
@@ -367,7 +367,7 @@ gate_accept(struct gate *g, struct stream *s)
     stream_attach(s, &arrival_ops, a);
     enter(a, SILENT);
     if (count_open(g) > ARRIVALS_MAX / w->opts->workers)
-        refuse(pick_victim(g, SILENT, DOOR), REASON_TLS_BUSY);
+        refuse(pick_victim(g, SILENT, KEYDIST), REASON_TLS_BUSY);
     gs_loop_arm_once(w->loop, &g->tick, TICK_MS);
 }
 

@@ -378,7 +378,7 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
         mux_refuse(s, 421, OUTCOME_NOT_PROCESSED);
         return NULL;
     }
-    if (!in_link_is_full(l) && peer_uses_side_door(w, &l->peer, &is->addr)) {
+    if (!in_link_is_full(l) && peer_bypasses_network_policy(w, &l->peer, &is->addr)) {
         gs_free(is);
         secure_refused(w, &l->peer.address, REASON_TLS_NOT_MEMBER,
                        "only nodes may reach pods, and this peer did not prove a member's key");
@@ -679,7 +679,7 @@ start_connection(struct inbound *in, int fd)
         return;
     }
     stream_tcp_watch_peer(s);
-    if (in->worker->opts->on_handout)
+    if (in->worker->opts->on_key_bundle)
         gate_accept(in->gate, s);
     else
         inbound_open(in, s, &(struct trust_peer){ .address = stream_peer_addr(s) });

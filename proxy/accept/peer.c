@@ -34,7 +34,8 @@ peer_is_member(const struct trust *t, const struct trust_peer *p)
  * cluster, such as that of a Kubernetes Node, is never accepted, because pods connect from such
  * addresses too. */
 bool
-peer_uses_side_door(const struct worker *w, const struct trust_peer *p, const struct gs_addr *to)
+peer_bypasses_network_policy(const struct worker *w, const struct trust_peer *p,
+                             const struct gs_addr *to)
 {
     return p->level == TRUST_ISSUED && workload_table_pod_at(w->root->workloads, to) &&
            (cluster_contains(w->root->cluster, &p->address) ||

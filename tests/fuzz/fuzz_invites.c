@@ -1,5 +1,5 @@
-/* fuzz_invites.c - the table of invites, as it arrives at the key door. A table that was read must
- * survive a round trip and a merge with itself, and the steps of a rotation. */
+/* fuzz_invites.c - the table of invites, as it arrives at the key service. A table that was read
+ * must survive a round trip and a merge with itself, and the steps of a rotation. */
 #include <gossamer/limits/gossip.h>
 
 #include "mesh/identity/invite_table.h"

@@ -1,4 +1,4 @@
-/* fuzz_keys.c - handouts at the key door, and keys.state. A member can sign any bytes, so the
+/* fuzz_keys.c - key bundles at the key service, and keys.state. A member can sign any bytes, so the
  * input is also tried as a record with a valid signature. */
 #include "mesh/host/state.h"
 #include "mesh/identity/keychain.h"
@@ -14,7 +14,7 @@ take_signed(struct keychain *k, struct gs_slice body)
     static const uint8_t key[CRYPTO_KEY_BYTES] = { 3 };
     struct gs_digest hash = key_record_hash(key);
     uint8_t signature[CRYPTO_SIGNATURE_BYTES];
-    struct key_handout o = { .key = key };
+    struct key_bundle o = { .key = key };
     struct gs_buf bytes;
 
     if (body.len < HASH_AT + sizeof(hash) + CRYPTO_PUBLIC_BYTES)
@@ -39,11 +39,11 @@ try_on_limited_node(const struct state_file *f)
 {
     static const struct invite invite = { .terms = "a4 1 shop/web" };
     struct keychain k = { .self = &self, .limited = true };
-    struct key_handout o;
+    struct key_bundle o;
 
     (void)!keychain_restore(&k, 1, f);
     keychain_set_invite(&k, 1, 1, &invite);
-    if (key_handout_read(f->frames[0].bytes, &o) == GS_E_OK && rotation_can_use(&k, &o))
+    if (key_bundle_read(f->frames[0].bytes, &o) == GS_E_OK && rotation_can_use(&k, &o))
         rotation_take(&k, 1, 1, &writer.id, &o);
     keychain_tick(&k, 100000, 1);
     GS_ASSERT(keychain_grant(&k).kind != GRANT_FULL);
@@ -56,7 +56,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct state_frame frame = { STATE_FRAME_KEYS, gs_slice(data, size) };
     struct crypto_keyring ring = { .count = 1 };
     struct keychain k = { .self = &self };
-    struct key_handout o;
+    struct key_bundle o;
     bool restored;
 
     if (gs_id_eq(&self.id, &writer.id)) {
@@ -66,7 +66,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     restored =
         keychain_restore(&k, 1, &(struct state_file){ .frames = &frame, .count = 1 }) == GS_E_OK;
     keychain_set_file(&k, 1, 1, &ring);
-    if (key_handout_read(frame.bytes, &o) == GS_E_OK && rotation_can_use(&k, &o))
+    if (key_bundle_read(frame.bytes, &o) == GS_E_OK && rotation_can_use(&k, &o))
         rotation_take(&k, 1, 1, &writer.id, &o);
     else if (!restored)
         take_signed(&k, frame.bytes);

@@ -27,14 +27,14 @@ def invited(mesh, text, services=(), name="a4", **kw):
 
 
 def send_a_new_key(sender, receiver):
-    """What a ban sends to the key door, with random content."""
+    """What a ban sends to the key service, with random content."""
     key = ed25519.Ed25519PrivateKey.from_private_bytes((sender.state / "node.key").read_bytes())
-    files = Issuer(key).write(sender.folder / "door", "spiffe://cluster.local/node/x", key=key)
-    with secure(socket.create_connection(receiver.inbound, 10), files, alpn="gossamer-key/1") as door:
-        door.sendall(os.urandom(200))
-        while door.recv(4096):
+    files = Issuer(key).write(sender.folder / "keydist", "spiffe://cluster.local/node/x", key=key)
+    with secure(socket.create_connection(receiver.inbound, 10), files, alpn="gossamer-key/1") as tls:
+        tls.sendall(os.urandom(200))
+        while tls.recv(4096):
             pass
-        door.unwrap()
+        tls.unwrap()
 
 
 def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
@@ -83,7 +83,7 @@ def test_an_invited_node_joins_gets_a_further_service_and_is_banned(mesh):
 
 
 def send_an_alert(listener):
-    """Returns after the client has closed. False: it was no request for the key door."""
+    """Returns after the client has closed. False: it was no request for the key service."""
     with listener.accept()[0] as c:
         if b"gossamer-key/1" not in c.recv(4096):
             return False
@@ -101,7 +101,7 @@ def test_an_alert_of_another_tls_server_is_no_ban(mesh):
     with socket.create_server(b.inbound) as stranger:
         stranger.settimeout(DEADLINE_S)
         a.spawn()
-        wait_for("a visit of the key door", lambda: send_an_alert(stranger))
+        wait_for("a session with the key service", lambda: send_an_alert(stranger))
     wait_for("its start", a.is_ready)
     assert "cannot reach n2" in findings(a) and not a.logged("keys.refused")
 
@@ -118,29 +118,29 @@ def test_a_limited_node_chooses_no_host_past_a_policy(mesh):
 
 
 def test_a_limited_node_cannot_lock_a_full_one_out(mesh):
-    """It listens at the address of the other full node, which is down, and refuses the visit there."""
+    """It listens at the address of the other full node, which is down, and refuses the session there."""
     a, b = mesh.node(), mesh.node()
     c, _ = invited(mesh, a.cli("invite", "a4")[0])
     c.start()
     a.cli("keys", "rotate")  # so that a4 is listed on the disk
     key = ed25519.Ed25519PrivateKey.from_private_bytes((c.state / "node.key").read_bytes())
-    files = Issuer(key).write(c.folder / "door", "spiffe://cluster.local/node/x", key=key)
-    door = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    door.load_cert_chain(files["certificate"], files["key"])
-    door.set_alpn_protocols(["gossamer-key/1"])
-    door.verify_mode = ssl.CERT_REQUIRED
+    files = Issuer(key).write(c.folder / "keydist", "spiffe://cluster.local/node/x", key=key)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(files["certificate"], files["key"])
+    context.set_alpn_protocols(["gossamer-key/1"])
+    context.verify_mode = ssl.CERT_REQUIRED
     a.stop()
     b.kill()
     c.kill()
     with socket.create_server(b.inbound) as listener:
         listener.settimeout(DEADLINE_S)
         a.spawn()
-        with listener.accept()[0] as visit:
+        with listener.accept()[0] as session:
             with pytest.raises(ssl.SSLCertVerificationError):
-                door.wrap_socket(visit.dup(), server_side=True)
-            visit.settimeout(DEADLINE_S)
+                context.wrap_socket(session.dup(), server_side=True)
+            session.settimeout(DEADLINE_S)
             with contextlib.suppress(ConnectionError):
-                while visit.recv(4096):
+                while session.recv(4096):
                     pass
     wait_for("its start", a.is_ready)
     assert "cannot reach n2" in findings(a) and not a.logged("keys.refused")

@@ -173,7 +173,7 @@ a_former_root_counts_only_for_listed_members_after_a_ban(void **state)
         t->revoking = cases[i].revoking;
         t->items[0].listing = cases[i].listing;
         assert_int_equal(trust_judge(t, &p, 1), cases[i].verdict);
-        p.door = true;
+        p.is_keydist = true;
         assert_int_equal(trust_judge(t, &p, 1) == TRUST_KEEP, cases[i].listing == TRUST_LISTED);
     }
     trust_unref(t);

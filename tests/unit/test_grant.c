@@ -290,8 +290,8 @@ an_unknown_invite_is_accepted_only_where_it_is_recorded(void **state)
     assert_true(trust_refuses_invite(t, &p));
     t->invites.items[0].admits = true;
     assert_false(trust_refuses_invite(t, &p));
-    /* At the key door, nobody has checked the CA's signature. */
-    p.door = true;
+    /* At the key service, nobody has checked the CA's signature. */
+    p.is_keydist = true;
     t->limited = false;
     assert_int_equal(trust_judge(t, &p, 1), TRUST_CLOSE);
     trust_unref(t);

@@ -209,7 +209,7 @@ issued_trust(uint8_t node, struct credentials *c)
     t->count = 1;
     t->level = t->floor = TRUST_ISSUED;
     t->credentials[TRUST_ISSUED] = c;
-    t->door = credentials_self_signed(key_of(node).seed, GS_SLICE_NONE);
+    t->keydist_credentials = credentials_self_signed(key_of(node).seed, GS_SLICE_NONE);
     t->items[0] = (struct trust_member){ key_of(node == SERVER ? CLIENT : SERVER).id,
                                          .level = TRUST_ISSUED, .listing = TRUST_LISTED,
                                          .principal = trust_principal_hash(GS_SLICE(NODE)) };

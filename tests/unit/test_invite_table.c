@@ -48,7 +48,7 @@ make(struct invite_table *t, uint8_t key, uint8_t ca, const char *terms, uint64_
     assert_true(invite_table_put(t, &e));
 }
 
-/* key 0: the member has a grant from the key door. */
+/* key 0: the member has a grant from the key service. */
 static void
 join(struct invite_table *t, uint64_t wall_ms, uint8_t key, const char *terms, uint8_t node)
 {

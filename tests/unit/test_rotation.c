@@ -56,13 +56,13 @@ compare_ids(const void *a, const void *b)
 /* A record for KEY(9) that lists the id zero, the writer, and all nodes but FRIEND. True: its
  * key was taken. */
 static bool
-handout(unsigned writer, struct gs_digest ancestor, struct gs_digest ban_key)
+bundle(unsigned writer, struct gs_digest ancestor, struct gs_digest ban_key)
 {
     struct gs_id ids[] = {
         { { 0 } }, nodes[SELF].id, nodes[FOE].id, nodes[ALIAS].id, nodes[FRIEND].id
     };
     size_t count = GS_COUNT(ids) - (writer != FRIEND);
-    struct key_handout o = { .key = KEY(9) };
+    struct key_bundle o = { .key = KEY(9) };
     struct key_record r = { .number = UINT64_MAX,
                             .key = key_record_hash(o.key),
                             .ban_key = ban_key,
@@ -108,7 +108,7 @@ nothing_that_a_banned_node_knows_undoes_its_ban(void **state)
     known[1] = chain.keys[0].share.fingerprint;
     for (unsigned writer = FRIEND; writer < NODES; writer++) {
         for (size_t i = 0; i < 3 * GS_COUNT(known); i++)
-            assert_false(handout(writer, known[i / GS_COUNT(known)], known[i % GS_COUNT(known)]));
+            assert_false(bundle(writer, known[i / GS_COUNT(known)], known[i % GS_COUNT(known)]));
     }
     assert_only_friend_is_listed();
 }
@@ -117,7 +117,7 @@ static void
 a_member_cannot_prepare_for_its_ban(void **state)
 {
     (void)state;
-    assert_true(handout(FOE, chain.keys[0].hash, chain.record.ban_key));
+    assert_true(bundle(FOE, chain.keys[0].hash, chain.record.ban_key));
     assert_null(holders_find(&chain, &(struct gs_id){ { 0 } }));
     holders_find(&chain, &nodes[FRIEND].id)->member.listing = TRUST_LISTED; /* by `keys export` */
     ban_foe();
@@ -129,7 +129,7 @@ a_ban_wins_against_a_rotation_that_does_not_list_its_writer(void **state)
 {
     (void)state;
     rotation_write(&chain, 1, 1, KEY(1));
-    assert_true(handout(ALIAS, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
+    assert_true(bundle(ALIAS, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
     assert_int_equal(holders_find(&chain, &nodes[FRIEND].id)->member.listing, TRUST_UNLISTED);
     assert_true(chain.revoking);
 }
@@ -141,7 +141,7 @@ a_retired_key_never_returns(void **state)
     keychain_install(&chain, 1, 1, KEY(9));
     rotation_write(&chain, 1, 1, KEY(1));
     chain.record.ancestors.len = 0; /* as if a node that joined later had written it */
-    assert_false(handout(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
+    assert_false(bundle(FRIEND, key_record_hash(KEY(0)), key_record_hash(KEY(9))));
 }
 
 static void
@@ -209,7 +209,7 @@ static bool
 merges_after_restart(void)
 {
     struct keychain restarted = { .self = chain.self };
-    struct gs_buf bytes = { .max = DOOR_HANDOUT_MAX };
+    struct gs_buf bytes = { .max = KEY_BUNDLE_MAX };
     struct state_frame frame = { .kind = STATE_FRAME_KEYS };
     bool is_merging;
 
@@ -233,7 +233,7 @@ a_ban_holds_for_machines_that_its_writer_has_not_seen(void **state)
     struct keychain other = { .self = &nodes[FRIEND] };
     struct gs_id thief, late_thief, honest;
     struct holder *alias;
-    struct key_handout o;
+    struct key_bundle o;
     struct gs_buf bytes;
 
     (void)state;
@@ -249,10 +249,10 @@ a_ban_holds_for_machines_that_its_writer_has_not_seen(void **state)
     ban_invite(&chain, &invites[1], KEY(2));
     assert_true(key_record_admits(&chain.record, &thief));
 
-    gs_buf_init(&bytes, DOOR_HANDOUT_MAX);
-    rotation_handout(&other, &bytes);
+    gs_buf_init(&bytes, KEY_BUNDLE_MAX);
+    rotation_bundle(&other, &bytes);
     rotation_appendix(&other, &bytes);
-    assert_int_equal(key_handout_read(gs_buf_slice(&bytes), &o), GS_E_OK);
+    assert_int_equal(key_bundle_read(gs_buf_slice(&bytes), &o), GS_E_OK);
     rotation_take(&chain, 1, 1, &nodes[FRIEND].id, &o);
     late_thief = join(12, &invites[0].terms);
     /* A full node that FRIEND has banned could start another id with our key. */
@@ -338,7 +338,7 @@ static void
 a_member_that_a_plain_rotation_does_not_list_gets_no_key_here(void **state)
 {
     (void)state;
-    assert_true(handout(FOE, chain.keys[0].hash, chain.record.ban_key));
+    assert_true(bundle(FOE, chain.keys[0].hash, chain.record.ban_key));
     assert_int_equal(holders_find(&chain, &nodes[FRIEND].id)->member.listing, TRUST_UNLISTED);
 }
 

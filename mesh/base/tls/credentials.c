@@ -225,6 +225,7 @@ credentials_self_signed(const uint8_t node_seed[CREDENTIALS_SEED_BYTES], struct 
 {
     struct credentials *c = credentials_new(1, "", "");
     EVP_PKEY *key = ca_key(node_seed);
+    /* "door" is the former name of the key service. It stays, because it is in certificates. */
     X509 *leaf = grant.len > 0 ? ca_issue_granted(key, "spiffe://gossamer.internal/door", grant)
                                : ca_self_signed(key);
 

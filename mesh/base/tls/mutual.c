@@ -4,9 +4,9 @@
  *            ◀── the node's certificate ───────────────────
  *            ── that of the caller, or else of its node ──▶
  *
- * ALPN selects the purpose: "h2" for requests, or the key door (door.c), where a certificate proves
- * only the node's id. SNI_MESH asks for certificates from the mesh key, also if the server has
- * others from an outside issuer.
+ * ALPN selects the purpose: "h2" for requests, or the key service (keydist_session.c), where a
+ * certificate proves only the node's id. SNI_MESH asks for certificates from the mesh key, also if
+ * the server has others from an outside issuer.
  *
  * There is one SSL_CTX, and it never changes. Each handshake takes its certificate and its roots
  * from the struct trust that it started with. Sessions are never resumed. */
@@ -17,7 +17,7 @@
 #include "mesh/base/tls/parts.h"
 
 #define ALPN_MUX "\x02h2"
-#define ALPN_DOOR "\x0egossamer-key/1"
+#define ALPN_KEYDIST "\x0egossamer-key/1"
 /* A client sends this server name to ask for certificates that derive from the mesh key
  * (TRUST_MESH). Without it, the server uses the certificates of its own trust level. */
 #define SNI_MESH "mesh-ca.gossamer.internal"
@@ -77,7 +77,7 @@ check_svid(struct tls *t, struct svid *s)
     return check_name(t, s);
 }
 
-/* At the key door, a machine that is not a listed member shows an invite, as a grant in its
+/* At the key service, a machine that is not a listed member shows an invite, as a grant in its
  * certificate. Reads that grant into t->peer, and returns whether there is one. The peer counts as
  * limited only if the invite's key has signed the peer's key. */
 static bool
@@ -100,19 +100,19 @@ check_peer(struct tls *t, X509_STORE_CTX *chain)
 {
     struct svid s = { .leaf = X509_STORE_CTX_get0_cert(chain),
                       .chain = X509_STORE_CTX_get0_untrusted(chain) };
-    enum reason why = t->peer.door ? REASON_NONE : check_svid(t, &s);
+    enum reason why = t->peer.is_keydist ? REASON_NONE : check_svid(t, &s);
     bool has_invite;
 
     if (why != REASON_NONE)
         return why;
-    if (t->peer.door || t->peer.level == TRUST_MESH)
+    if (t->peer.is_keydist || t->peer.level == TRUST_MESH)
         t->peer.node = svid_node(s.leaf);
     else if (SSL_is_server(t->ssl))
         t->peer.node = t->proven;
     t->peer.is_called = !SSL_is_server(t->ssl);
-    if (t->peer.door && gs_id_eq(&t->peer.node, &(struct gs_id){ { 0 } }))
+    if (t->peer.is_keydist && gs_id_eq(&t->peer.node, &(struct gs_id){ { 0 } }))
         return REASON_TLS_NOT_MEMBER; /* the peer's key is not Ed25519, so it has no node id */
-    has_invite = t->peer.door && read_invite(t, s.leaf);
+    has_invite = t->peer.is_keydist && read_invite(t, s.leaf);
     if (trust_judge(t->trust, &t->peer, gs_clock_wall_ms()) == TRUST_KEEP)
         return REASON_NONE;
     return has_invite || trust_refuses_invite(t->trust, &t->peer) ? REASON_TLS_INVITE_ENDED
@@ -143,7 +143,7 @@ on_certificate(SSL *ssl, void *arg GS_UNUSED)
 {
     struct tls *t = tls_of_ssl(ssl);
     const struct credentials *c =
-        t->peer.door ? t->trust->door : t->trust->credentials[t->peer.level];
+        t->peer.is_keydist ? t->trust->keydist_credentials : t->trust->credentials[t->peer.level];
 
     if (c && credentials_present(c, t->names, ssl))
         return 1;
@@ -163,7 +163,7 @@ extension_ends(SSL *ssl, unsigned type, struct gs_slice last)
            gs_slice_ends(gs_slice(bytes, len), last);
 }
 
-/* Reads from the ClientHello whether the client wants the key door, and which trust level. That
+/* Reads from the ClientHello whether the client wants the key service, and which trust level. That
  * decides our certificate. The ALPN callback would be too late, because OpenSSL needs the
  * certificate before it negotiates ALPN. */
 static int
@@ -171,8 +171,8 @@ on_client_hello(SSL *ssl, int *alert GS_UNUSED, void *arg GS_UNUSED)
 {
     struct tls *t = tls_of_ssl(ssl);
 
-    t->peer.door = extension_ends(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation,
-                                  GS_SLICE(ALPN_DOOR));
+    t->peer.is_keydist = extension_ends(ssl, TLSEXT_TYPE_application_layer_protocol_negotiation,
+                                        GS_SLICE(ALPN_KEYDIST));
     t->peer.level = extension_ends(ssl, TLSEXT_TYPE_server_name, GS_SLICE(SNI_MESH))
                         ? TRUST_MESH
                         : t->trust->level;
@@ -182,7 +182,7 @@ on_client_hello(SSL *ssl, int *alert GS_UNUSED, void *arg GS_UNUSED)
 static const unsigned char *
 alpn_of(const struct tls *t)
 {
-    return (const unsigned char *)(t->peer.door ? ALPN_DOOR : ALPN_MUX);
+    return (const unsigned char *)(t->peer.is_keydist ? ALPN_KEYDIST : ALPN_MUX);
 }
 
 static int
@@ -267,11 +267,11 @@ mutual_connect(struct stream *lower, struct trust *trust, const struct gs_id *no
 }
 
 struct stream *
-mutual_connect_door(struct stream *lower, struct trust *trust)
+mutual_connect_keydist(struct stream *lower, struct trust *trust)
 {
     struct tls *t = mutual_new(lower, trust);
 
-    t->peer.door = true;
+    t->peer.is_keydist = true;
     return start_client(t);
 }
 

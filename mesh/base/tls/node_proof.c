@@ -119,13 +119,13 @@ on_add(SSL *ssl, unsigned type, unsigned message, const unsigned char **out, siz
 {
     const struct tls *t = tls_of_ssl(ssl);
 
-    if (t->peer.door || t->peer.level != TRUST_ISSUED)
+    if (t->peer.is_keydist || t->peer.level != TRUST_ISSUED)
         return 0;
     if (message != SSL_EXT_TLS1_3_CERTIFICATE)
         return 1;
     if (index > 0)
         return 0;
-    *out = sign(t->trust->door->svids[0].key, signed_part_of(ssl, type, leaf));
+    *out = sign(t->trust->keydist_credentials->svids[0].key, signed_part_of(ssl, type, leaf));
     *len = KEY_BYTES + SIGNATURE_BYTES;
     return 1;
 }
@@ -145,7 +145,7 @@ on_parse(SSL *ssl, unsigned type, unsigned message, const unsigned char *in, siz
 {
     struct tls *t = tls_of_ssl(ssl);
 
-    if (message != SSL_EXT_TLS1_3_CERTIFICATE || index > 0 || t->peer.door ||
+    if (message != SSL_EXT_TLS1_3_CERTIFICATE || index > 0 || t->peer.is_keydist ||
         t->peer.level != TRUST_ISSUED)
         return 1;
     *alert = SSL_AD_BAD_CERTIFICATE;

@@ -32,9 +32,9 @@ trust_new(size_t members)
 
     t->refs = 1;
     t->count = members;
-    gs_buf_init_secret(&t->handout, DOOR_HANDOUT_MAX);
-    gs_buf_init_secret(&t->limited_handout, DOOR_HANDOUT_MAX);
-    gs_buf_init(&t->appendix, DOOR_HANDOUT_MAX);
+    gs_buf_init_secret(&t->bundle, KEY_BUNDLE_MAX);
+    gs_buf_init_secret(&t->limited_bundle, KEY_BUNDLE_MAX);
+    gs_buf_init(&t->appendix, KEY_BUNDLE_MAX);
     gs_arena_init(&t->terms, NULL, 0, 4096);
     return t;
 }
@@ -54,9 +54,9 @@ trust_unref(struct trust *t)
         return;
     for (size_t i = 0; i < TRUST_LEVELS; i++)
         credentials_unref(t->credentials[i]);
-    credentials_unref(t->door);
-    gs_buf_wipe(&t->handout);
-    gs_buf_wipe(&t->limited_handout);
+    credentials_unref(t->keydist_credentials);
+    gs_buf_wipe(&t->bundle);
+    gs_buf_wipe(&t->limited_bundle);
     gs_buf_fini(&t->appendix);
     gs_free(t->invites.items);
     gs_arena_fini(&t->terms);
@@ -264,7 +264,7 @@ trust_peer_share(const struct trust *t, const struct trust_peer *p)
 
     if (p->limited)
         return terms_share(&(struct terms){ p->grant.nodes, gs_slice_str(p->grant.name) });
-    if (p->door)
+    if (p->is_keydist)
         return trust_member_share(trust_find(t, &p->node));
     if (trust_is_full(t, p) || !(m = trust_member_of(t, p)))
         return 0;
@@ -397,17 +397,17 @@ judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust
     return m && m->listing == TRUST_LISTED ? TRUST_KEEP : TRUST_CLOSE;
 }
 
-/* Returns true if we may talk to this peer through the key door, the protocol by which nodes pass
- * on the mesh key. A listed member (one that may get the next key) is allowed, unless both nodes
- * are limited, which means that they have an invite instead of the mesh key. Any other machine
- * needs an invite that still admits it. For that we rely only on our table of invites, because the
- * CA's signature on the invite may be from a former key.
+/* Returns true if we may talk to this peer through the key service, the protocol by which nodes
+ * pass on the mesh key. A listed member (one that may get the next key) is allowed, unless both
+ * nodes are limited, which means that they have an invite instead of the mesh key. Any other
+ * machine needs an invite that still admits it. For that we rely only on our table of invites,
+ * because the CA's signature on the invite may be from a former key.
  *
- * If this node is limited, it may also connect to the door of any node that is not known to be
- * banned or limited. That is safe, because this node accepts the key in the peer's message only if
- * its own CA, or a successor of that CA, has signed that message (mesh/identity/doors.c). */
+ * If this node is limited, it may also connect to the key service of any node that is not known to
+ * be banned or limited. That is safe, because this node accepts the key in the peer's message only
+ * if its own CA, or a successor of that CA, has signed that message (mesh/identity/keydist.c). */
 static bool
-may_use_door(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
+may_use_key_service(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
 {
     if (m && m->listing == TRUST_LISTED)
         return !(m->limited && t->limited);
@@ -440,8 +440,8 @@ trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t wall_ms)
 {
     const struct trust_member *m = trust_find(t, &p->node);
 
-    if (p->door)
-        return may_use_door(t, p, m) ? TRUST_KEEP : TRUST_CLOSE;
+    if (p->is_keydist)
+        return may_use_key_service(t, p, m) ? TRUST_KEEP : TRUST_CLOSE;
     if (p->level < t->floor)
         return judge_below_floor(t, wall_ms);
     if ((m && (m->listing == TRUST_BANNED || m->misstated)) || trust_refuses_invite(t, p))

@@ -146,7 +146,7 @@ put_own_objects(struct check_lines *l, const struct kube *k)
 /* Warns of settings that let callers reach pods without being pods themselves, and so get past
  * STRICT mode or NetworkPolicy. */
 static void
-put_side_doors(struct check_lines *l, const struct config *c)
+put_bypasses(struct check_lines *l, const struct config *c)
 {
     struct check_names keys = { .count = 0 };
 
@@ -426,7 +426,7 @@ kube_put_findings(struct check_lines *l, const struct node *n)
     put_policy_source(l, k);
     kube_spire_put_findings(l, k);
     put_own_objects(l, k);
-    put_side_doors(l, n->config);
+    put_bypasses(l, n->config);
     put_limits(l, k);
     put_ignored(l, k);
     put_cilium(l, k);

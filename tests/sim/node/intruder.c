@@ -5,7 +5,7 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/limits/io.h>
 
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "tests/sim/node/trust.h"
 
 static uint64_t
@@ -167,29 +167,29 @@ intruder_holds_links(struct mesh *m, uint32_t from, enum intruder_ids ids, uint3
     return open;
 }
 
-/* ---- the key door ---- */
+/* ---- the key service ---- */
 
-struct visit {
-    struct door door;
+struct client_session {
+    struct keydist_session session;
     struct trust *trust;
     size_t received;
 };
 
 static const struct trust *
-on_trust(struct door *d)
+on_trust(struct keydist_session *d)
 {
-    return GS_CONTAINER(d, struct visit, door)->trust;
+    return GS_CONTAINER(d, struct client_session, session)->trust;
 }
 
 static void
-on_closed(struct door *d, struct gs_slice received)
+on_closed(struct keydist_session *d, struct gs_slice received)
 {
-    GS_CONTAINER(d, struct visit, door)->received = received.len;
+    GS_CONTAINER(d, struct client_session, session)->received = received.len;
 }
 
 /* The record is perfect: it follows the newest key by its secret name, and lists all members. */
 static void
-write_handouts(const struct mesh *m, uint32_t from, const uint8_t *key, struct trust *t)
+write_bundles(const struct mesh *m, uint32_t from, const uint8_t *key, struct trust *t)
 {
     struct keychain k = { .self = keys_of(m, from)->self };
     struct crypto_keyring ring = { .count = 0 };
@@ -211,39 +211,41 @@ write_handouts(const struct mesh *m, uint32_t from, const uint8_t *key, struct t
         rotation_write(&k, 1, 1, key);
         crypto_ca_key(key, &t->ca);
     }
-    rotation_handout(&k, &t->handout);
-    rotation_handout_limited(&k, &t->limited_handout);
+    rotation_bundle(&k, &t->bundle);
+    rotation_bundle_limited(&k, &t->limited_bundle);
     keychain_fini(&k);
 }
 
 bool
-intruder_opens_door(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key, bool is_news)
+intruder_fetches_key(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key, bool is_news)
 {
-    struct visit v = { { on_trust, is_news ? KEY_HANDOUT_NEW : 0, on_closed }, trust_in(m, to) };
+    struct client_session v = { { on_trust, is_news ? KEY_BUNDLE_NEW : 0, on_closed },
+                                trust_in(m, to) };
     uint64_t before = refusals(m, to);
 
-    v.trust->door = credentials_self_signed(keys_of(m, from)->self->seed, GS_SLICE_NONE);
-    write_handouts(m, from, key, v.trust);
-    door_start(&v.door, mutual_connect_door(connect_to(m, from, to), v.trust));
-    mesh_until(m, !v.door.stream);
-    GS_ASSERT(!v.door.stream);
+    v.trust->keydist_credentials =
+        credentials_self_signed(keys_of(m, from)->self->seed, GS_SLICE_NONE);
+    write_bundles(m, from, key, v.trust);
+    keydist_session_start(&v.session, mutual_connect_keydist(connect_to(m, from, to), v.trust));
+    mesh_until(m, !v.session.stream);
+    GS_ASSERT(!v.session.stream);
     expect(m, v.received > 0 || refusals(m, to) > before);
     trust_unref(v.trust);
     return v.received > 0;
 }
 
 void
-intruder_is_visited(struct mesh *m, uint32_t node, const uint8_t *key)
+intruder_serves_key(struct mesh *m, uint32_t node, const uint8_t *key)
 {
-    struct gs_buf *handout = &process_identity(m->nodes[node].process)->trust->handout;
+    struct gs_buf *bundle = &process_identity(m->nodes[node].process)->trust->bundle;
     struct trust *forged = trust_in(m, 0);
 
-    write_handouts(m, node, key, forged);
-    handout->len = 0;
-    gs_buf_put_slice(handout, gs_buf_slice(&forged->handout));
-    gs_put_be(handout->ptr, KEY_HANDOUT_NEW, 8);
+    write_bundles(m, node, key, forged);
+    bundle->len = 0;
+    gs_buf_put_slice(bundle, gs_buf_slice(&forged->bundle));
+    gs_put_be(bundle->ptr, KEY_BUNDLE_NEW, 8);
     trust_unref(forged);
     loop_touch(m->nodes[0].loop);
-    doors_announce(process_identity(m->nodes[0].process)->doors);
+    keydist_announce(process_identity(m->nodes[0].process)->keydist);
     mesh_run(m, SECOND);
 }

@@ -18,9 +18,9 @@ bool intruder_connects_as(struct mesh *m, uint32_t from, uint32_t to, const stru
 enum intruder_ids { INTRUDER_OWN_ID, INTRUDER_NEW_IDS };
 uint32_t intruder_holds_links(struct mesh *m, uint32_t from, enum intruder_ids ids, uint32_t count,
                               void (*meanwhile)(struct mesh *m));
-/* Does it get a handout at the key door? A refusal must be counted.
- * key: its own handout rotates to this key, as a vote or as news; NULL: that is empty. */
-bool intruder_opens_door(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key,
-                         bool is_news);
-/* Node 0 visits its key door, and gets a handout that rotates to this key. */
-void intruder_is_visited(struct mesh *m, uint32_t node, const uint8_t *key);
+/* Does it get a key bundle at the key service? A refusal must be counted.
+ * key: its own key bundle rotates to this key, as a vote or as news; NULL: that is empty. */
+bool intruder_fetches_key(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key,
+                          bool is_news);
+/* Node 0 connects to its key service, and gets a key bundle that rotates to this key. */
+void intruder_serves_key(struct mesh *m, uint32_t node, const uint8_t *key);

@@ -4,7 +4,7 @@
  * another. */
 #include <signal.h>
 
-#include "mesh/identity/doors.h"
+#include "mesh/identity/keydist.h"
 #include "tests/sim/node/limited.h"
 #include "tests/sim/path/trouble.h"
 
@@ -402,8 +402,8 @@ the_expiry_survives_a_concurrent_rotation(struct mesh *m)
     expect(m, has_state(m, "agents", "expired") && !joins(m, 3, &agents) && serves(m, 2));
 }
 
-/* A banned full node could prove any number of new ids, and outvote the others at the key door. The
- * test makes node 1 such a stranger to the limited node 2. */
+/* A banned full node could prove any number of new ids, and outvote the others at the key service.
+ * The test makes node 1 such a stranger to the limited node 2. */
 static void
 strangers_count_only_if_no_member_responds(struct mesh *m)
 {
@@ -415,7 +415,7 @@ strangers_count_only_if_no_member_responds(struct mesh *m)
     config_key_text(keys_of(m, 0)->keys[0].bytes, full.text);
     install(m, 1, &full); /* so the record of the rotation does not list it */
     limited = process_identity(m->nodes[2].process);
-    doors_ask(limited->doors, NULL); /* its first round may have come before node 0 was up */
+    keydist_ask(limited->keydist, NULL); /* its first round may have come before node 0 was up */
     mesh_run(m, 20 * SECOND);
     for (int is_alone = 0; is_alone < 2; is_alone++) {
         struct holder *stranger = holders_find(&limited->keychain, &keys_of(m, 1)->self->id);
@@ -425,7 +425,7 @@ strangers_count_only_if_no_member_responds(struct mesh *m)
         if (is_alone)
             node_kill(&m->nodes[0]);
         for (int round = 0; round < 2; round++) {
-            doors_ask(limited->doors, NULL);
+            keydist_ask(limited->keydist, NULL);
             mesh_run(m, 15 * SECOND);
         }
         stranger = holders_find(&limited->keychain, &keys_of(m, 1)->self->id);

@@ -57,7 +57,7 @@ contains(struct gs_slice bytes, const void *secret, size_t len)
     return bytes.len > 0 && memmem(bytes.ptr, bytes.len, secret, len);
 }
 
-/* In what a limited node stores, passes to its next process, or gets at a door. */
+/* In what a limited node stores, passes to its next process, or gets from a key service. */
 static bool
 leaks(const struct mesh *m, uint32_t node, const void *secret, size_t len)
 {
@@ -70,7 +70,7 @@ leaks(const struct mesh *m, uint32_t node, const void *secret, size_t len)
     identity_export(i, &exported);
     found = contains(gs_buf_slice(&exported), secret, len) ||
             contains(gs_slice(&i->keychain, sizeof(i->keychain)), secret, len) ||
-            contains(gs_buf_slice(&process_identity(m->nodes[0].process)->trust->limited_handout),
+            contains(gs_buf_slice(&process_identity(m->nodes[0].process)->trust->limited_bundle),
                      secret, len);
     for (size_t k = 0; k < GS_COUNT(files); k++)
         found = found || contains(disk_get(&machines.at[node], files[k]), secret, len);
@@ -632,7 +632,7 @@ only_a_full_node_hands_out_keys(struct mesh *m)
     key_share_derive(key, &share);
     for (uint32_t to = 2; to-- > 0;) {
         for (int is_news = 0; is_news < 2; is_news++) {
-            expect(m, intruder_opens_door(m, 2, to, key, is_news) == (has_key || to == 0));
+            expect(m, intruder_fetches_key(m, 2, to, key, is_news) == (has_key || to == 0));
             mesh_run(m, SECOND);
         }
         expect(m, gs_digest_eq(&keys_of(m, to)->keys[0].share.fingerprint, &share.fingerprint) ==
@@ -647,7 +647,7 @@ only_a_full_node_responds_with_keys(struct mesh *m)
 {
     bool has_key = start_attacker(m);
 
-    intruder_is_visited(m, 2, (const uint8_t *)NEW_KEY);
+    intruder_serves_key(m, 2, (const uint8_t *)NEW_KEY);
     expect(m, wiretap_has(0, NEW_KEY, CRYPTO_KEY_BYTES));
     expect(m, !memcmp(keys_of(m, 0)->keys[0].bytes, NEW_KEY, CRYPTO_KEY_BYTES) == has_key);
     wiretap_stop();

@@ -39,12 +39,12 @@ is_member(const struct mesh *m, uint32_t at, uint32_t node)
            gossip_is_live(n.state);
 }
 
-/* Of two: TLS with the grant that the node has, and the key door. */
+/* Of two: TLS with the grant that the node has, and the key service. */
 static inline unsigned
 open_ways(struct mesh *m, uint32_t node)
 {
     struct grant grant = keychain_grant(keys_of(m, node));
     unsigned ways = intruder_opens_tls(m, node, keys_of(m, node)->limited ? &grant : NULL);
 
-    return ways + intruder_opens_door(m, node, 0, NULL, false);
+    return ways + intruder_fetches_key(m, node, 0, NULL, false);
 }

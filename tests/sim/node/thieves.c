@@ -278,7 +278,7 @@ steal(struct mesh *m)
     for (int tries = 0; tries < 6 && truth.hosts[node].side == p->last_side; tries++)
         node = draw_limited(m);
     replace_machine(m, node, draw_file(m, p->last_ended));
-    mesh_run(m, draw(m, 4) ? 5 * SECOND : 0); /* that is enough to join through the key door */
+    mesh_run(m, draw(m, 4) ? 5 * SECOND : 0); /* that is enough to join through the key service */
 }
 
 /* A thief keeps the id of a machine, and shows another invite. The node refuses some of those by

@@ -316,7 +316,7 @@ two_nodes_ban_each_other(struct mesh *m)
             post(m, 3, BAN "n0");
         }
     }
-    /* A limited node sends no handout, so it shows the conflict to nobody. */
+    /* A limited node sends no key bundle, so it shows the conflict to nobody. */
     mesh_until(m,
                (keys_of(m, 2)->limited || identity_rival(process_identity(m->nodes[1].process))) &&
                    identity_rival(process_identity(m->nodes[2].process)));

@@ -1,17 +1,18 @@
-/* doors.c - sends new mesh keys to members, and fetches missed ones. Start reading at on_handout().
+/* keydist.c - sends new mesh keys to members, and fetches missed ones. Start reading at
+ * on_key_bundle().
  *
- * Each node has a "door" for this on its inbound port. In a "visit" to a door, both sides send
- * their "handout", which is their newest key with the record of that rotation.
+ * Each node runs a key service for this on its inbound port. In a session with it, both sides send
+ * their key bundle, which is their newest key with the record of that rotation.
  *
- * Usually the node that rotates the key visits every member, and each takes the key from it. A node
- * that was away cannot rely on one member, because any member in its list may have been banned
- * meanwhile. So it asks several full members in a round, and each handout with a newer key is a
+ * Usually the node that rotates the key connects to every member, and each takes the key from it. A
+ * node that was away cannot rely on one member, because any member in its list may have been banned
+ * meanwhile. So it asks several full members in a round, and each key bundle with a newer key is a
  * vote. It takes a key only if more than half of the votes agree with it; see agrees().
  *
  *     usual case    rotating node ── ANNOUNCE: new key ──▶ each member, which takes it
  *
  *     was away      this node ── ASK ──▶ up to ASKED_MAX full members
- *                             ◀── their handouts ───┬─ none is newer: keep our key
+ *                             ◀── their bundles ────┬─ none is newer: keep our key
  *                                                   ├─ a majority agrees: take its key
  *                                                   └─ no majority: ask again later
  *
@@ -20,8 +21,9 @@
  * possible because each mesh key has a certificate authority, which signs the authority of the next
  * key. So a chain of signatures leads from the invite's authority to the current one.
  *
- * Each handout also carries the table of invites, so every visit merges the tables of two nodes. */
-#include "mesh/identity/doors.h"
+ * Each key bundle also carries the table of invites, so every session merges the tables of two
+ * nodes. */
+#include "mesh/identity/keydist.h"
 
 #include <pthread.h>
 
@@ -30,9 +32,9 @@
 #include <gossamer/base/log.h>
 #include <gossamer/limits/gossip.h>
 
-#define VISIT_MS 3000
+#define SESSION_MS 3000
 /* The most connections to members that are open at a time while a new key is handed out. */
-#define VISITS_MAX 64
+#define CLIENT_SESSIONS_MAX 64
 #define ASKED_MAX 9 /* The most members that are asked for their key in one round of asking. */
 /* How long a node that lacks a new key waits before it asks for the key. The node that made the key
  * usually delivers it within this time. */
@@ -48,8 +50,8 @@
  * to the members. If there are fewer than ASKED_MAX members to ask, it makes up the difference with
  * more seeds. */
 #define SEEDS_MAX 4
-/* Pause between visits to members whose table of invites differs from ours. It doubles while the
- * difference stays. */
+/* Pause between sessions with members whose table of invites differs from ours. It doubles while
+ * the difference stays. */
 #define COMPARE_MS 1000
 #define COMPARE_MAX_MS 30000
 /* A member may have refused to give this node the key. If this node still sees live full members
@@ -60,24 +62,24 @@
 #define VOTES_MAX (2 * (ASKED_MAX + SEEDS_MAX))
 #define INBOX_MAX 32
 
-struct letter { /* a copy of a received handout, in the inbox or as a vote */
+struct letter { /* a copy of a received key bundle, in the inbox or as a vote */
     struct gs_id from;
     struct gs_buf bytes;
-    struct key_handout handout; /* the decoded bytes; set only for a vote */
+    struct key_bundle bundle; /* the decoded bytes; set only for a vote */
 };
 
-struct visit {
-    struct door door;
+struct client_session {
+    struct keydist_session session;
     struct gs_list link;
-    struct doors *doors;
+    struct keydist *keydist;
     struct gs_timer deadline;
     enum purpose { ANNOUNCE, ASK } purpose;
 };
 
-struct doors {
-    struct doors_options o;
-    struct gs_list visits;
-    size_t visit_count;
+struct keydist {
+    struct keydist_options o;
+    struct gs_list sessions;
+    size_t session_count;
     GS_VEC(struct gs_id) unannounced;
     struct gs_timer ask;
     uint64_t may_ask_ms, ticked_ms;
@@ -94,8 +96,8 @@ struct doors {
      * at least one of them refused this node. */
     bool locked_out, is_unanswered;
     uint64_t refused_ms; /* when the last round ended */
-    /* When this node may next visit a member whose table of invites differs, and the current pause
-     * between such visits. */
+    /* When this node may next connect to a member whose table of invites differs, and the current
+     * pause between such sessions. */
     uint64_t compare_ms, compare_pause_ms;
     /* After the node starts, its key counts as unconfirmed until two members have responded, but at
      * most until this time. It is 0 once that wait has ended. */
@@ -107,18 +109,18 @@ struct doors {
     /* This node may have missed a ban, and has not yet settled that by asking the members. */
     bool away;
     uint64_t malformed;
-    /* Wakes the loop when a handout is put into the inbox. It is NULL after doors_close(). */
+    /* Wakes the loop when a key bundle is put into the inbox. It is NULL after keydist_close(). */
     struct gs_wake *wake;
     pthread_mutex_t inbox_lock;
     struct letter inbox[INBOX_MAX];
     size_t inbox_count;
     /* A grant whose invite is to be recorded; owned; empty: none. It has a place of its own under
-     * inbox_lock, so that limited nodes cannot crowd out a handout. */
+     * inbox_lock, so that limited nodes cannot crowd out a key bundle. */
     struct gs_slice inbox_grant;
 };
 
 static bool
-is_voter(const struct doors *d, const struct gs_id *id)
+is_voter(const struct keydist *d, const struct gs_id *id)
 {
     const struct holder *h = holders_find(d->o.keychain, id);
 
@@ -129,16 +131,16 @@ static void
 letter_init(struct letter *l, const struct gs_id *from, struct gs_slice bytes)
 {
     l->from = *from;
-    gs_buf_init_secret(&l->bytes, DOOR_HANDOUT_MAX);
+    gs_buf_init_secret(&l->bytes, KEY_BUNDLE_MAX);
     gs_buf_put_slice(&l->bytes, bytes);
 }
 
-/* ---- handouts ---- */
+/* ---- key bundles ---- */
 
-static void check_absence(struct doors *d);
+static void check_absence(struct keydist *d);
 
 static void
-take(struct doors *d, const struct gs_id *from, const struct key_handout *o)
+take(struct keydist *d, const struct gs_id *from, const struct key_bundle *o)
 {
     struct keychain *k = d->o.keychain;
     struct gs_digest before = k->record.key;
@@ -155,31 +157,32 @@ take(struct doors *d, const struct gs_id *from, const struct key_handout *o)
     d->o.changed(d->o.arg);
 }
 
-/* Returns true if we may take the key in this handout only after a majority of members has
+/* Returns true if we may take the key in this key bundle only after a majority of members has
  * confirmed it. That is needed if this node was away, and so may have missed a ban. It is also
  * needed if the key is a successor of ours, but the sender is not the node that made the key. In
  * all other cases, this node decides alone, even between competing key records. */
 static bool
-needs_majority(const struct doors *d, const struct gs_id *from, const struct key_handout *o)
+needs_majority(const struct keydist *d, const struct gs_id *from, const struct key_bundle *o)
 {
     const struct keychain *k = d->o.keychain;
     enum rotation_relation relation = rotation_relation(k, &o->record);
-    bool from_writer = (o->flags & KEY_HANDOUT_NEW) && gs_id_eq(from, &o->record.writer);
+    bool from_writer = (o->flags & KEY_BUNDLE_NEW) && gs_id_eq(from, &o->record.writer);
 
     if (relation == ROTATION_STALE || relation == ROTATION_CONFLICT)
         return false;
     return d->away || (!from_writer && key_record_follows(&o->record, &k->keys[0].hash));
 }
 
-/* Handles a handout from a listed full member, and decodes it into *o. Returns true if it has a
+/* Handles a key bundle from a listed full member, and decodes it into *o. Returns true if it has a
  * newer key that needs a majority; the caller then counts it as a vote or starts a round. Any other
- * valid handout is taken at once. */
+ * valid key bundle is taken at once. */
 static bool
-on_handout(struct doors *d, const struct gs_id *from, struct gs_slice bytes, struct key_handout *o)
+on_key_bundle(struct keydist *d, const struct gs_id *from, struct gs_slice bytes,
+              struct key_bundle *o)
 {
     if (!is_voter(d, from))
         return false;
-    if (key_handout_read(bytes, o) != GS_E_OK || !rotation_can_use(d->o.keychain, o)) {
+    if (key_bundle_read(bytes, o) != GS_E_OK || !rotation_can_use(d->o.keychain, o)) {
         d->malformed++;
         return false;
     }
@@ -205,17 +208,17 @@ add_vote(struct round *r, const struct gs_id *from, struct gs_slice bytes)
     GS_ASSERT(r->vote_count < VOTES_MAX);
     r->vote_count++;
     letter_init(vote, from, bytes);
-    GS_ASSERT(key_handout_read(gs_buf_slice(&vote->bytes), &vote->handout) == GS_E_OK);
+    GS_ASSERT(key_bundle_read(gs_buf_slice(&vote->bytes), &vote->bundle) == GS_E_OK);
 }
 
 static bool
 bans(const struct letter *vote, const struct letter *other)
 {
-    return key_record_lists(vote->handout.record.banned, &other->from);
+    return key_record_lists(vote->bundle.record.banned, &other->from);
 }
 
 static bool
-is_valid(const struct doors *d, const struct letter *vote)
+is_valid(const struct keydist *d, const struct letter *vote)
 {
     return GS_ALL(i, d->round.vote_count,
                   !bans(&d->round.votes[i], vote) || bans(vote, &d->round.votes[i])) &&
@@ -242,7 +245,7 @@ is_contested(const struct round *r)
 static bool
 agrees(const struct round *r, const struct letter *a, const struct letter *b)
 {
-    const struct key_record *of_a = &a->handout.record, *of_b = &b->handout.record;
+    const struct key_record *of_a = &a->bundle.record, *of_b = &b->bundle.record;
 
     return gs_digest_eq(&of_a->ban_key, &of_b->ban_key) ||
            (key_record_lists(of_a->members, &b->from) &&
@@ -253,7 +256,7 @@ agrees(const struct round *r, const struct letter *a, const struct letter *b)
  * if more than half of the valid votes agree with this one. Members that have not responded yet
  * count as votes against. */
 static bool
-has_majority(const struct doors *d, const struct letter *vote)
+has_majority(const struct keydist *d, const struct letter *vote)
 {
     const struct round *r = &d->round;
     size_t all = r->open, same = 0;
@@ -270,14 +273,14 @@ has_majority(const struct doors *d, const struct letter *vote)
 /* Takes the keys that have a majority. Returns false if there are votes, but none has a
  * majority. */
 static bool
-count_votes(struct doors *d)
+count_votes(struct keydist *d)
 {
     const struct round *r = &d->round;
     bool decided = r->vote_count == 0;
 
     for (const struct letter *vote = r->votes; vote < r->votes + r->vote_count; vote++) {
         if (has_majority(d, vote)) {
-            take(d, &vote->from, &vote->handout);
+            take(d, &vote->from, &vote->bundle);
             decided = true;
         }
     }
@@ -293,14 +296,14 @@ clear_round(struct round *r)
 }
 
 static void
-update_unconfirmed(struct doors *d)
+update_unconfirmed(struct keydist *d)
 {
     struct keychain *k = d->o.keychain;
     bool unconfirmed = d->starting_ms != 0 || d->tied;
 
     for (const struct letter *v = d->round.votes; v < d->round.votes + d->round.vote_count; v++)
         unconfirmed |=
-            is_voter(d, &v->from) && !key_record_knows_ban(&k->record, &v->handout.record);
+            is_voter(d, &v->from) && !key_record_knows_ban(&k->record, &v->bundle.record);
     if (unconfirmed == k->unconfirmed)
         return;
     k->unconfirmed = unconfirmed;
@@ -309,7 +312,7 @@ update_unconfirmed(struct doors *d)
 }
 
 static void
-end_round(struct doors *d)
+end_round(struct keydist *d)
 {
     struct round *r = &d->round;
     bool was_locked_out = d->locked_out;
@@ -330,12 +333,12 @@ end_round(struct doors *d)
     clear_round(r);
     update_unconfirmed(d);
     if (d->tied)
-        doors_ask(d, NULL);
+        keydist_ask(d, NULL);
 }
 
 /* Is this a limited node that has only its invite, and lists no full member yet? */
 static bool
-is_newcomer(const struct doors *d)
+is_newcomer(const struct keydist *d)
 {
     return d->o.keychain->limited && holders_listed(d->o.keychain) == 0;
 }
@@ -345,21 +348,21 @@ is_newcomer(const struct doors *d)
  * when this node has only its invite (is_newcomer()). It then has no list of members yet, and
  * nothing to lose, so it counts every refusal. */
 static void
-on_response(struct doors *d, const struct door *door, struct gs_slice received)
+on_response(struct keydist *d, const struct keydist_session *session, struct gs_slice received)
 {
     struct round *r = &d->round;
-    bool is_connected = !gs_id_eq(&door->peer, &(struct gs_id){ 0 });
-    struct key_handout o;
+    bool is_connected = !gs_id_eq(&session->peer, &(struct gs_id){ 0 });
+    struct key_bundle o;
 
-    if (r->meets_strangers && received.len > 0 && !is_voter(d, &door->peer) &&
-        key_handout_read(received, &o) == GS_E_OK)
-        rotation_list_sender(d->o.keychain, door->peer_key, &o);
+    if (r->meets_strangers && received.len > 0 && !is_voter(d, &session->peer) &&
+        key_bundle_read(received, &o) == GS_E_OK)
+        rotation_list_sender(d->o.keychain, session->peer_key, &o);
     r->open--;
-    r->responses += received.len > 0 && is_voter(d, &door->peer);
-    r->refusals += door->refusal == REASON_TLS_ALERT && is_connected &&
-                   (is_voter(d, &door->peer) || is_newcomer(d));
-    if (received.len > 0 && on_handout(d, &door->peer, received, &o))
-        add_vote(r, &door->peer, received);
+    r->responses += received.len > 0 && is_voter(d, &session->peer);
+    r->refusals += session->refusal == REASON_TLS_ALERT && is_connected &&
+                   (is_voter(d, &session->peer) || is_newcomer(d));
+    if (received.len > 0 && on_key_bundle(d, &session->peer, received, &o))
+        add_vote(r, &session->peer, received);
     if (r->open == 0) {
         end_round(d);
         return;
@@ -372,30 +375,30 @@ on_response(struct doors *d, const struct door *door, struct gs_slice received)
     update_unconfirmed(d);
 }
 
-/* ---- visits ---- */
+/* ---- sessions ---- */
 
-static void announce_more(struct doors *d);
+static void announce_more(struct keydist *d);
 
 static const struct trust *
-on_visit_trust(struct door *door)
+on_session_trust(struct keydist_session *session)
 {
-    return *GS_CONTAINER(door, struct visit, door)->doors->o.trust;
+    return *GS_CONTAINER(session, struct client_session, session)->keydist->o.trust;
 }
 
 static void
-on_visit_closed(struct door *door, struct gs_slice received)
+on_session_closed(struct keydist_session *session, struct gs_slice received)
 {
-    struct visit *v = GS_CONTAINER(door, struct visit, door);
-    struct doors *d = v->doors;
-    struct key_handout o;
+    struct client_session *v = GS_CONTAINER(session, struct client_session, session);
+    struct keydist *d = v->keydist;
+    struct key_bundle o;
 
     gs_loop_disarm(d->o.loop, &v->deadline);
     gs_list_remove(&v->link);
-    d->visit_count--;
+    d->session_count--;
     if (d->wake && v->purpose == ASK)
-        on_response(d, door, received);
-    else if (d->wake && received.len > 0 && on_handout(d, &door->peer, received, &o))
-        doors_ask(d, &door->peer);
+        on_response(d, session, received);
+    else if (d->wake && received.len > 0 && on_key_bundle(d, &session->peer, received, &o))
+        keydist_ask(d, &session->peer);
     gs_free(v);
     announce_more(d);
 }
@@ -403,30 +406,30 @@ on_visit_closed(struct door *door, struct gs_slice received)
 static void
 on_deadline(struct gs_timer *t)
 {
-    stream_close(GS_CONTAINER(t, struct visit, deadline)->door.stream);
+    stream_close(GS_CONTAINER(t, struct client_session, deadline)->session.stream);
 }
 
-/* Opens a connection to the key door at this address. Returns false if no socket could be
+/* Opens a connection to the key service at this address. Returns false if no socket could be
  * created. */
 static bool
-visit_address(struct doors *d, const struct gs_addr *to, enum purpose purpose)
+start_session_at(struct keydist *d, const struct gs_addr *to, enum purpose purpose)
 {
     struct stream *s = stream_tcp_connect(d->o.loop, to, NULL, NULL);
-    struct visit *v;
+    struct client_session *v;
 
     if (!s)
         return false;
     v = gs_alloc(sizeof(*v));
-    *v = (struct visit){ .door = { .trust = on_visit_trust,
-                                   .flags = purpose == ANNOUNCE ? KEY_HANDOUT_NEW : 0,
-                                   .closed = on_visit_closed },
-                         .doors = d,
-                         .purpose = purpose };
+    *v = (struct client_session){ .session = { .trust = on_session_trust,
+                                               .flags = purpose == ANNOUNCE ? KEY_BUNDLE_NEW : 0,
+                                               .closed = on_session_closed },
+                                  .keydist = d,
+                                  .purpose = purpose };
     gs_timer_init(&v->deadline, on_deadline);
-    gs_loop_arm(d->o.loop, &v->deadline, VISIT_MS);
-    gs_list_push_back(&d->visits, &v->link);
-    d->visit_count++;
-    door_start(&v->door, mutual_connect_door(s, *d->o.trust));
+    gs_loop_arm(d->o.loop, &v->deadline, SESSION_MS);
+    gs_list_push_back(&d->sessions, &v->link);
+    d->session_count++;
+    keydist_session_start(&v->session, mutual_connect_keydist(s, *d->o.trust));
     return true;
 }
 
@@ -436,7 +439,7 @@ visit_address(struct doors *d, const struct gs_addr *to, enum purpose purpose)
  * members announce, so it lists none of them. Such a node may also ask unlisted members that are
  * up. */
 static bool
-may_visit(const struct doors *d, const struct holder *h, enum purpose purpose)
+may_connect(const struct keydist *d, const struct holder *h, enum purpose purpose)
 {
     if (h->member.inbound.family == 0 || (purpose == ASK && h->member.limited))
         return false;
@@ -444,27 +447,28 @@ may_visit(const struct doors *d, const struct holder *h, enum purpose purpose)
            (purpose == ASK && d->round.meets_strangers && holder_is_up(h));
 }
 
-/* Connects to the member to exchange keys, if may_visit() allows that. Returns whether a connection
- * was started. h may be NULL. */
+/* Connects to the member to exchange keys, if may_connect() allows that. Returns whether a
+ * connection was started. h may be NULL. */
 static bool
-visit(struct doors *d, const struct holder *h, enum purpose purpose)
+start_session(struct keydist *d, const struct holder *h, enum purpose purpose)
 {
-    return h && may_visit(d, h, purpose) && visit_address(d, &h->member.inbound, purpose);
+    return h && may_connect(d, h, purpose) && start_session_at(d, &h->member.inbound, purpose);
 }
 
 static void
-announce_more(struct doors *d)
+announce_more(struct keydist *d)
 {
-    while (d->wake && d->unannounced.count > 0 && d->visit_count < VISITS_MAX)
-        (void)visit(d, holders_find(d->o.keychain, &d->unannounced.items[--d->unannounced.count]),
-                    ANNOUNCE);
+    while (d->wake && d->unannounced.count > 0 && d->session_count < CLIENT_SESSIONS_MAX)
+        (void)start_session(
+            d, holders_find(d->o.keychain, &d->unannounced.items[--d->unannounced.count]),
+            ANNOUNCE);
 }
 
-/* Full members that are up are visited first, then limited ones, and dead members last (the list is
- * taken from its end). Dead members are visited too, because a hostile node can report anyone as
- * dead. */
+/* Full members that are up are contacted first, then limited ones, and dead members last (the list
+ * is taken from its end). Dead members are contacted too, because a hostile node can report anyone
+ * as dead. */
 void
-doors_announce(struct doors *d)
+keydist_announce(struct keydist *d)
 {
     const struct keychain *k = d->o.keychain;
 
@@ -479,7 +483,7 @@ doors_announce(struct doors *d)
 }
 
 void
-doors_share_invites(struct doors *d)
+keydist_share_invites(struct keydist *d)
 {
     const struct keychain *k = d->o.keychain;
 
@@ -492,9 +496,9 @@ doors_share_invites(struct doors *d)
 
 /* Each member announces which table of invites it has. Now and then, this connects to one full
  * member whose table differs from ours, so that the tables are merged. That repairs what
- * doors_share_invites() has missed, and it is how limited nodes get the table. */
+ * keydist_share_invites() has missed, and it is how limited nodes get the table. */
 static void
-compare_invites(struct doors *d)
+compare_invites(struct keydist *d)
 {
     const struct keychain *k = d->o.keychain;
     const struct holder *chosen = NULL;
@@ -512,13 +516,13 @@ compare_invites(struct doors *d)
         d->compare_pause_ms =
             d->compare_pause_ms < COMPARE_MAX_MS ? d->compare_pause_ms : COMPARE_MAX_MS;
         d->compare_ms = d->o.loop->now_ms + d->compare_pause_ms;
-        (void)visit(d, chosen, ANNOUNCE);
+        (void)start_session(d, chosen, ANNOUNCE);
     }
 }
 
 /* Members of a lower rank are asked first. */
 static unsigned
-rank(const struct doors *d, const struct holder *h)
+rank(const struct keydist *d, const struct holder *h)
 {
     if (gs_id_eq(&h->member.id, &d->ask_first))
         return 0;
@@ -526,7 +530,7 @@ rank(const struct doors *d, const struct holder *h)
 }
 
 void
-doors_set_seeds(struct doors *d, const struct gs_addr *seeds, size_t count)
+keydist_set_seeds(struct keydist *d, const struct gs_addr *seeds, size_t count)
 {
     GS_ASSERT(count <= GS_COUNT(d->seeds));
     for (d->seed_count = 0; d->seed_count < count; d->seed_count++)
@@ -545,13 +549,13 @@ is_member_at(const struct keychain *k, const struct gs_addr *address)
  * the members may have moved while this node was away. Each call continues in the list of seeds
  * where the last one stopped, because the first seeds of an old configuration may be gone. */
 static void
-ask_seeds(struct doors *d)
+ask_seeds(struct keydist *d)
 {
     for (size_t i = 0; i < d->seed_count && d->round.open < ASKED_MAX + SEEDS_MAX; i++) {
         const struct gs_addr *seed = &d->seeds[d->next_seed++ % d->seed_count];
 
         if (!is_member_at(d->o.keychain, seed))
-            d->round.open += visit_address(d, seed, ASK);
+            d->round.open += start_session_at(d, seed, ASK);
     }
 }
 
@@ -565,7 +569,7 @@ ask_seeds(struct doors *d)
 static void
 on_ask(struct gs_timer *t)
 {
-    struct doors *d = GS_CONTAINER(t, struct doors, ask);
+    struct keydist *d = GS_CONTAINER(t, struct keydist, ask);
     const struct keychain *k = d->o.keychain;
     size_t start = gs_rng_below(&d->o.loop->rng, MEMBERS_MAX);
 
@@ -579,7 +583,7 @@ on_ask(struct gs_timer *t)
             const struct holder *h = &k->holders.items[(start + i) % k->holders.count];
 
             if (rank(d, h) == wanted)
-                d->round.open += visit(d, h, ASK);
+                d->round.open += start_session(d, h, ASK);
         }
     }
     if (d->away)
@@ -593,7 +597,7 @@ on_ask(struct gs_timer *t)
 }
 
 void
-doors_ask(struct doors *d, const struct gs_id *first)
+keydist_ask(struct keydist *d, const struct gs_id *first)
 {
     const struct holder *h = first ? holders_find(d->o.keychain, first) : NULL;
     uint64_t now_ms = d->o.loop->now_ms;
@@ -612,7 +616,7 @@ doors_ask(struct doors *d, const struct gs_id *first)
  * without the usual pause of ASK_EVERY_MS, because the key may belong to a ban, which must not
  * wait. */
 static void
-start_vote(struct doors *d, const struct letter *l)
+start_vote(struct keydist *d, const struct letter *l)
 {
     if (d->round.vote_count < VOTES_MAX / 2)
         add_vote(&d->round, &l->from, gs_buf_slice(&l->bytes));
@@ -622,7 +626,7 @@ start_vote(struct doors *d, const struct letter *l)
 }
 
 void
-doors_start(struct doors *d)
+keydist_start(struct keydist *d)
 {
     d->ticked_ms = d->o.loop->now_ms;
     on_ask(&d->ask);
@@ -636,7 +640,7 @@ doors_start(struct doors *d)
  * case if the process was paused, if none of the full members that it lists is alive, or if it has
  * only its invite and lists no member yet. */
 static void
-check_absence(struct doors *d)
+check_absence(struct keydist *d)
 {
     bool paused = d->o.loop->now_ms > d->ticked_ms + PAUSE_MS;
 
@@ -648,11 +652,11 @@ check_absence(struct doors *d)
         (holders_listed(d->o.keychain) == 0 || (!paused && holders_alive(d->o.keychain) > 0)))
         return;
     d->away = true;
-    doors_ask(d, NULL);
+    keydist_ask(d, NULL);
 }
 
 void
-doors_tick(struct doors *d)
+keydist_tick(struct keydist *d)
 {
     check_absence(d);
     if (d->o.loop->now_ms > d->refused_ms + REFUTED_MS && holders_alive(d->o.keychain) > 0)
@@ -660,29 +664,29 @@ doors_tick(struct doors *d)
     compare_invites(d);
 }
 
-/* ---- handouts that came to our door ---- */
+/* ---- key bundles that came to our key service ---- */
 
-/* The inbox takes at most two handouts from the same member. Otherwise a node that is being banned
- * could fill the inbox, and the handout that announces the ban would be dropped. */
+/* The inbox takes at most two key bundles from the same member. Otherwise a node that is being
+ * banned could fill the inbox, and the key bundle that announces the ban would be dropped. */
 void
-doors_on_handout(void *doors, const struct gs_id *from, struct gs_slice handout)
+keydist_on_bundle(void *keydist, const struct gs_id *from, struct gs_slice bundle)
 {
-    struct doors *d = doors;
+    struct keydist *d = keydist;
     size_t waiting = 0;
 
     (void)pthread_mutex_lock(&d->inbox_lock);
     for (size_t i = 0; i < d->inbox_count; i++)
         waiting += gs_id_eq(&d->inbox[i].from, from);
     if (d->inbox_count < INBOX_MAX && waiting < 2)
-        letter_init(&d->inbox[d->inbox_count++], from, handout);
+        letter_init(&d->inbox[d->inbox_count++], from, bundle);
     (void)pthread_mutex_unlock(&d->inbox_lock);
     gs_wake_send(d->wake);
 }
 
 bool
-doors_on_invite(void *doors, struct gs_slice grant)
+keydist_on_invite(void *keydist, struct gs_slice grant)
 {
-    struct doors *d = doors;
+    struct keydist *d = keydist;
     bool is_waiting;
 
     (void)pthread_mutex_lock(&d->inbox_lock);
@@ -697,7 +701,7 @@ doors_on_invite(void *doors, struct gs_slice grant)
 /* Records an invite that was made offline. A worker has verified the grant, but the key may have
  * been rotated since. The machine does not count as having joined until it appears in gossip. */
 static void
-record_invite(struct doors *d, struct gs_slice bytes)
+record_invite(struct keydist *d, struct gs_slice bytes)
 {
     struct keychain *k = d->o.keychain;
     struct grant grant;
@@ -715,9 +719,9 @@ record_invite(struct doors *d, struct gs_slice bytes)
 static void
 on_inbox(void *arg)
 {
-    struct doors *d = arg;
+    struct keydist *d = arg;
     struct letter letters[INBOX_MAX];
-    struct key_handout o;
+    struct key_bundle o;
     struct gs_slice grant;
     size_t count;
 
@@ -731,7 +735,7 @@ on_inbox(void *arg)
     record_invite(d, grant);
     gs_free((void *)(uintptr_t)grant.ptr);
     for (size_t i = 0; i < count; i++) {
-        if (on_handout(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
+        if (on_key_bundle(d, &letters[i].from, gs_buf_slice(&letters[i].bytes), &o))
             start_vote(d, &letters[i]);
         gs_buf_wipe(&letters[i].bytes);
     }
@@ -739,36 +743,36 @@ on_inbox(void *arg)
 
 /* ---- start and end ---- */
 
-struct doors *
-doors_new(const struct doors_options *o)
+struct keydist *
+keydist_new(const struct keydist_options *o)
 {
-    struct doors *d = gs_zalloc(sizeof(*d));
+    struct keydist *d = gs_zalloc(sizeof(*d));
 
     d->o = *o;
     d->wake = gs_wake_new(o->loop, on_inbox, d);
-    gs_list_init(&d->visits);
+    gs_list_init(&d->sessions);
     gs_timer_init(&d->ask, on_ask);
     (void)pthread_mutex_init(&d->inbox_lock, NULL);
     return d;
 }
 
 void
-doors_close(struct doors *d)
+keydist_close(struct keydist *d)
 {
     on_inbox(d);
     gs_wake_close(d->wake);
     d->wake = NULL;
     gs_loop_disarm(d->o.loop, &d->ask);
-    GS_LIST_EACH(n, &d->visits)
-        stream_abort(GS_LIST_ENTRY(n, struct visit, link)->door.stream);
+    GS_LIST_EACH(n, &d->sessions)
+        stream_abort(GS_LIST_ENTRY(n, struct client_session, link)->session.stream);
 }
 
 void
-doors_free(struct doors *d)
+keydist_free(struct keydist *d)
 {
     if (!d)
         return;
-    GS_ASSERT(d->visit_count == 0);
+    GS_ASSERT(d->session_count == 0);
     clear_round(&d->round);
     gs_free(d->unannounced.items);
     (void)pthread_mutex_destroy(&d->inbox_lock);
@@ -776,19 +780,19 @@ doors_free(struct doors *d)
 }
 
 bool
-doors_are_asking(const struct doors *d)
+keydist_is_asking(const struct keydist *d)
 {
     return d->round.open > 0;
 }
 
 bool
-doors_locked_out(const struct doors *d)
+keydist_locked_out(const struct keydist *d)
 {
     return d->locked_out;
 }
 
 uint64_t
-doors_malformed(const struct doors *d)
+keydist_malformed(const struct keydist *d)
 {
     return d->malformed;
 }

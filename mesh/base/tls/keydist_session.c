@@ -1,12 +1,13 @@
-/* door.c - runs one exchange at the "key door", the TLS protocol by which nodes pass on a new mesh
- * key. The handshake proves the id of each node. Then both sides send their "handout" (a key record
- * and its key) at the same time, and read the other's:
+/* keydist_session.c - runs one session with the key service, the TLS protocol by which nodes pass
+ * on a new mesh key. The handshake proves the id of each node. Then both sides send their key
+ * bundle (a key record and its key) at the same time, and read the other's:
  *
- *     visitor ◀── TLS handshake, with the ALPN gossamer-key/1 ──────────────▶ door
- *             ◀── handout, [new grant], [table of invites], close_notify ───▶
+ *     client ◀── TLS handshake, with the ALPN gossamer-key/1 ───────────────▶ server
+ *            ◀── key bundle, [new grant], [table of invites], close_notify ─▶
  *
- * Only a limited peer gets a grant, and only a full node sends the table. A handout has no length
- * field, because close_notify ends it. mesh/identity/ builds handouts and acts on them. */
+ * Only a limited peer gets a grant, and only a full node sends the table. A key bundle has no
+ * length field, because close_notify ends it. mesh/identity/ builds key bundles and acts on
+ * them. */
 #include <gossamer/trust.h>
 
 #include <gossamer/base/cursor.h>
@@ -25,7 +26,7 @@ on_room(void *sink GS_UNUSED)
 static void
 on_data(void *sink, struct gs_slice bytes)
 {
-    struct door *d = sink;
+    struct keydist_session *d = sink;
 
     /* A limited peer does not have the mesh key, so it has none to send us. We keep only the start
      * of its message, which is enough to detect whether it has tried to send a key anyway. */
@@ -38,13 +39,13 @@ on_data(void *sink, struct gs_slice bytes)
         stream_abort(d->stream);
 }
 
-/* Closes the stream once the peer's message (its handout) is complete and ours is sent. If ours is
+/* Closes the stream once the peer's key bundle is complete and ours is sent. If ours is
  * long and is still being sent, the code that started the exchange may close the stream instead,
  * when its timeout expires. */
 static void
 on_drained(void *sink)
 {
-    struct door *d = sink;
+    struct keydist_session *d = sink;
 
     if (d->complete && !stream_has_unsent(d->stream))
         stream_close(d->stream);
@@ -53,7 +54,7 @@ on_drained(void *sink)
 static void
 on_ended(void *sink, enum stream_end how)
 {
-    struct door *d = sink;
+    struct keydist_session *d = sink;
 
     if (how != STREAM_EOF) {
         d->refusal = mutual_refusal(d->stream);
@@ -64,27 +65,27 @@ on_ended(void *sink, enum stream_end how)
     on_drained(d);
 }
 
-/* Sends our handout, which starts with 8 bytes of flags. A limited peer also gets the signature of
- * a new grant, which certifies the peer's terms (its name and the services that it may run). We
+/* Sends our key bundle, which starts with 8 bytes of flags. A limited peer also gets the signature
+ * of a new grant, which certifies the peer's terms (its name and the services that it may run). We
  * take those terms from the key record if it lists the peer, and otherwise from the invite that the
  * peer has shown. */
 static void
-send_handout(struct door *d, const struct trust *t, const struct trust_peer *peer)
+send_bundle(struct keydist_session *d, const struct trust *t, const struct trust_peer *peer)
 {
     const struct trust_member *m = trust_find(t, &d->peer);
     bool is_listed = m && m->listing == TRUST_LISTED;
     uint8_t signature[CRYPTO_SIGNATURE_BYTES], flags[8];
-    struct gs_slice handout;
+    struct gs_slice bundle;
 
     /* Decide whether the peer is limited (has only an invite) or full (has the mesh key). If the
      * key record lists the peer, that record decides. Otherwise there are two cases. If this node
      * is full, the peer must have shown an invite, and so is limited. If this node is limited, it
      * has opened the connection itself, and it connects only to full nodes, so the peer is full. */
     d->limited = is_listed ? m->limited : !t->limited;
-    handout = gs_buf_slice(d->limited ? &t->limited_handout : &t->handout);
-    gs_put_be(flags, gs_get_be(handout.ptr, sizeof(flags)) | d->flags, sizeof(flags));
+    bundle = gs_buf_slice(d->limited ? &t->limited_bundle : &t->bundle);
+    gs_put_be(flags, gs_get_be(bundle.ptr, sizeof(flags)) | d->flags, sizeof(flags));
     stream_write_slice(d->stream, gs_slice(flags, sizeof(flags)));
-    stream_write_slice(d->stream, gs_slice_from(handout, sizeof(flags)));
+    stream_write_slice(d->stream, gs_slice_from(bundle, sizeof(flags)));
     if (d->limited) {
         grant_sign(&t->ca, GRANT_RENEWED, d->peer_key,
                    is_listed ? &m->terms_hash : &peer->grant.terms, signature);
@@ -97,25 +98,25 @@ send_handout(struct door *d, const struct trust *t, const struct trust_peer *pee
 static void
 on_connected(void *sink)
 {
-    struct door *d = sink;
+    struct keydist_session *d = sink;
     const struct trust_peer *peer = mutual_peer(d->stream);
     const struct trust *t = d->trust(d);
 
-    GS_ASSERT(peer->door);
+    GS_ASSERT(peer->is_keydist);
     d->peer = peer->node;
     GS_ASSERT(svid_public_key(SSL_get0_peer_certificate(tls_find(d->stream)->ssl), d->peer_key));
     if (trust_judge(t, peer, 0) != TRUST_KEEP) {
         stream_abort(d->stream);
         return;
     }
-    send_handout(d, t, peer);
+    send_bundle(d, t, peer);
     stream_shutdown(d->stream);
 }
 
 static void
 on_closed(void *sink)
 {
-    struct door *d = sink;
+    struct keydist_session *d = sink;
     struct gs_buf received = d->received;
 
     d->stream = NULL;
@@ -124,14 +125,14 @@ on_closed(void *sink)
 }
 
 void
-door_start(struct door *d, struct stream *s)
+keydist_session_start(struct keydist_session *d, struct stream *s)
 {
     static const struct stream_sink_ops ops = { on_room,    on_data,      on_ended,
                                                 on_drained, on_connected, on_closed };
 
     d->stream = s;
     d->complete = false;
-    gs_buf_init_secret(&d->received, DOOR_HANDOUT_MAX);
+    gs_buf_init_secret(&d->received, KEY_BUNDLE_MAX);
     stream_attach(s, &ops, d);
     if (mutual_peer(s))
         on_connected(d);
