@@ -130,7 +130,7 @@ proxy_sources = files(
     'http/body_writer.c',
     'http/grpc.c',
     'http/h1.c',
-    'http/h1_guard.c',
+    'http/h1_validator.c',
     'http/h1_store.c',
     'http/h1_write.c',
     'http/head.c',

@@ -1,5 +1,5 @@
 /* authn.h - verifies the JSON Web Tokens with which end users log in. mesh/model compiles Istio's
- * RequestAuthentication objects into rules, which are a part of an instance's guard (authz.h).
+ * RequestAuthentication objects into rules, which are a part of an instance's ruleset (authz.h).
  * proxy/authz then finds the tokens in each request, and verifies them by those rules. */
 #pragma once
 
@@ -74,7 +74,7 @@ struct authn_cache *authn_cache_new(uint64_t seed);
 void authn_cache_free(struct authn_cache *c); /* accepts NULL */
 
 struct authn_query {
-    const struct authz_guard *guard;
+    const struct authz_ruleset *ruleset;
     const struct head *head;
     /* The sources of the keys that verify tokens; may be NULL. */
     const struct jwt_sources *sources;
@@ -127,8 +127,8 @@ authn_vouch(const struct authn_result *r, struct authz_source *from)
     from->token_count = r->count;
     from->waiver = r->is_for_login ? AUTHZ_WAIVE_TOKEN : AUTHZ_WAIVE_NOTHING;
 }
-/* What authn_edit() changes, as data that refers neither to the guard nor to the tokens. So it can
- * be applied again whenever the request is built anew. */
+/* What authn_edit() changes, as data that refers neither to the ruleset nor to the tokens. So it
+ * can be applied again whenever the request is built anew. */
 struct authn_edits {
     struct gs_slice *headers;                   /* the names of the headers to remove */
     struct field *claims;                       /* the headers to add */
@@ -136,18 +136,19 @@ struct authn_edits {
     uint32_t header_count, claim_count, parameter_count;
 };
 /* Returns the edits in the arena, or NULL if the claims are too long. */
-const struct authn_edits *authn_find_edits(const struct authz_guard *g,
+const struct authn_edits *authn_find_edits(const struct authz_ruleset *g,
                                            const struct authn_result *r, struct gs_arena *arena);
 void authn_apply_edits(const struct authn_edits *e, struct head *h, struct gs_arena *arena);
 /* Edits the request's headers in h, before authorization and the instance see them. It removes the
  * tokens. It also sets the headers that rules fill from a token's claims, replacing any that the
  * client sent under those names. The original fields stay intact in memory. Returns false if the
  * claims are too long. */
-bool authn_edit(const struct authz_guard *g, const struct authn_result *r, struct head *h,
+bool authn_edit(const struct authz_ruleset *g, const struct authn_result *r, struct head *h,
                 struct gs_arena *arena) GS_MUST_CHECK;
-bool authn_requires_token(const struct authz_guard *g); /* does a rule have `presence: REQUIRED`? */
+bool
+authn_requires_token(const struct authz_ruleset *g); /* does a rule have `presence: REQUIRED`? */
 /* Does a rule read a token from this header, or write a claim to it? */
-bool authn_uses_header(const struct authz_guard *g, struct gs_slice name);
+bool authn_uses_header(const struct authz_ruleset *g, struct gs_slice name);
 
 const char *authn_fault_label(enum jwt_fault f); /* a short name, such as "expired" */
 /* The reason with which a request is refused for this result. Its status is 401, except that a

@@ -1,6 +1,6 @@
 /* authz.h - decides who may call an instance. mesh/model compiles all of Istio's
- * AuthorizationPolicy and PeerAuthentication objects that apply to one instance into a guard, which
- * is a part of the snapshot. proxy/authz then evaluates that guard for each request. */
+ * AuthorizationPolicy and PeerAuthentication objects that apply to one instance into a ruleset,
+ * which is a part of the snapshot. proxy/authz then evaluates that ruleset for each request. */
 #pragma once
 
 #include <gossamer/base/addr.h>
@@ -106,11 +106,11 @@ struct authz_policy {
 struct authz_port_mode {
     uint16_t port;
     /* The policy that refuses plaintext on this port, or NULL if none does. It is used instead of
-     * authz_guard.strict. */
+     * authz_ruleset.strict. */
     const struct authz_name *strict;
 };
 
-struct authz_guard { /* all policies that apply to one instance */
+struct authz_ruleset { /* all policies that apply to one instance */
     struct gs_addr instance;
     const struct authz_policy *const *policies;
     uint32_t policy_count;
@@ -186,7 +186,7 @@ const char *authz_result_text(enum authz_result r);
 
 struct authz_verdict {
     enum authz_result result;
-    const struct authz_name *by; /* the rule that has decided; points into the guard */
+    const struct authz_name *by; /* the rule that has decided; points into the ruleset */
 };
 
 struct authz_decision {
@@ -202,28 +202,28 @@ struct authz_decision {
  * rule with a condition on such an attribute never matches a CONNECT, and the other rules are
  * evaluated without those conditions. This is a pure function, and any thread may call it. The
  * source of these rules is istio.io/api security/v1beta1/authorization_policy.proto. */
-struct authz_decision authz_decide(const struct authz_guard *g, const struct authz_source *from,
+struct authz_decision authz_decide(const struct authz_ruleset *g, const struct authz_source *from,
                                    struct gs_slice domain, const struct head *h);
 
 /* Does a condition of an enforced policy exclude this Host, whatever the rest of its rule is? An
  * ALLOW policy that merely does not list the Host in `hosts` does not count. */
-bool authz_excludes_host(const struct authz_guard *g, struct gs_slice authority);
+bool authz_excludes_host(const struct authz_ruleset *g, struct gs_slice authority);
 
 /* Returns what must be read from a request's body, as bits of enum body_reading. Only the policies
  * that can refuse a request count, so AUDIT and dry-run policies are left out. */
-unsigned authz_restricts_body(const struct authz_guard *g);
+unsigned authz_restricts_body(const struct authz_ruleset *g);
 
 /* Call this for a denied request. If a token with more scopes would have been allowed, this appends
  * the scopes that such a token needs to `out`, separated by spaces, and returns true. */
-bool authz_needed_scopes(const struct authz_guard *g, const struct authz_source *from,
+bool authz_needed_scopes(const struct authz_ruleset *g, const struct authz_source *from,
                          struct gs_slice domain, const struct head *h, struct gs_buf *out);
-/* Appends all scopes that the guard's policies ask for to `out`, separated by spaces. */
-void authz_known_scopes(const struct authz_guard *g, struct gs_buf *out);
+/* Appends all scopes that the ruleset's policies ask for to `out`, separated by spaces. */
+void authz_known_scopes(const struct authz_ruleset *g, struct gs_buf *out);
 
 /* Describes a verdict for users, and returns out. For example:
  * "denied by AuthorizationPolicy ai/tools rules[0]; caller example.org/node/a at 10.0.0.1" */
 #define AUTHZ_TEXT 400
-const char *authz_describe(const struct authz_guard *g, struct authz_verdict v,
+const char *authz_describe(const struct authz_ruleset *g, struct authz_verdict v,
                            const struct authz_source *from, char out[AUTHZ_TEXT]);
 
 /* Returns a short name for a caller's SPIFFE ID, and writes it to `out`: "NS/NAME" or "node/NAME"

@@ -1,9 +1,9 @@
 /* h1.h - an HTTP/1.x codec: bytes in, parts of messages out, and the reverse. It uses no sockets.
  * The proxy, the admin API, health checks and the command line all use it.
  *
- *     h1_feed(bytes) ─▶ guard (a strict grammar) ─▶ llhttp ─▶ sink.head, data, trailers, end
+ *     h1_feed(bytes) ─▶ validator (a strict grammar) ─▶ llhttp ─▶ sink.head, data, trailers, end
  *
- * Two parsers read the framing and must agree. The guard is strict where llhttp is lenient or
+ * Two parsers read the framing and must agree. The validator is strict where llhttp is lenient or
  * depends on its version. */
 #pragma once
 

@@ -585,17 +585,18 @@ void model_check(const struct model *m); /* checks all invariants; aborts */
 
 /* Builds, in the arena, the authorization policy (authz.h) for the endpoint e, as the node on which
  * that endpoint runs enforces it. Returns NULL if there is none. */
-const struct authz_guard *model_guard(const struct model *m, const struct service *s,
-                                      const struct endpoint *e, struct gs_arena *a);
+const struct authz_ruleset *model_ruleset(const struct model *m, const struct service *s,
+                                          const struct endpoint *e, struct gs_arena *a);
 
 /* A trial has the security policy as it would be after a change. It borrows from the change and
  * from the model, so it must be freed before the model changes. model_trial_new() returns NULL if
  * the change leaves that policy as it is. */
 struct model_trial *model_trial_new(const struct model *m, const struct model_change *c);
 void model_trial_free(struct model_trial *t); /* accepts NULL */
-/* Like model_guard(), after the change. */
-const struct authz_guard *model_trial_guard(const struct model_trial *t, const struct service *s,
-                                            const struct endpoint *e, struct gs_arena *a);
+/* Like model_ruleset(), after the change. */
+const struct authz_ruleset *model_trial_ruleset(const struct model_trial *t,
+                                                const struct service *s, const struct endpoint *e,
+                                                struct gs_arena *a);
 /* Does the change create this object, or give it another content? */
 bool model_trial_writes(const struct model_trial *t, enum policy_kind kind, struct gs_slice ns,
                         struct gs_slice name);

@@ -701,7 +701,7 @@ const char *policy_kind_list(struct gs_arena *a, size_t width);
 const char *policy_kind_older(enum policy_kind k, size_t i);
 bool policy_kind_routes(enum policy_kind k); /* can objects of this kind affect requests? */
 /* Do objects of this kind control access? Then no part of them may be skipped as unsupported. */
-bool policy_kind_guards(enum policy_kind k);
+bool policy_kind_is_security(enum policy_kind k);
 /* does the kind change only the weights of routes? */
 bool policy_kind_sets_weights(enum policy_kind k);
 bool policy_kind_has_parents(enum policy_kind k); /* is it HTTPRoute or GRPCRoute? */

@@ -150,7 +150,7 @@ struct endpoint {
     struct serving serving; /* its models and slots; all zero for a server outside the mesh */
     /* The compiled authorization policy (authz.h), for an instance on this node or a server outside
      * the mesh. NULL: none. */
-    const struct authz_guard *guard;
+    const struct authz_ruleset *ruleset;
     const struct origin *origin; /* set for a server outside the mesh; NULL: a node hosts it */
     /* How operators have drained or weighted the endpoint, shown to users; NULL if they have
      * not. */
@@ -668,7 +668,7 @@ struct service { /* one namespace, name and port */
     /* The service's protocol. If its nodes declare different ones, this is the one that most of
      * them declare. */
     enum workload_protocol protocol;
-    bool guarded; /* at least one endpoint has an authorization policy */
+    bool has_rulesets; /* at least one endpoint has an authorization policy */
     /* Only limited nodes offer this port, and the memory that their invites may use for policy
      * (INVITE_POLICY_MB) is used up. So the service gets neither policy nor endpoints here
      * (mesh/model/compile/port_budget.c). */
@@ -825,7 +825,7 @@ const struct route_table *snapshot_connection_routes(const struct virtual_host *
                                                      struct gs_slice ns);
 /* `netns` is the network namespace of a pod on this node. Does a policy restrict who may call that
  * pod? */
-bool snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns);
+bool snapshot_pod_has_ruleset(const struct snapshot *s, uint64_t netns);
 /* Returns true if `host` is the name of a service of the mesh, on any port, or was the name of one
  * that no longer exists. */
 bool snapshot_has_served(const struct snapshot *s, struct gs_slice host, struct gs_slice ns);

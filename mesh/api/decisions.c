@@ -225,11 +225,11 @@ void
 decisions_warn(struct edit *e)
 {
     struct gs_problems *p = &e->problems;
-    bool guards = GS_ANY(i, e->object_count,
-                         policy_kind_guards(e->objects[i]->kind) &&
-                             e->objects[i]->kind != POLICY_REQUEST_AUTHENTICATION);
+    bool changes_security = GS_ANY(i, e->object_count,
+                                   policy_kind_is_security(e->objects[i]->kind) &&
+                                       e->objects[i]->kind != POLICY_REQUEST_AUTHENTICATION);
 
-    if (!guards)
+    if (!changes_security)
         return;
     if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF) {
         gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,

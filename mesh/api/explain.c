@@ -541,7 +541,7 @@ explain_problems(struct report *t, int rule)
 /* ---- authorization ---- */
 
 /* The most instances of a subset for which the result of authorization is predicted. */
-#define GUARDS_MAX 64
+#define RULESETS_MAX 64
 
 static void
 read_source(struct report *t)
@@ -562,11 +562,11 @@ read_source(struct report *t)
  * an issuer's keys only if the policy selects one of its own instances. Without the keys, this
  * assumes that the signature is right, and shows what a genuine token would get. */
 static enum reason
-explain_tokens(struct report *t, const struct authz_guard *g, struct head *h,
+explain_tokens(struct report *t, const struct authz_ruleset *g, struct head *h,
                struct authn_result *r)
 {
     struct authn_proof assumed[JWT_TOKENS_MAX];
-    struct authn_query q = { .guard = g,
+    struct authn_query q = { .ruleset = g,
                              .head = h,
                              .sources = t->root->keys,
                              .cache = t->tokens,
@@ -598,7 +598,7 @@ explain_tokens(struct report *t, const struct authz_guard *g, struct head *h,
 }
 
 static void
-explain_scopes(struct report *t, const struct authz_guard *g, const struct authz_source *from,
+explain_scopes(struct report *t, const struct authz_ruleset *g, const struct authz_source *from,
                const struct head *h)
 {
     GS_BUF_LOCAL(scopes, LOGIN_SCOPES_BYTES_MAX);
@@ -614,7 +614,7 @@ explain_scopes(struct report *t, const struct authz_guard *g, const struct authz
 
 /* Returns why the instance's node refuses the request, or REASON_NONE. */
 static enum reason
-explain_guard(struct report *t, const struct authz_guard *g, struct head h)
+explain_ruleset(struct report *t, const struct authz_ruleset *g, struct head h)
 {
     struct authz_source from = t->source;
     struct authn_result tokens = { .count = 0 };
@@ -642,14 +642,15 @@ explain_guard(struct report *t, const struct authz_guard *g, struct head h)
  * t->percents under the reason for which the instance would refuse the request, or under
  * REASON_NONE. */
 static void
-explain_guards(struct report *t, const struct service *s, const struct subset *of,
-               const struct head *h, double percent)
+explain_rulesets(struct report *t, const struct service *s, const struct subset *of,
+                 const struct head *h, double percent)
 {
-    uint32_t count = of->count < GUARDS_MAX ? of->count : GUARDS_MAX, ends[REASON_COUNT] = { 0 };
+    uint32_t count = of->count < RULESETS_MAX ? of->count : RULESETS_MAX,
+             ends[REASON_COUNT] = { 0 };
     GS_ARENA_LOCAL(arena, 4096);
 
     for (uint32_t i = 0; i < count; i++, gs_arena_reset(&arena)) {
-        const struct authz_guard *g = model_guard(t->node->model, s, of->endpoints[i], &arena);
+        const struct authz_ruleset *g = model_ruleset(t->node->model, s, of->endpoints[i], &arena);
 
         if (g && g->reads_body)
             explain_body(t, g->reads_body);
@@ -660,7 +661,7 @@ explain_guards(struct report *t, const struct service *s, const struct subset *o
                  "it is missing");
             t->has_shown_list = true;
         }
-        ends[g ? explain_guard(t, g, *h) : REASON_NONE]++;
+        ends[g ? explain_ruleset(t, g, *h) : REASON_NONE]++;
     }
     for (enum reason r = REASON_NONE; count > 0 && r < REASON_COUNT; r++)
         t->percents[r] += percent * ends[r] / count;
@@ -688,7 +689,7 @@ predict_forward(struct report *t, const struct route_decision *d, double percent
         return;
     }
     t->percents[REASON_FAULT] += aborted;
-    explain_guards(t, d->service, d->subset, &h, percent - aborted);
+    explain_rulesets(t, d->service, d->subset, &h, percent - aborted);
 }
 
 static void

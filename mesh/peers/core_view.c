@@ -28,7 +28,7 @@ bool
 core_view_is_security_conflict(const struct gossip_record *current,
                                const struct gossip_record *lost)
 {
-    return policy_kind_guards(lost->kind) && !gs_slice_eq(current->value, lost->value) &&
+    return policy_kind_is_security(lost->kind) && !gs_slice_eq(current->value, lost->value) &&
            !is_from_kubernetes(current) && !is_from_kubernetes(lost);
 }
 

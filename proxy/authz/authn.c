@@ -418,7 +418,7 @@ is_overlooked(const struct authn_rule *rule, const struct authn_token *in)
 static bool
 examine(struct judging *j, struct authn_token in)
 {
-    const struct authz_guard *g = j->q->guard;
+    const struct authz_ruleset *g = j->q->ruleset;
     struct authn_result *r = j->out;
     enum jwt_fault worst = JWT_MISSING;
 
@@ -448,7 +448,7 @@ examine(struct judging *j, struct authn_token in)
 }
 
 static bool
-is_looked_at(const struct authz_guard *g, const struct authn_token *in)
+is_looked_at(const struct authz_ruleset *g, const struct authn_token *in)
 {
     for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
         if (GS_ANY(k, g->jwt_rules[i]->location_count, is_at(&g->jwt_rules[i]->locations[k], in)))
@@ -470,7 +470,7 @@ examine_pair(struct judging *j, enum authn_place place, struct gs_slice pair, si
     in.name = gs_slice_trim(gs_slice_head(pair, (size_t)(mark - pair.ptr)));
     /* Check the name before reading the value, because many names that are found inside one pair
      * may share one long value. */
-    if (!is_looked_at(j->q->guard, &in))
+    if (!is_looked_at(j->q->ruleset, &in))
         return true;
     in.value = gs_slice_trim(gs_slice_from(pair, (size_t)(mark + 1 - pair.ptr)));
     if (place == AUTHN_COOKIE && in.value.len > 1 && in.value.ptr[0] == '"' &&
@@ -511,8 +511,8 @@ examine_head(struct judging *j, const struct head *h)
     uint64_t lengths = 0;
     bool reads_cookies = false;
 
-    for (uint32_t i = 0; i < j->q->guard->jwt_rule_count; i++) {
-        const struct authn_rule *rule = j->q->guard->jwt_rules[i];
+    for (uint32_t i = 0; i < j->q->ruleset->jwt_rule_count; i++) {
+        const struct authn_rule *rule = j->q->ruleset->jwt_rules[i];
 
         for (uint32_t k = 0; k < rule->location_count; k++) {
             lengths |= (uint64_t)(rule->locations[k].place == AUTHN_HEADER)
@@ -604,7 +604,7 @@ is_for_login(const struct head *h)
 }
 
 bool
-authn_requires_token(const struct authz_guard *g)
+authn_requires_token(const struct authz_ruleset *g)
 {
     return GS_ANY(i, g->jwt_rule_count, g->jwt_rules[i]->is_required);
 }
@@ -640,9 +640,9 @@ authn_verify(const struct authn_query *q, struct authn_result *out)
      * was not verified. Refuse the request, because the instance might use that token. */
     if (passes && out->count > 0 && j.overlooks)
         passes = refuse(out, JWT_AMBIGUOUS, j.overlooks);
-    out->is_for_login = authn_requires_token(q->guard) && is_for_login(q->head);
-    for (uint32_t i = 0; passes && !out->is_for_login && i < q->guard->jwt_rule_count; i++)
-        passes = meets_rule(&j, q->guard->jwt_rules[i]);
+    out->is_for_login = authn_requires_token(q->ruleset) && is_for_login(q->head);
+    for (uint32_t i = 0; passes && !out->is_for_login && i < q->ruleset->jwt_rule_count; i++)
+        passes = meets_rule(&j, q->ruleset->jwt_rules[i]);
     /* Our callers look only at out->fault, so it must agree with `passes`. */
     GS_ASSERT(passes == (out->fault == JWT_VALID));
     forget_token(&j);

@@ -11,7 +11,7 @@ is_alike(struct gs_slice a, struct gs_slice b)
 }
 
 static bool
-is_output(const struct authz_guard *g, struct gs_slice name)
+is_output(const struct authz_ruleset *g, struct gs_slice name)
 {
     for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
         for (uint32_t k = 0; k < g->jwt_rules[i]->output_count; k++) {
@@ -23,7 +23,7 @@ is_output(const struct authz_guard *g, struct gs_slice name)
 }
 
 bool
-authn_uses_header(const struct authz_guard *g, struct gs_slice name)
+authn_uses_header(const struct authz_ruleset *g, struct gs_slice name)
 {
     for (uint32_t i = 0; i < g->jwt_rule_count; i++) {
         const struct authn_location *all = g->jwt_rules[i]->locations;
@@ -97,7 +97,7 @@ add_claim(struct authn_edits *e, const struct authn_output *o, const struct jwt 
 /* Lists the headers into which any rule writes a claim. Instances trust those headers, so one that
  * the client has sent is removed even if the request has no token. */
 static void
-list_outputs(struct authn_edits *e, const struct authz_guard *g, struct gs_arena *arena)
+list_outputs(struct authn_edits *e, const struct authz_ruleset *g, struct gs_arena *arena)
 {
     size_t count = JWT_TOKENS_MAX; /* room for the headers of the tokens themselves */
 
@@ -112,7 +112,8 @@ list_outputs(struct authn_edits *e, const struct authz_guard *g, struct gs_arena
 }
 
 const struct authn_edits *
-authn_find_edits(const struct authz_guard *g, const struct authn_result *r, struct gs_arena *arena)
+authn_find_edits(const struct authz_ruleset *g, const struct authn_result *r,
+                 struct gs_arena *arena)
 {
     struct authn_edits *e = gs_arena_zalloc(arena, sizeof(*e));
     size_t room = 1, bytes = 0;
@@ -157,7 +158,7 @@ authn_apply_edits(const struct authn_edits *e, struct head *h, struct gs_arena *
 }
 
 bool
-authn_edit(const struct authz_guard *g, const struct authn_result *r, struct head *h,
+authn_edit(const struct authz_ruleset *g, const struct authn_result *r, struct head *h,
            struct gs_arena *arena)
 {
     const struct authn_edits *e = authn_find_edits(g, r, arena);

@@ -175,8 +175,8 @@ add_rules(struct sums *sums, const struct endpoint *e)
         [AUTHZ_AUDIT] = { AUTHZ_AUDITED, AUTHZ_AUDITED }
     };
 
-    for (uint32_t i = 0; e->guard && i < e->guard->policy_count; i++) {
-        const struct authz_policy *p = e->guard->policies[i];
+    for (uint32_t i = 0; e->ruleset && i < e->ruleset->policy_count; i++) {
+        const struct authz_policy *p = e->ruleset->policies[i];
 
         for (uint32_t k = 0; k < p->rule_count && sums->count < AUTHZ_COUNTS_MAX; k++) {
             struct authz_verdict v = { results[p->action][p->dry_run], &p->rules[k].name };
@@ -204,7 +204,7 @@ authz_each_count(const struct proxy *p, void (*each)(void *arg, const struct aut
     for (uint32_t i = 0; i < p->opts.workers; i++)
         add_worker(&sums, &p->workers[i]->counts);
     SNAPSHOT_EACH_SERVICE(s, root) {
-        for (uint32_t k = 0; s->guarded && k < s->endpoint_count; k++)
+        for (uint32_t k = 0; s->has_rulesets && k < s->endpoint_count; k++)
             add_rules(&sums, &s->endpoints[k]);
     }
     for (size_t i = 0; i < sums.count; i++)

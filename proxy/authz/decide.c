@@ -1,6 +1,6 @@
-/* decide.c - decides whether a guard's policies allow one request. A DENY rule that matches refuses
- * the request. Otherwise, if there are ALLOW policies, one of their rules must match. Start reading
- * at authz_decide().
+/* decide.c - decides whether a ruleset's policies allow one request. A DENY rule that matches
+ * refuses the request. Otherwise, if there are ALLOW policies, one of their rules must match. Start
+ * reading at authz_decide().
  *
  * The request is forwarded unchanged, so the instance may read it differently than the node does.
  * For example, some servers take "/a/../admin" for "/admin". Each way to read a path or a repeated
@@ -22,7 +22,7 @@
 #include <gossamer/serving.h>
 
 struct request {
-    const struct authz_guard *guard;
+    const struct authz_ruleset *ruleset;
     const struct authz_source *from;
     const struct head *head;
     struct gs_slice principal, domain, ns, account; /* empty: the caller has none */
@@ -327,9 +327,9 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
     case AUTHZ_SOURCE_IP:
         return r->from->addr.family == 0 ? blocks : lists_address(c, &r->from->addr);
     case AUTHZ_INSTANCE_IP:
-        return lists_address(c, &r->guard->instance);
+        return lists_address(c, &r->ruleset->instance);
     case AUTHZ_PORT:
-        return lists_port(c, p->port > 0 ? p->port : r->guard->instance.port);
+        return lists_port(c, p->port > 0 ? p->port : r->ruleset->instance.port);
     case AUTHZ_HOST:
         return lists_host(c, r->head->authority);
     case AUTHZ_METHOD:
@@ -403,19 +403,19 @@ one_holds(const struct authz_policy *p, const struct authz_clause *clauses, uint
 enum scope { ENFORCED, WITH_DRY_RUN };
 
 /* Returns the name of the first matching rule among the policies with this action. If there are
- * such policies but none of their rules matches, it returns guard->fallback, the name for that
+ * such policies but none of their rules matches, it returns ruleset->fallback, the name for that
  * case. If no policy has this action, it returns NULL. */
 static const struct authz_name *
 find_rule(const struct request *r, enum authz_action action, enum scope scope)
 {
     const struct authz_name *none = NULL;
 
-    for (uint32_t i = 0; i < r->guard->policy_count; i++) {
-        const struct authz_policy *p = r->guard->policies[i];
+    for (uint32_t i = 0; i < r->ruleset->policy_count; i++) {
+        const struct authz_policy *p = r->ruleset->policies[i];
 
         if (p->action != action || (p->dry_run && scope == ENFORCED))
             continue;
-        none = &r->guard->fallback;
+        none = &r->ruleset->fallback;
         for (const struct authz_rule *u = p->rules; u < p->rules + p->rule_count; u++) {
             if (r->head->is_connect && action == AUTHZ_ALLOW && rule_needs_http(u))
                 continue;
@@ -433,7 +433,7 @@ find_rule(const struct request *r, enum authz_action action, enum scope scope)
 static void
 update_verdict(struct authz_verdict *v, const struct request *r, enum scope scope)
 {
-    const struct authz_name *fallback = &r->guard->fallback, *by;
+    const struct authz_name *fallback = &r->ruleset->fallback, *by;
 
     if (v->result == AUTHZ_DENIED)
         return;
@@ -455,9 +455,9 @@ decide_reading(const struct request *r, struct authz_decision *d)
     const struct authz_name *audit = find_rule(r, AUTHZ_AUDIT, ENFORCED);
 
     update_verdict(&d->enforced, r, ENFORCED);
-    if (r->guard->has_dry_run)
+    if (r->ruleset->has_dry_run)
         update_verdict(&d->dry_run, r, WITH_DRY_RUN);
-    if (!d->audit && audit != &r->guard->fallback)
+    if (!d->audit && audit != &r->ruleset->fallback)
         d->audit = audit;
 }
 
@@ -501,10 +501,10 @@ read_principal(struct request *r, struct gs_slice own_domain)
 }
 
 struct authz_decision
-authz_decide(const struct authz_guard *g, const struct authz_source *from, struct gs_slice domain,
+authz_decide(const struct authz_ruleset *g, const struct authz_source *from, struct gs_slice domain,
              const struct head *h)
 {
-    struct request r = { .guard = g, .from = from, .head = h };
+    struct request r = { .ruleset = g, .from = from, .head = h };
     struct authz_decision d = { .audit = NULL };
 
     if (g->strict && authz_is_plaintext(from))
@@ -539,7 +539,7 @@ clause_excludes_host(const struct authz_policy *p, const struct authz_clause *cl
 }
 
 bool
-authz_excludes_host(const struct authz_guard *g, struct gs_slice authority)
+authz_excludes_host(const struct authz_ruleset *g, struct gs_slice authority)
 {
     for (uint32_t i = 0; i < g->policy_count; i++) {
         const struct authz_policy *p = g->policies[i];
@@ -556,7 +556,7 @@ authz_excludes_host(const struct authz_guard *g, struct gs_slice authority)
 }
 
 unsigned
-authz_restricts_body(const struct authz_guard *g)
+authz_restricts_body(const struct authz_ruleset *g)
 {
     unsigned reads = 0;
 
@@ -588,7 +588,7 @@ put_scope(struct gs_buf *out, struct gs_slice scope)
  * `denies`, by which the request is refused now, and `allows`, which would allow it with more
  * scopes. If t is NULL, it appends all scopes that the policies name. */
 static void
-put_scopes(const struct authz_guard *g, const struct authn_token *t,
+put_scopes(const struct authz_ruleset *g, const struct authn_token *t,
            const struct authz_name *denies, const struct authz_name *allows, struct gs_buf *out)
 {
     for (uint32_t i = 0; i < g->policy_count; i++) {
@@ -613,7 +613,7 @@ put_scopes(const struct authz_guard *g, const struct authn_token *t,
 /* The result includes the scopes that the token already has, because some clients replace their
  * scopes with those of the challenge. */
 bool
-authz_needed_scopes(const struct authz_guard *g, const struct authz_source *from,
+authz_needed_scopes(const struct authz_ruleset *g, const struct authz_source *from,
                     struct gs_slice domain, const struct head *h, struct gs_buf *out)
 {
     struct authz_source richer = *from;
@@ -629,7 +629,7 @@ authz_needed_scopes(const struct authz_guard *g, const struct authz_source *from
 }
 
 void
-authz_known_scopes(const struct authz_guard *g, struct gs_buf *out)
+authz_known_scopes(const struct authz_ruleset *g, struct gs_buf *out)
 {
     put_scopes(g, NULL, NULL, NULL, out);
 }
@@ -676,8 +676,8 @@ authz_caller_name(struct gs_slice principal, struct gs_slice domain,
 }
 
 const char *
-authz_describe(const struct authz_guard *g, struct authz_verdict v, const struct authz_source *from,
-               char out[AUTHZ_TEXT])
+authz_describe(const struct authz_ruleset *g, struct authz_verdict v,
+               const struct authz_source *from, char out[AUTHZ_TEXT])
 {
     struct gs_slice who = from->principal.len > 0 ? without_scheme(from->principal)
                           : from->unidentified    ? GS_SLICE("that could not be identified")

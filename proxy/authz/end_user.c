@@ -7,7 +7,7 @@
 #include "proxy/exchange/request.h"
 
 void
-end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *original,
+end_user_verify(struct exchange *x, const struct authz_ruleset *g, struct head *original,
                 struct authn_result *out)
 {
     struct worker *w = x->worker;
@@ -20,7 +20,7 @@ end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *or
     x->user = u;
     *original = u->claims ? u->with_tokens : x->head;
     original->mcp = x->head.mcp;
-    authn_verify(&(struct authn_query){ .guard = g,
+    authn_verify(&(struct authn_query){ .ruleset = g,
                                         .head = original,
                                         .sources = w->root->keys,
                                         .cache = w->exchanges.tokens,
@@ -58,7 +58,7 @@ end_user_ask_keys(struct exchange *x, const struct authn_result *r)
 }
 
 bool
-end_user_edit(struct exchange *x, const struct authz_guard *g, const struct authn_result *r)
+end_user_edit(struct exchange *x, const struct authz_ruleset *g, const struct authn_result *r)
 {
     const struct authn_edits *claims = authn_find_edits(g, r, &x->arena);
 

@@ -9,7 +9,7 @@
 #include "proxy/exchange/exchange.h"
 
 struct end_user { /* in the arena of the exchange */
-    /* What the current attempt's guard changes in x->head, or NULL; see request_set_claims(). */
+    /* What the current attempt's ruleset changes in x->head, or NULL; see request_set_claims(). */
     const struct authn_edits *claims;
     struct head with_tokens; /* x->head before those changes; valid only if there are any */
 
@@ -32,11 +32,11 @@ struct end_user { /* in the arena of the exchange */
 
 /* Verifies the request's tokens by the rules of g, and sets x->user. Expiry is judged by the time
  * at which the request began. *original gets the head as it is without end_user_edit(). */
-void end_user_verify(struct exchange *x, const struct authz_guard *g, struct head *original,
+void end_user_verify(struct exchange *x, const struct authz_ruleset *g, struct head *original,
                      struct authn_result *out);
 /* Call it after the tokens were refused. If newer keys of the issuer could help, it asks the
  * control thread to fetch them. Returns how many milliseconds the request should wait for them, or
  * 0. */
 uint64_t end_user_ask_keys(struct exchange *x, const struct authn_result *r);
 /* Replaces the tokens in x->head with their claims. Returns false if those are too long. */
-bool end_user_edit(struct exchange *x, const struct authz_guard *g, const struct authn_result *r);
+bool end_user_edit(struct exchange *x, const struct authz_ruleset *g, const struct authn_result *r);

@@ -1,4 +1,4 @@
-/* enforce.c - applies a guard to each attempt, and again to requests in flight when the policy
+/* enforce.c - applies a ruleset to each attempt, and again to requests in flight when the policy
  * changes. Start reading at enforce_admit(). An attempt may be held twice, and starts over after
  * each hold:
  *
@@ -148,8 +148,8 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
     counts_add(x->worker, e->service, v, from);
     if (v.result == AUTHZ_ALLOWED || v.result == AUTHZ_WOULD_ALLOW)
         return;
-    len = strlen(authz_describe(e->guard, v, from, why));
-    if (v.result == AUTHZ_DENIED && e->guard->reads_path && is_ambiguous(x->head.path))
+    len = strlen(authz_describe(e->ruleset, v, from, why));
+    if (v.result == AUTHZ_DENIED && e->ruleset->reads_path && is_ambiguous(x->head.path))
         (void)snprintf(why + len, sizeof(why) - len,
                        "; the path is ambiguous, and each reading of it must be allowed");
     mcp_read_describe(x->head.mcp, why, sizeof(why));
@@ -217,15 +217,15 @@ count_plaintext(struct exchange *x, const struct endpoint *e)
     counts_add(x->worker, e->service, (struct authz_verdict){ AUTHZ_PLAINTEXT, &name }, &from);
 }
 
-/* Returns the guard for this request. A pod has one endpoint for all its ports, so its guard is
- * copied to *copy, and adjusted to the port that was called. A decision points into the guard, so
+/* Returns the ruleset for this request. A pod has one endpoint for all its ports, so its ruleset is
+ * copied to *copy, and adjusted to the port that was called. A decision points into the ruleset, so
  * *copy must outlive the decision. */
-static const struct authz_guard *
-guard_of(const struct exchange *x, const struct endpoint *e, struct authz_guard *copy)
+static const struct authz_ruleset *
+ruleset_of(const struct exchange *x, const struct endpoint *e, struct authz_ruleset *copy)
 {
     if (!e->local || x->route.original.family == 0)
-        return e->guard;
-    *copy = *e->guard;
+        return e->ruleset;
+    *copy = *e->ruleset;
     copy->instance = x->route.original;
     for (uint32_t i = 0; i < copy->mode_count; i++) {
         if (copy->modes[i].port == copy->instance.port)
@@ -239,7 +239,7 @@ guard_of(const struct exchange *x, const struct endpoint *e, struct authz_guard 
 /* Must the request's tokens be verified? They need not be if the request came as plaintext and the
  * mTLS mode is STRICT, because it is then refused anyway. */
 static bool
-reads_tokens(const struct authz_guard *g, const struct authz_source *from)
+reads_tokens(const struct authz_ruleset *g, const struct authz_source *from)
 {
     return g->jwt_rule_count > 0 && !(g->strict && authz_is_plaintext(from));
 }
@@ -275,7 +275,7 @@ admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *
     struct head original;
     uint64_t wait_ms;
 
-    end_user_verify(x, e->guard, &original, r);
+    end_user_verify(x, e->ruleset, &original, r);
     if (r->fault != JWT_VALID && (wait_ms = end_user_ask_keys(x, r)) > 0) {
         (void)hold_start(x, WAIT_KEYS, wait_ms, on_keys, NULL);
         gs_list_push_back(&x->worker->exchanges.keyless, &x->hold->link);
@@ -288,12 +288,12 @@ admit_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *
         refuse_token(x, e, r);
         return step_then(THEN_ENDED);
     }
-    if (!end_user_edit(x, e->guard, r))
+    if (!end_user_edit(x, e->ruleset, r))
         return step_refuse(REASON_HEAD_TOO_LARGE, "with the claims of its token");
     if (has_waited)
         hold_report(x, WAIT_NONE);
     authn_vouch(r, from);
-    x->user->metadata = r->is_for_login ? login_metadata(x, e->guard) : GS_SLICE_NONE;
+    x->user->metadata = r->is_for_login ? login_metadata(x, e->ruleset) : GS_SLICE_NONE;
     return step_then(THEN_NEXT);
 }
 
@@ -304,13 +304,13 @@ static bool
 review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source *from,
               struct authn_result *r, struct head *h, struct gs_arena *arena)
 {
-    end_user_verify(x, e->guard, h, r);
+    end_user_verify(x, e->ruleset, h, r);
     x->user->is_undecided = r->fault != JWT_VALID && r->lacks_first_keys;
     if (r->fault != JWT_VALID && !x->user->is_undecided)
         refuse_token(x, e, r);
     r->count = r->fault == JWT_VALID ? r->count : 0;
     /* While the request waits for a slot or a connection, its head can still be edited. */
-    if (x->step < STEP_SEND && x->root && !end_user_edit(x, e->guard, r)) {
+    if (x->step < STEP_SEND && x->root && !end_user_edit(x, e->ruleset, r)) {
         exchange_fail(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
         return false;
     }
@@ -321,7 +321,7 @@ review_tokens(struct exchange *x, const struct endpoint *e, struct authz_source 
     if (r->fault != JWT_VALID)
         return false;
     /* A decision without the edits would see the client's own claim headers. */
-    if (!authn_edit(e->guard, r, h, arena)) {
+    if (!authn_edit(e->ruleset, r, h, arena)) {
         exchange_cut(x, REASON_HEAD_TOO_LARGE, "with the claims of its token");
         return false;
     }
@@ -348,7 +348,7 @@ release_keyless(struct worker *w)
 /* ---- rules by MCP tool or by model ---- */
 
 static bool
-is_read(const struct exchange *x, const struct authz_guard *g)
+is_read(const struct exchange *x, const struct authz_ruleset *g)
 {
     return x->head.mcp && !x->head.mcp->is_ignored && !(x->head.mcp->unread & g->reads_body);
 }
@@ -361,7 +361,7 @@ static const struct mcp_call ignored_call = { .is_ignored = true };
  * such conditions does not wait, and a caller that is denied anyway cannot make this node buffer
  * its body. */
 static bool
-depends_on_body(const struct exchange *x, const struct authz_guard *g,
+depends_on_body(const struct exchange *x, const struct authz_ruleset *g,
                 const struct authz_source *from, struct head h)
 {
     struct authz_decision best, worst;
@@ -385,7 +385,7 @@ on_body(struct exchange *x GS_UNUSED, enum hold_result result, void *arg GS_UNUS
 
 /* Sets x->head.mcp to the tool or model that the request calls, or waits for its body. */
 static struct step_result
-read_call(struct exchange *x, const struct authz_guard *g, const struct authz_source *from)
+read_call(struct exchange *x, const struct authz_ruleset *g, const struct authz_source *from)
 {
     if (is_read(x, g))
         return step_then(THEN_NEXT);
@@ -395,9 +395,9 @@ read_call(struct exchange *x, const struct authz_guard *g, const struct authz_so
     if (upgrade_is_optional(x->head.upgrade))
         request_drop_upgrade(x);
     if (mcp_hold_lacks_body(x, &x->head, g->reads_body))
-        return mcp_hold_start(x, WAIT_GUARD_BODY, &x->head, g->reads_body, on_body);
+        return mcp_hold_start(x, WAIT_AUTHORIZE_BODY, &x->head, g->reads_body, on_body);
     if (!pace_take(x, x->body.kept.len))
-        return hold_for_turn(x, WAIT_GUARD_BODY, x->body.kept.len, on_body, NULL);
+        return hold_for_turn(x, WAIT_AUTHORIZE_BODY, x->body.kept.len, on_body, NULL);
     request_set_call(x, mcp_hold_read(x, &x->head, g->reads_body));
     return step_then(THEN_NEXT);
 }
@@ -410,12 +410,12 @@ find_policy(struct exchange *x, struct mcp_policy *out)
     const struct endpoint *e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
     struct head original;
 
-    out->guard = e && e->guard ? guard_of(x, e, &out->copy) : NULL;
+    out->ruleset = e && e->ruleset ? ruleset_of(x, e, &out->copy) : NULL;
     out->from = source_of(x);
     out->domain = secure_trust_domain(x->worker);
-    if (!out->guard || !reads_tokens(out->guard, &out->from))
+    if (!out->ruleset || !reads_tokens(out->ruleset, &out->from))
         return;
-    end_user_verify(x, out->guard, &original, &out->tokens);
+    end_user_verify(x, out->ruleset, &original, &out->tokens);
     out->from.tokens = out->tokens.tokens;
     out->from.token_count = out->tokens.fault == JWT_VALID ? out->tokens.count : 0;
 }
@@ -427,8 +427,8 @@ find_policy(struct exchange *x, struct mcp_policy *out)
  * address only stands for the forwarded port, so no ALLOW rule has to list it. But a rule may
  * exclude it with notHosts, and a limited node could claim such a port for any request. */
 static void
-review_client_host(struct exchange *x, const struct authz_guard *g, const struct authz_source *from,
-                   struct head h)
+review_client_host(struct exchange *x, const struct authz_ruleset *g,
+                   const struct authz_source *from, struct head h)
 {
     struct authz_verdict v;
     bool is_port = !x->route.source.is_untrusted && request_host_is_address(x->route.client_host);
@@ -452,11 +452,11 @@ would_deny(const struct authz_decision *d)
 /* This runs again after each hold, so it counts nothing until the last hold is over. Tokens are
  * verified first, because they may decide whether the body matters. */
 static struct step_result
-pass_guard(struct exchange *x, const struct endpoint *e)
+pass_ruleset(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
-    struct authz_guard copy;
-    const struct authz_guard *g = guard_of(x, e, &copy);
+    struct authz_ruleset copy;
+    const struct authz_ruleset *g = ruleset_of(x, e, &copy);
     struct authn_result tokens;
     struct authz_decision d;
     struct step_result r;
@@ -467,7 +467,7 @@ pass_guard(struct exchange *x, const struct endpoint *e)
         return r;
     if (x->user && x->body.trailers)
         enforce_on_trailers(x, x->body.trailers);
-    if (e->local && is_plaintext(x) && !e->guard->strict)
+    if (e->local && is_plaintext(x) && !e->ruleset->strict)
         count_plaintext(x, e);
     for (uint32_t i = 0; i < from.token_count; i++)
         counts_add(x->worker, e->service,
@@ -508,8 +508,8 @@ enforce_admit(struct exchange *x)
         return step_refuse(REASON_EXCLUDED, NULL);
     if (!gs_list_linked(&x->attempt.admitted)) /* it is linked after a wait */
         gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
-    if (e->guard)
-        return pass_guard(x, e);
+    if (e->ruleset)
+        return pass_ruleset(x, e);
     if (e->local && is_plaintext(x))
         count_plaintext(x, e);
     /* No policy can apply to a host that is no service, or to a pod that is not in the mesh. */
@@ -528,8 +528,8 @@ allows_any(struct worker *w, const struct endpoint *e, struct authz_source from,
     static const struct head any = { .path = { "/", 1 } };
 
     from.waiver = s->is_untrusted ? AUTHZ_WAIVE_HEAD : AUTHZ_WAIVE_REQUEST;
-    return !e->guard ||
-           authz_decide(e->guard, &from, secure_trust_domain(w), &any).enforced.result ==
+    return !e->ruleset ||
+           authz_decide(e->ruleset, &from, secure_trust_domain(w), &any).enforced.result ==
                AUTHZ_ALLOWED;
 }
 
@@ -560,7 +560,8 @@ enforce_admit_pod(struct exchange *x)
     struct worker *w = x->worker;
     const struct pod_caller *p;
 
-    if (w->secure.trust->level != TRUST_ISSUED || (e->origin && !e->origin->is_target && !e->guard))
+    if (w->secure.trust->level != TRUST_ISSUED ||
+        (e->origin && !e->origin->is_target && !e->ruleset))
         return step_then(THEN_NEXT);
     p = workload_table_pod(w->root->workloads, x->route.source.netns);
     if ((!p || p->pod->identity == POD_IDENTIFIED) && secure_principal(w, x->route.caller).len > 0)
@@ -581,7 +582,7 @@ enforce_on_trailers(struct exchange *x, struct head *t)
         x->attempt.slot ? (current_pod_endpoint(x) ?: enforce_current_endpoint(x)) : NULL;
 
     for (struct field *f = t->fields; f < t->fields + t->count; f++)
-        f->dropped = f->dropped || !e || (e->guard && authn_uses_header(e->guard, f->name));
+        f->dropped = f->dropped || !e || (e->ruleset && authn_uses_header(e->ruleset, f->name));
 }
 
 static void decide_again(struct exchange *x, const struct endpoint *e);
@@ -596,7 +597,7 @@ decide_in_turn(struct exchange *x)
 /* A new policy may need the bodies of very many open requests. Those that this turn cannot read are
  * judged by their heads for now, and again when their turn has come. */
 static const struct mcp_call *
-read_call_late(struct exchange *x, const struct authz_guard *g)
+read_call_late(struct exchange *x, const struct authz_ruleset *g)
 {
     if (!x->request_ended || pace_take(x, x->body.kept.len))
         return mcp_hold_read_late(x, g->reads_body);
@@ -615,8 +616,8 @@ decide_again(struct exchange *x, const struct endpoint *e)
 {
     struct authz_source from = source_of(x);
     struct authz_decision d = { .enforced = { AUTHZ_ALLOWED } };
-    const struct authz_guard *g;
-    struct authz_guard copy;
+    const struct authz_ruleset *g;
+    struct authz_ruleset copy;
     struct authn_result tokens;
     struct head h = x->head;
     GS_ARENA_LOCAL(arena, 2048);
@@ -632,11 +633,11 @@ decide_again(struct exchange *x, const struct endpoint *e)
         exchange_end_stream(x);
         return;
     }
-    /* A request that still waits in STEP_GUARD needs no decision here, because that step runs
+    /* A request that still waits in STEP_AUTHORIZE needs no decision here, because that step runs
      * again. */
-    if (!e || !e->guard || x->step <= STEP_GUARD)
+    if (!e || !e->ruleset || x->step <= STEP_AUTHORIZE)
         return;
-    g = guard_of(x, e, &copy);
+    g = ruleset_of(x, e, &copy);
     if (!reads_tokens(g, &from) || review_tokens(x, e, &from, &tokens, &h, &arena)) {
         if (g->reads_body && !is_read(x, g)) {
             h.mcp = depends_on_body(x, g, &from, h) ? read_call_late(x, g) : &ignored_call;
@@ -662,11 +663,11 @@ decide_again(struct exchange *x, const struct endpoint *e)
 static bool
 needs_review(const struct service *s, const struct snapshot *previous, uint32_t id)
 {
-    return s && (s->guarded || s->closes) && s != snapshot_service(previous, id);
+    return s && (s->has_rulesets || s->closes) && s != snapshot_service(previous, id);
 }
 
 static bool
-has_changed_guards(const struct snapshot *root, const struct snapshot *previous)
+has_changed_rulesets(const struct snapshot *root, const struct snapshot *previous)
 {
     return GS_ANY(i, root->service_count, needs_review(root->services[i], previous, i)) ||
            root->unlisted != previous->unlisted;
@@ -680,8 +681,8 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
      * one. */
     struct gs_list open;
     struct gs_list *n;
-    bool new_guards =
-        !gs_list_empty(&w->exchanges.admitted) && has_changed_guards(w->root, previous);
+    bool new_rulesets =
+        !gs_list_empty(&w->exchanges.admitted) && has_changed_rulesets(w->root, previous);
     bool new_egress = w->root->names != previous->names ||
                       w->root->settings.egress_denied != previous->settings.egress_denied;
     bool new_keys = w->root->keys != previous->keys;
@@ -689,9 +690,9 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
     bool new_leases =
         w->root->workloads != previous->workloads && w->root->workloads->leases.count > 0;
 
-    if (new_guards || new_keys)
+    if (new_rulesets || new_keys)
         release_keyless(w);
-    if (!new_guards && !new_egress && !new_keys && !new_leases)
+    if (!new_rulesets && !new_egress && !new_keys && !new_leases)
         return;
     gs_list_init(&open);
     gs_list_splice(&open, &w->exchanges.admitted);
@@ -699,9 +700,10 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
         bool has_keys_now = new_keys && x->user && x->user->is_undecided;
-        const struct endpoint *of_pod = new_guards || has_keys_now ? current_pod_endpoint(x) : NULL;
+        const struct endpoint *of_pod =
+            new_rulesets || has_keys_now ? current_pod_endpoint(x) : NULL;
         const char *details = NULL;
-        enum reason r = new_guards || new_leases ? egress_check(x, &details) : REASON_NONE;
+        enum reason r = new_rulesets || new_leases ? egress_check(x, &details) : REASON_NONE;
 
         gs_list_push_back(&w->exchanges.admitted, n);
         if (r != REASON_NONE)

@@ -1,5 +1,5 @@
 /* enforce.h - applies authorization to exchanges, and passes the caller's identity on to the
- * instance. A *guard* is the compiled policy of a local instance, or of a target outside the
+ * instance. A *ruleset* is the compiled policy of a local instance, or of a target outside the
  * mesh. */
 #pragma once
 
@@ -8,7 +8,7 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/exchange.h"
 
-/* STEP_GUARD, for each attempt whose endpoint is a local instance, or outside the mesh. */
+/* STEP_AUTHORIZE, for each attempt whose endpoint is a local instance, or outside the mesh. */
 struct step_result enforce_admit(struct exchange *x);
 /* Call it for each attempt whose caller is a local pod. It refuses the request if
  * the endpoint needs the pod's identity, and the pod has no certificate. */

@@ -65,7 +65,7 @@ name_metadata(struct exchange *x, struct gs_slice challenge)
 }
 
 void
-login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
+login_ask_for_scopes(struct exchange *x, const struct authz_ruleset *g,
                      const struct authz_source *from, struct gs_slice domain)
 {
     struct mcp_call *call;
@@ -120,7 +120,7 @@ correct_challenge(struct exchange *x, struct head *response)
 /* ---- metadata (RFC 9728), for a server that leaves tokens to the mesh and so has none ---- */
 
 struct gs_slice
-login_metadata(struct exchange *x, const struct authz_guard *g)
+login_metadata(struct exchange *x, const struct authz_ruleset *g)
 {
     struct gs_slice result = GS_SLICE_NONE, rest, scope;
     GS_BUF_LOCAL(text, METADATA_BYTES_MAX);

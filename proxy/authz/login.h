@@ -9,11 +9,11 @@
 #include "proxy/authz/end_user.h"
 
 /* Call it for a request whose authn_result has is_for_login. If the request fetches the metadata of
- * RFC 9728, this returns the guard's issuers and scopes, as a JSON object in the arena. Otherwise
+ * RFC 9728, this returns the ruleset's issuers and scopes, as a JSON object in the arena. Otherwise
  * the result is empty. */
-struct gs_slice login_metadata(struct exchange *x, const struct authz_guard *g);
+struct gs_slice login_metadata(struct exchange *x, const struct authz_ruleset *g);
 /* For a denied request with a token. Sets x->user->scopes if more scopes would help. */
-void login_ask_for_scopes(struct exchange *x, const struct authz_guard *g,
+void login_ask_for_scopes(struct exchange *x, const struct authz_ruleset *g,
                           const struct authz_source *from, struct gs_slice domain);
 /* Adds WWW-Authenticate to this node's own response, if a token would help. Needs x->user. */
 void login_challenge(struct exchange *x, enum reason r, struct head *response);

@@ -1,4 +1,4 @@
-/* record.h - counts the calls that pass the step GUARD or are refused there, by the facts of
+/* record.h - counts the calls that pass the step AUTHORIZE or are refused there, by the facts of
  * gossamer/seen.h. */
 #pragma once
 

@@ -66,7 +66,7 @@ parse_wait(struct gs_slice word)
         if (hold_waits[w].word && gs_slice_eq(word, gs_slice_str(hold_waits[w].word)))
             return w;
     }
-    return WAIT_GUARD_BODY;
+    return WAIT_AUTHORIZE_BODY;
 }
 
 /* Is it a wait that neither the caller nor the instance's own work has caused? */

@@ -50,12 +50,12 @@ steps_restart(struct exchange *x, enum step from)
 }
 
 /* The mesh may have changed during the wait. Before PICK, the request simply moves to the newest
- * snapshot. GUARD may wait for minutes, so its endpoint is picked anew if the subset has
+ * snapshot. AUTHORIZE may wait for minutes, so its endpoint is picked anew if the subset has
  * changed. */
 void
 steps_resume(struct exchange *x, struct step_result r)
 {
-    GS_ASSERT(r.then != THEN_AGAIN || x->step == STEP_GUARD);
+    GS_ASSERT(r.then != THEN_AGAIN || x->step == STEP_AUTHORIZE);
     if (r.then == THEN_REFUSE) {
         exchange_fail(x, r.reason, r.details);
     } else if (r.then == THEN_AGAIN && retries_take_back(x)) {

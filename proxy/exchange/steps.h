@@ -37,7 +37,7 @@ struct step_result {
     enum {
         THEN_NEXT,
         THEN_WAIT,  /* the step has started one of its waits */
-        THEN_AGAIN, /* only GUARD may return this, and only after a wait */
+        THEN_AGAIN, /* only AUTHORIZE may return this, and only after a wait */
         THEN_REFUSE,
         THEN_ENDED, /* the step itself has responded, or has ended the attempt */
     } then;

@@ -1,9 +1,10 @@
 /* h1.c - parses HTTP/1 messages. This is the only file that uses llhttp.
  *
- * Heads and chunked bodies go through the guard (h1_guard.c) first, and then through llhttp. Other
- * bodies need no parser. llhttp does not see request lines, because it rejects some methods and
- * targets. If a head arrives whole, llhttp sees only the fields for which it has rules of its own.
- * The fields of a head point into the input, and are copied once if the head is incomplete.
+ * Heads and chunked bodies go through the validator (h1_validator.c) first, and then through
+ * llhttp. Other bodies need no parser. llhttp does not see request lines, because it rejects some
+ * methods and targets. If a head arrives whole, llhttp sees only the fields for which it has rules
+ * of its own. The fields of a head point into the input, and are copied once if the head is
+ * incomplete.
  *
  *   HEAD ──accepted──▶ LENGTH | CHUNKS | CLOSE ──▶ DONE ──h1_next──▶ HEAD
  *     └── no body ─────────────────────────────▶
@@ -21,7 +22,7 @@
 #include <gossamer/base/blocks.h>
 #include <gossamer/base/contain.h>
 
-#include "proxy/http/h1_guard.h"
+#include "proxy/http/h1_validator.h"
 #include "proxy/http/h1_store.h"
 
 enum h1_state { H1_HEAD, H1_LENGTH, H1_CHUNKS, H1_CLOSE, H1_DONE };
@@ -48,7 +49,7 @@ static const char *const usual_lines[] = {
 
 struct codec { /* stored in struct h1 */
     llhttp_t parser;
-    struct h1_guard guard;
+    struct h1_validator validator;
     struct h1_pool *pool;
     struct h1_store *store;
     const struct h1_sink_ops *ops;
@@ -283,7 +284,7 @@ on_head(llhttp_t *p)
     GS_ASSERT(h->count <= HEAD_FIELDS_MAX);
     if (!GS_HOLDS(c->state == H1_HEAD))
         return stop_parser(c);
-    h->minor = c->guard.minor == 0 ? 0 : 1;
+    h->minor = c->validator.minor == 0 ? 0 : 1;
     if (c->role == H1_REQUESTS) {
         c->rejected = (uint8_t)head_check_request(h, c->why);
         if (h->is_connect && c->rejected == REASON_NONE && !c->connect_allowed)
@@ -327,8 +328,8 @@ static const llhttp_settings_t settings = {
 
 /* ---- start and end ---- */
 
-/* llhttp's callbacks without those for header names and values. parse_framing() uses them when our
- * own syntax check (the guard, h1_guard.c) has already stored the fields, so that llhttp does not
+/* llhttp's callbacks without those for header names and values. parse_framing() uses them when the
+ * validator (h1_validator.c) has already stored the fields, so that llhttp does not
  * store them again. */
 static const llhttp_settings_t settings_without_fields = {
     .on_status = on_status,
@@ -341,7 +342,7 @@ static void
 message_start(struct codec *c)
 {
     llhttp_init(&c->parser, c->role == H1_REQUESTS ? HTTP_REQUEST : HTTP_RESPONSE, &settings);
-    h1_guard_init(&c->guard, c->role == H1_RESPONSES);
+    h1_validator_init(&c->validator, c->role == H1_RESPONSES);
     c->state = H1_HEAD;
     c->complete = false;
     c->started = false;
@@ -426,7 +427,7 @@ h1_done(const struct h1 *h)
 
 /* ---- feeding ---- */
 
-/* Parse bytes that the guard has accepted. */
+/* Parse bytes that the validator has accepted. */
 static enum reason
 parse(struct codec *c, const char *p, size_t len)
 {
@@ -537,7 +538,7 @@ head_done(struct codec *c, size_t rest)
         c->left = length;
     } else if (framing == FRAMING_CHUNKED) {
         c->state = H1_CHUNKS;
-        h1_guard_start_chunks(&c->guard);
+        h1_validator_start_chunks(&c->validator);
     } else if (framing == FRAMING_CLOSE) {
         c->state = H1_CLOSE;
     } else {
@@ -555,7 +556,7 @@ skip_usual_line(struct codec *c)
     return REASON_NONE;
 }
 
-/* Collects bytes of a request line, which the guard has accepted. Once the line is complete, it
+/* Collects bytes of a request line, which the validator has accepted. Once the line is complete, it
  * splits off the method and the target itself, because llhttp never sees request lines. */
 static enum reason
 feed_request_line(struct codec *c, struct gs_slice bytes)
@@ -564,7 +565,7 @@ feed_request_line(struct codec *c, struct gs_slice bytes)
     struct gs_slice rest;
 
     h1_store_add(s, &s->line, bytes.ptr, bytes.len);
-    if (h1_guard_in_first_line(&c->guard))
+    if (h1_validator_in_first_line(&c->validator))
         return REASON_NONE;
     rest = s->line;
     /* Skip blank lines before the request line. */
@@ -576,11 +577,11 @@ feed_request_line(struct codec *c, struct gs_slice bytes)
     return skip_usual_line(c);
 }
 
-/* Feeds llhttp bytes of any line except a request line. The guard has already accepted them. */
+/* Feeds llhttp bytes of any line except a request line. The validator has already accepted them. */
 static enum reason
 feed_line(struct codec *c, struct gs_slice bytes, size_t patch)
 {
-    if (c->role != H1_RESPONSES || c->guard.head_bytes != bytes.len ||
+    if (c->role != H1_RESPONSES || c->validator.head_bytes != bytes.len ||
         !gs_slice_eq(bytes, gs_slice_str(usual_lines[H1_RESPONSES])))
         return parse_patched(c, bytes, patch);
     h1_store_add(c->store, &c->store->head.phrase, bytes.ptr + strlen("HTTP/1.1 200 "),
@@ -588,8 +589,8 @@ feed_line(struct codec *c, struct gs_slice bytes, size_t patch)
     return skip_usual_line(c);
 }
 
-/* After the guard has split all fields, passes llhttp those that affect the framing. For any other
- * field, llhttp would only repeat the guard's checks. */
+/* After the validator has split all fields, passes llhttp those that affect the framing. For any
+ * other field, llhttp would only repeat the validator's checks. */
 static enum reason
 parse_framing(struct codec *c)
 {
@@ -614,7 +615,7 @@ parse_framing(struct codec *c)
 static enum reason
 feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
 {
-    bool request_line = c->role == H1_REQUESTS && h1_guard_in_first_line(&c->guard);
+    bool request_line = c->role == H1_REQUESTS && h1_validator_in_first_line(&c->validator);
     bool done = false;
     size_t patch = SIZE_MAX;
     enum reason r;
@@ -623,10 +624,12 @@ feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
         store_take(c);
     c->started = true;
     if (c->store->head.count == 0 &&
-        (*used = h1_guard_fields(&c->guard, bytes, c->store->fields, &c->store->head.count)) > 0) {
+        (*used = h1_validator_fields(&c->validator, bytes, c->store->fields,
+                                     &c->store->head.count)) > 0) {
         done = true;
         r = parse_framing(c);
-    } else if ((r = h1_guard_head(&c->guard, bytes, used, &done, &patch, c->why)) == REASON_NONE) {
+    } else if ((r = h1_validator_head(&c->validator, bytes, used, &done, &patch, c->why)) ==
+               REASON_NONE) {
         r = request_line ? feed_request_line(c, gs_slice_head(bytes, *used))
                          : feed_line(c, gs_slice_head(bytes, *used), patch);
     }
@@ -644,7 +647,7 @@ feed_head(struct codec *c, struct gs_slice bytes, size_t *used)
     return head_done(c, bytes.len - *used);
 }
 
-/* Add a field line of the trailers. The guard has checked its syntax. */
+/* Add a field line of the trailers. The validator has checked its syntax. */
 static gs_err
 add_trailer(struct h1_store *s, struct gs_slice line)
 {
@@ -678,7 +681,7 @@ report_trailers(struct codec *c)
     return REASON_NONE;
 }
 
-/* Ends a chunked body, after our own syntax check (the guard, h1_guard.c) has read the last chunk
+/* Ends a chunked body, after the validator (h1_validator.c) has read the last chunk
  * and the trailers. llhttp never sees trailers, so it gets only the empty line that ends the
  * body. */
 static enum reason
@@ -700,7 +703,7 @@ feed_chunks(struct codec *c, struct gs_slice bytes, size_t *used)
 {
     bool done = false;
     enum h1_run run;
-    enum reason r = h1_guard_chunks(&c->guard, bytes, used, &run, &done, c->why);
+    enum reason r = h1_validator_chunks(&c->validator, bytes, used, &run, &done, c->why);
 
     if (r != REASON_NONE)
         return r;

@@ -1,5 +1,5 @@
 /* head.c - checks the request target and the fields of a parsed head.
- * h1_guard.c has checked its syntax before. Start reading at head_check_request(). */
+ * h1_validator.c has checked its syntax before. Start reading at head_check_request(). */
 #include <gossamer/head.h>
 
 #include <stdio.h>

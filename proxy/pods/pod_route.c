@@ -69,7 +69,7 @@ other_target(struct worker *w, const struct gs_addr *to)
 static bool
 connects_at_once(const struct endpoint *e)
 {
-    return e && e->addr.port == POD_INBOUND_PORT && !(e->guard && e->guard->policy_count > 0);
+    return e && e->addr.port == POD_INBOUND_PORT && !(e->ruleset && e->ruleset->policy_count > 0);
 }
 
 static struct side *

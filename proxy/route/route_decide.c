@@ -96,10 +96,10 @@ route_is_protected(const struct snapshot *root, const struct gs_addr *addr, bool
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
 
-        for (uint32_t k = 0; s && s->guarded && k < s->endpoint_count; k++) {
+        for (uint32_t k = 0; s && s->has_rulesets && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
 
-            if (!e->local || !e->guard)
+            if (!e->local || !e->ruleset)
                 continue;
             if (e->addr.port == addr->port && (is_here || gs_addr_eq(addr, &e->addr)))
                 return true;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """What thousands of VirtualServices cost: the CPU time of a node that joins, and of applying one more.
 
-The node that joins has a local service for every fifth one, because their guards depend on the policy.
+The node that joins has a local service for every fifth one, because their rulesets depend on the policy.
 It measures 1,000 and 5,000 objects. If a cost grows faster than the objects, some code compares each with each."""
 import json
 import statistics

@@ -25,8 +25,9 @@ static const struct authn_rule rule = { .source = { "k", 1 },
                                         .location_count = GS_COUNT(locations),
                                         .outputs = outputs,
                                         .output_count = GS_COUNT(outputs) };
-static const struct authz_guard guard = { .jwt_rules = (const struct authn_rule *const[]){ &rule },
-                                          .jwt_rule_count = 1 };
+static const struct authz_ruleset ruleset = { .jwt_rules =
+                                                  (const struct authn_rule *const[]){ &rule },
+                                              .jwt_rule_count = 1 };
 
 static const char *
 encoded(struct gs_slice bytes, struct gs_arena *a)
@@ -54,7 +55,7 @@ static void
 try_request(struct head h, const struct jwt_sources *sources, struct gs_arena *a)
 {
     const struct authn_proof proof = { h.fields[0].value.ptr + strlen("Bearer "), 1 };
-    struct authn_query q = { &guard, &h, sources, authn_cache_new(0), 1000000, &proof };
+    struct authn_query q = { &ruleset, &h, sources, authn_cache_new(0), 1000000, &proof };
     struct authn_result first, r;
 
     authn_verify(&q, &first);
@@ -62,7 +63,7 @@ try_request(struct head h, const struct jwt_sources *sources, struct gs_arena *a
     GS_ASSERT(r.fault == first.fault && r.count == first.count);
     q.proof_count = 1;
     authn_verify(&q, &r);
-    if (r.fault == JWT_VALID && authn_edit(&guard, &r, &h, a)) {
+    if (r.fault == JWT_VALID && authn_edit(&ruleset, &r, &h, a)) {
         for (const struct field *f = h.fields; f < h.fields + h.count; f++)
             GS_ASSERT(f->name.len > 1 ||
                       (f->name.ptr[0] != 't' && gs_slice_find(f->value, '\n') < 0 &&

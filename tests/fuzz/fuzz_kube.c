@@ -15,7 +15,7 @@ translate(enum policy_kind kind, const struct tree *t)
     gs_buf_init(&refusal, 1000);
     if (kube_translate(kind, t, NULL, &value, &refusal) == GS_E_INVALID) {
         GS_ASSERT(refusal.len > 0);
-        GS_ASSERT(value.len > 0 || !policy_kind_guards(kind));
+        GS_ASSERT(value.len > 0 || !policy_kind_is_security(kind));
     }
     gs_buf_fini(&value);
     gs_buf_fini(&refusal);

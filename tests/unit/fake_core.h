@@ -289,11 +289,11 @@ fake_give_up(struct gs_timer *t)
 static inline void
 turn(struct gs_loop *l)
 {
-    struct gs_timer guard;
+    struct gs_timer watchdog;
 
-    gs_timer_init(&guard, fake_give_up);
+    gs_timer_init(&watchdog, fake_give_up);
     gs_loop_clock(l);
-    gs_loop_arm(l, &guard, 20000);
+    gs_loop_arm(l, &watchdog, 20000);
     (void)gs_loop_turn(l, true);
-    gs_loop_disarm(l, &guard);
+    gs_loop_disarm(l, &watchdog);
 }

@@ -28,7 +28,7 @@ static const struct authz_condition filtered_name = { AUTHZ_HEADER,
 static const struct authz_rule filtered_rule = { .when = { &filtered_name, 1 } };
 static const struct authz_policy filtered_policy = { AUTHZ_DENY, .reads_body = true,
                                                      .rules = &filtered_rule, .rule_count = 1 };
-static const struct authz_guard filtered_guard = {
+static const struct authz_ruleset filtered_ruleset = {
     .policies = (const struct authz_policy *const[]){ &filtered_policy },
     .policy_count = 1,
     .reads_body = true
@@ -39,7 +39,7 @@ static inline void
 filtered_find_policy(struct exchange *x, struct mcp_policy *out)
 {
     (void)x;
-    out->guard = filtered_current->is_unrestricted ? NULL : &filtered_guard;
+    out->ruleset = filtered_current->is_unrestricted ? NULL : &filtered_ruleset;
     out->from = (struct authz_source){ GS_SLICE("spiffe://td/node/a") };
     out->domain = GS_SLICE("td");
 }
@@ -91,7 +91,7 @@ filtered_run(struct filtered *f, struct gs_slice body, size_t piece)
     x->downstream = &f->client;
     x->head = (struct head){ gs_slice_str(f->is_get ? "GET" : "POST"), .path = GS_SLICE("/"),
                              .fields = &padding, .count = 1, .mcp = f->is_get ? NULL : &list };
-    mcp_filter_start(x, &filtered_guard, filtered_find_policy);
+    mcp_filter_start(x, &filtered_ruleset, filtered_find_policy);
     side_head(x->downstream, &(struct head){ .status = 200,
                                              .framing = FRAMING_LENGTH,
                                              .has_length = true,

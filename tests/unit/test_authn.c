@@ -114,7 +114,7 @@ read_request(const char *text, struct head *h, struct field fields[8])
         fields[i].value = expand(fields[i].value);
 }
 
-static const struct authz_guard *
+static const struct authz_ruleset *
 load(struct world *w, const char *text)
 {
     world_init(w);
@@ -122,12 +122,12 @@ load(struct world *w, const char *text)
     (void)model_flush(w->model, 0);
     (void)put_text(w, text, (struct deed){ 0 });
     (void)model_flush(w->model, 0);
-    return find_service(w, "web", 80)->endpoints[0].guard;
+    return find_service(w, "web", 80)->endpoints[0].ruleset;
 }
 
 /* The fault, "denied", "needs SCOPES", or what the instance gets. A token is shown as T. */
 static const char *
-outcome(const struct authz_guard *g, const char *request)
+outcome(const struct authz_ruleset *g, const char *request)
 {
     struct authn_cache *cache = authn_cache_new(1);
     struct authz_source from = { .token_count = 0 };
@@ -338,7 +338,7 @@ static const struct {
 static void
 requests_have_their_outcome(void **state)
 {
-    const struct authz_guard *g = NULL;
+    const struct authz_ruleset *g = NULL;
     struct world w;
 
     (void)state;
@@ -570,9 +570,10 @@ large_genuine_tokens_keep_all_claims(void **state)
         { "'aud':['a'],'s':'[\\'{\\\\','g':{'h':[']\\'}',%s'last']}", "/" },
     };
     struct world w;
-    const struct authz_guard *g = load(&w, LOGIN(RULE("audiences: [a]")) OBJECT(
-                                               "security.istio.io", "AuthorizationPolicy", "p",
-                                               "rules: [{" WHEN("auth.claims[g][h]", "last") "}]"));
+    const struct authz_ruleset *g =
+        load(&w, LOGIN(RULE("audiences: [a]"))
+                     OBJECT("security.istio.io", "AuthorizationPolicy", "p",
+                            "rules: [{" WHEN("auth.claims[g][h]", "last") "}]"));
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(cases); i++) {

@@ -24,7 +24,7 @@
 static struct authz_decision
 decide(struct world *w, const char *request)
 {
-    const struct authz_guard *g = find_service(w, "web", 80)->endpoints[0].guard;
+    const struct authz_ruleset *g = find_service(w, "web", 80)->endpoints[0].ruleset;
     struct authz_source from = { GS_SLICE("spiffe://td/ns/ai/sa/bot"), { 4, 0, { 10, 0, 0, 1 } } };
     const struct field *f;
     struct field fields[8];

@@ -80,7 +80,7 @@ describe_decisions(struct gs_buf *out, const struct service *s, const struct hea
                                             { GS_SLICE("") } };
 
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
-        const struct authz_guard *g = s->endpoints[i].guard;
+        const struct authz_ruleset *g = s->endpoints[i].ruleset;
 
         for (uint32_t k = 0; g && k < g->jwt_rule_count; k++)
             describe_jwt_rule(out, g->jwt_rules[k]);

@@ -205,7 +205,7 @@ conditions_see_the_body(void **state)
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         char got[GS_COUNT(requests) + 1] = "";
-        const struct authz_guard *g;
+        const struct authz_ruleset *g;
         const struct virtual_host *v;
         struct world w;
 
@@ -214,7 +214,7 @@ conditions_see_the_body(void **state)
         (void)model_flush(w.model, 0);
         (void)put_text(&w, rows[i][0], (struct deed){ 0 });
         (void)model_flush(w.model, 0);
-        g = find_service(&w, "web", 80)->endpoints[0].guard;
+        g = find_service(&w, "web", 80)->endpoints[0].ruleset;
         v = find_target(&w, "web", 80).vhost;
         assert_true(g ? g->reads_body : v->reads_body);
         for (size_t k = 0; k < GS_COUNT(requests); k++) {

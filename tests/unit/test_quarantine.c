@@ -92,7 +92,7 @@ receive(struct world *w, const char *text, struct deed d)
 static const char *
 access_to(const struct world *w, const char *host)
 {
-    const struct authz_guard *g = find_service(w, host, 80)->endpoints[0].guard;
+    const struct authz_ruleset *g = find_service(w, host, 80)->endpoints[0].ruleset;
 
     if (g && g->policy_count > 0 && g->policies[0]->action == AUTHZ_DENY)
         return "denied";
@@ -159,7 +159,7 @@ each_kind_is_blamed_and_then_left_out(void **state)
         assert_string_equal(access_to(&w, "web"), rows[i].local);
         assert_string_equal(access_to(&w, "api.example"), rows[i].outside);
         assert_string_equal(access_to(&w, "shared.example"),
-                            policy_kind_guards(kind) ? "open" : rows[i].outside);
+                            policy_kind_is_security(kind) ? "open" : rows[i].outside);
         assert_int_equal(snapshot_current(w.hub)->settings.egress_denied, rows[i].closes_egress);
 
         (void)receive(&w, rows[i].object, (struct deed){ 2, .deleted = true });

@@ -110,10 +110,10 @@ another_name_does_not_lift_authorization(void **state)
 
     set_web(w);
     apply(w, ENTRY("", "version: v2"));
-    assert_null(find_service(w, "a.example", 80)->endpoints->guard);
+    assert_null(find_service(w, "a.example", 80)->endpoints->ruleset);
     apply(w, OBJECT("security.istio.io", "AuthorizationPolicy", "p",
                     "targetRefs: [{ kind: Service, name: web }]"));
-    assert_non_null(find_service(w, "a.example", 80)->endpoints->guard);
+    assert_non_null(find_service(w, "a.example", 80)->endpoints->ruleset);
 }
 
 static void

@@ -21,7 +21,7 @@ effect_of(const struct model_object *o)
 {
     if (o->kind == POLICY_PEER_AUTHENTICATION)
         return "the node enforces STRICT in its namespace";
-    if (policy_kind_guards(o->kind))
+    if (policy_kind_is_security(o->kind))
         return "the node denies all requests to its namespace";
     if (o->kind == POLICY_RATE_LIMIT)
         return "the node denies all requests to its namespace, and to services outside the mesh";

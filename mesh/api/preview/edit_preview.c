@@ -23,7 +23,7 @@
 #define DECIDE_MS 30
 #define DRY_RUN_DECIDE_MS 150
 #define MARGIN_MS (2 * LOOP_TICK_MS)
-#define COMPILED_BYTES_MAX (64u << 20) /* of the guards that one preview builds */
+#define COMPILED_BYTES_MAX (64u << 20) /* of the rulesets that one preview builds */
 
 static const char *const result_texts[] = { "denied",  "unknown",   "bypasses",
                                             "allowed", "unchanged", "still_denied" };
@@ -425,7 +425,7 @@ key_at(const struct edit *e, size_t i)
 bool
 edit_preview_is_wanted(const struct edit *e)
 {
-    return GS_ANY(i, e->object_count + e->delete_count, policy_kind_guards(key_at(e, i).kind));
+    return GS_ANY(i, e->object_count + e->delete_count, policy_kind_is_security(key_at(e, i).kind));
 }
 
 /* Narrows the question to what the edit can affect, so that the nodes send less. */
@@ -437,7 +437,7 @@ narrow(const struct edit *e, struct seen_query *q)
     for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
         struct model_key k = key_at(e, i);
 
-        if (!policy_kind_guards(k.kind))
+        if (!policy_kind_is_security(k.kind))
             continue;
         is_wide |= gs_slice_eq(k.ns, gs_slice_str(e->node->config->root_namespace)) ||
                    (q->ns.len > 0 && !gs_slice_eq(q->ns, k.ns));

@@ -16,15 +16,15 @@
 
 #include "mesh/model/records/endpoints.h"
 
-/* The guards of one endpoint. The last three are made from the rules of the first two. */
+/* The rulesets of one endpoint. The last three are made from the rules of the first two. */
 struct place {
-    bool is_known; /* its labels are, so its guards could be built */
+    bool is_known; /* its labels are, so its rulesets could be built */
     bool is_pod;   /* it stands for the ports of a pod that no Service has */
     bool is_affected, has_other_tokens;
-    struct authz_guard before, after;
-    struct authz_guard admitting; /* the ALLOW rules of `before` */
-    struct authz_guard admitting_after;
-    struct authz_guard new_denials, lost_permissions;
+    struct authz_ruleset before, after;
+    struct authz_ruleset admitting; /* the ALLOW rules of `before` */
+    struct authz_ruleset admitting_after;
+    struct authz_ruleset new_denials, lost_permissions;
 };
 
 void
@@ -42,7 +42,7 @@ predict_fini(struct predictor *p)
     gs_arena_fini(&p->arena);
 }
 
-/* ---- how two guards differ ---- */
+/* ---- how two rulesets differ ---- */
 
 static uint64_t
 hash_clauses(const struct authz_clause *clauses, uint32_t count, uint64_t hash)
@@ -78,18 +78,18 @@ is_enforced(const struct authz_policy *p, enum authz_action action)
     return p->action == action && !p->dry_run;
 }
 
-/* Returns a guard with only those enforced rules of g that have this action, and that `except`
+/* Returns a ruleset with only those enforced rules of g that have this action, and that `except`
  * lacks. Without `except`, policies that have no rules stay, because they deny all calls. */
-static struct authz_guard
-select_rules(const struct authz_guard *g, enum authz_action action,
-             const struct authz_guard *except, struct gs_arena *a)
+static struct authz_ruleset
+select_rules(const struct authz_ruleset *g, enum authz_action action,
+             const struct authz_ruleset *except, struct gs_arena *a)
 {
     const struct authz_policy **policies =
         gs_arena_alloc(a, (g->policy_count + 1) * sizeof(void *));
-    struct authz_guard out = { .instance = g->instance,
-                               .policies = policies,
-                               .reads_path = g->reads_path,
-                               .jwt_rule_count = g->jwt_rule_count };
+    struct authz_ruleset out = { .instance = g->instance,
+                                 .policies = policies,
+                                 .reads_path = g->reads_path,
+                                 .jwt_rule_count = g->jwt_rule_count };
     GS_MAP_LOCAL(known, 0);
 
     for (uint32_t i = 0; except && i < except->policy_count; i++) {
@@ -140,7 +140,7 @@ has_other_tokens(const struct predictor *p, const struct place *at)
 }
 
 static void
-compare_guards(struct predictor *p, struct place *at)
+compare_rulesets(struct predictor *p, struct place *at)
 {
     at->admitting_after = select_rules(&at->after, AUTHZ_ALLOW, NULL, &p->arena);
     at->new_denials = select_rules(&at->after, AUTHZ_DENY, &at->before, &p->arena);
@@ -169,14 +169,14 @@ read_labels(struct gs_slice rest, struct endpoint *e, struct gs_arena *a)
     }
 }
 
-/* The instance may be gone by now, so this builds its guards from what the record has. */
+/* The instance may be gone by now, so this builds its rulesets from what the record has. */
 static void
 build_place(struct predictor *p, const struct seen_call *c, struct place *at)
 {
     static const struct origin origins[] = { { .is_target = false }, { .is_target = true } };
     struct endpoint e = { .service = c->texts[SEEN_SERVICE], .site = model_own_site(p->model) };
     struct service s = { .id = NO_ID };
-    const struct authz_guard *before, *after;
+    const struct authz_ruleset *before, *after;
     struct endpoints_key key;
     uint64_t port;
     GS_ARENA_LOCAL(arena, 4096);
@@ -194,14 +194,14 @@ build_place(struct predictor *p, const struct seen_call *c, struct place *at)
     read_labels(c->texts[SEEN_LABELS], &e, &arena);
     at->is_known = true;
     at->is_pod = cluster_is_pod_service(s.name, s.port);
-    if ((before = model_guard(p->model, &s, &e, &p->arena)))
+    if ((before = model_ruleset(p->model, &s, &e, &p->arena)))
         at->before = *before;
     at->admitting = select_rules(&at->before, AUTHZ_ALLOW, NULL, &p->arena);
     if (!p->trial)
         return;
-    if ((after = model_trial_guard(p->trial, &s, &e, &p->arena)))
+    if ((after = model_trial_ruleset(p->trial, &s, &e, &p->arena)))
         at->after = *after;
-    compare_guards(p, at);
+    compare_rulesets(p, at);
 }
 
 static const struct place *
@@ -327,7 +327,7 @@ struct outcome {
 };
 
 static struct outcome
-decide(const struct predictor *p, const struct authz_guard *g, const struct seen_call *c)
+decide(const struct predictor *p, const struct authz_ruleset *g, const struct seen_call *c)
 {
     const struct mcp_call call = mcp_of(c);
     const struct head h = { .method = c->texts[SEEN_METHOD],

@@ -7,7 +7,7 @@
 #include <gossamer/model.h>
 #include <gossamer/seen.h>
 
-/* Compiles the guards for the endpoints that calls went to, each only once. It borrows the model
+/* Compiles the rulesets for the endpoints that calls went to, each only once. It borrows the model
  * and the trial, so it must not outlive the turn of the loop. */
 struct predictor {
     const struct model *model;

@@ -30,7 +30,7 @@
 #define NOTES_MAX 100
 #define RESTRICTED_MAX 32  /* each call is tested against that many sets of rules */
 #define NAME_BYTES_MAX 240 /* leaves room for a number in the 253 bytes of an object's name */
-#define COMPILED_BYTES_MAX (64u << 20) /* of the guards that are built for one service */
+#define COMPILED_BYTES_MAX (64u << 20) /* of the rulesets that are built for one service */
 
 enum shape {                /* of a rule */
              SHAPE_ALL,     /* connections and all requests */

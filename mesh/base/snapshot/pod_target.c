@@ -31,12 +31,12 @@ rank_of(struct pod_target t)
         return 0;
     if (cluster_is_pod_service(t.service->name, t.service->port))
         return 1;
-    for (uint32_t i = 0; t.endpoint->guard && i < t.endpoint->guard->policy_count; i++) {
-        const struct authz_policy *p = t.endpoint->guard->policies[i];
+    for (uint32_t i = 0; t.endpoint->ruleset && i < t.endpoint->ruleset->policy_count; i++) {
+        const struct authz_policy *p = t.endpoint->ruleset->policies[i];
 
         rank += !p->dry_run && p->action != AUTHZ_AUDIT;
     }
-    return rank + (t.endpoint->guard && t.endpoint->guard->jwt_rule_count > 0);
+    return rank + (t.endpoint->ruleset && t.endpoint->ruleset->jwt_rule_count > 0);
 }
 
 /* Looks at all workloads, because one pod may be in the table several times while some of its
@@ -62,7 +62,7 @@ cluster_pod_target(const struct snapshot *s, uint64_t netns, uint16_t port)
 }
 
 bool
-snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns)
+snapshot_pod_has_ruleset(const struct snapshot *s, uint64_t netns)
 {
     const struct workload_table *t = s->workloads;
 
@@ -72,7 +72,7 @@ snapshot_pod_is_guarded(const struct snapshot *s, uint64_t netns)
 
             /* If the pod is declared but its endpoint is not in the snapshot, the pod's
              * authorization policy is unknown. To be safe, we then assume that it has one. */
-            if (e ? e->guard != NULL
+            if (e ? e->ruleset != NULL
                   : t->items[k].state == WORKLOAD_DECLARED &&
                         t->items[k].ports[i].address.port == POD_INBOUND_PORT)
                 return true;

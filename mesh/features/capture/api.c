@@ -85,7 +85,7 @@ put_instances(struct json_out *j, const struct node *n, const struct snapshot *r
 {
     json_karr(j, "instances");
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (!e->local || e->origin || (!e->guard && !capture_wants_guard(n, e)))
+        if (!e->local || e->origin || (!e->ruleset && !capture_wants_guard(n, e)))
             continue;
         json_obj(j);
         json_kslice(j, "service", s->name);

@@ -230,7 +230,7 @@ plan_guards(struct capture *c, const struct snapshot *root, struct plan *p)
 
     c->without_guard = 0;
     SNAPSHOT_EACH_SERVICE(s, root) {
-        for (uint32_t k = 0; (guards_all || s->guarded) && k < s->endpoint_count; k++) {
+        for (uint32_t k = 0; (guards_all || s->has_rulesets) && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];
 
             if (capture_wants_guard(c->node, e))
@@ -244,7 +244,7 @@ capture_wants_guard(const struct node *n, const struct endpoint *e)
 {
     if (!e->local || e->origin)
         return false;
-    return n->config->capture.guard || (e->guard && e->guard->strict);
+    return n->config->capture.guard || (e->ruleset && e->ruleset->strict);
 }
 
 /* ---- the plan ---- */

@@ -440,7 +440,7 @@ exceeds_share(const struct issuers *all, struct gs_slice name)
 enum which { ONLY_IN_USE, ALSO_NEW };
 
 static void
-select_sources(struct issuers *all, const struct authz_guard *g, enum which which)
+select_sources(struct issuers *all, const struct authz_ruleset *g, enum which which)
 {
     for (uint32_t k = 0; g && k < g->jwt_rule_count; k++) {
         struct gs_slice name = g->jwt_rules[k]->source;
@@ -462,11 +462,11 @@ static void
 select_all(struct issuers *all, const struct snapshot *root, enum which which)
 {
     SNAPSHOT_EACH_SERVICE(s, root) {
-        for (uint32_t k = 0; s->guarded && k < s->endpoint_count; k++)
-            select_sources(all, s->endpoints[k].guard, which);
+        for (uint32_t k = 0; s->has_rulesets && k < s->endpoint_count; k++)
+            select_sources(all, s->endpoints[k].ruleset, which);
     }
     for (uint32_t k = 0; root->unlisted && k < root->unlisted->count; k++)
-        select_sources(all, root->unlisted->items[k].endpoint.guard, which);
+        select_sources(all, root->unlisted->items[k].endpoint.ruleset, which);
 }
 
 static void

@@ -305,9 +305,9 @@ needs_listeners(const struct node_pods *p, uint64_t netns)
 }
 
 /* Returns true if all workers use a snapshot that has the pod. Until then, a worker may lack the
- * pod's endpoints and their compiled security policies (guards). The result is also true while this
- * process is starting, because a process that takes over from another gets both before it accepts
- * connections. */
+ * pod's endpoints and their compiled security policies (rulesets). The result is also true while
+ * this process is starting, because a process that takes over from another gets both before it
+ * accepts connections. */
 static bool
 is_served(const struct node_pods *p, uint64_t netns)
 {
@@ -381,7 +381,7 @@ send_plan(struct node_pods *p, struct pod *pod)
     else if (!is_workload(p, pod->capture.netns))
         plan->guard = GUARD_AS_IT_IS;
     else
-        plan->guard = snapshot_pod_is_guarded(s, pod->capture.netns) ? GUARD_ON : GUARD_OFF;
+        plan->guard = snapshot_pod_has_ruleset(s, pod->capture.netns) ? GUARD_ON : GUARD_OFF;
     if ((hash = gs_hash(plan, sizeof(*plan), 0) | 1) != pod->sent)
         send_message(p, WIRE_PLAN, gs_slice(plan, sizeof(*plan)));
     pod->sent = hash;

@@ -665,7 +665,7 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
             analyze_pricing(&r, a);
         else if (a->o->kind == POLICY_DESTINATION_RULE)
             analyze_destination_rule(s, &r, a);
-        else if (policy_kind_guards(a->o->kind))
+        else if (policy_kind_is_security(a->o->kind))
             analyze_security(s, &r, a);
     }
     analyze_maintenances(s, problems);

@@ -28,7 +28,7 @@ find_selected(const struct model *m, const struct policy_object *o, struct selec
     if (o->kind != POLICY_PEER_AUTHENTICATION)
         (void)security_targets(&o->authz, &out->targets);
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (!guards_select(m, o, s, e))
+        if (!rulesets_select(m, o, s, e))
             continue;
         if (e->protocol == WORKLOAD_TCP)
             out->tcp = s;
@@ -464,7 +464,7 @@ share_instance(const struct model *m, const struct policy_object *a, const struc
         !gs_slice_eq(b->ns, m->o.root_ns))
         return false;
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (guards_select(m, a, s, e) && guards_select(m, b, s, e))
+        if (rulesets_select(m, a, s, e) && rulesets_select(m, b, s, e))
             return true;
     }
     return false;
@@ -534,7 +534,7 @@ selects_host(const struct model *m, const struct policy_object *o, const struct 
         struct service_range ports = catalog_host(&m->catalog, of->hosts[i], of->o->ns);
 
         for (size_t k = 0; k < ports.count; k++) {
-            if (ports.items[k]->blob && guards_select_any(m, o, &ports.items[k]->blob->service))
+            if (ports.items[k]->blob && rulesets_select_any(m, o, &ports.items[k]->blob->service))
                 return true;
         }
     }

@@ -295,7 +295,7 @@ why_security(const struct subject *j)
             return preceded_by(j, other);
     }
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (guards_select(j->m, j->o, s, e))
+        if (rulesets_select(j->m, j->o, s, e))
             return NULL;
     }
     return "it selects no instance";

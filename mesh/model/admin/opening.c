@@ -96,7 +96,7 @@ find_heirs(struct pruning *p, const struct model_change *c)
 {
     for (size_t i = 0; i < c->object_count; i++)
         add_heir(p, c->objects[i]);
-    GS_VEC_EACH_POINTER(const struct object, o, &p->m->objects.guarding) {
+    GS_VEC_EACH_POINTER(const struct object, o, &p->m->objects.security) {
         if (o->kind == p->deleted->kind && o->active && !is_changed(c, o))
             add_heir(p, o->active->object);
     }
@@ -121,7 +121,7 @@ stays_strict(const struct pruning *p, const struct service *s, const struct endp
     bool has_strict[SCOPES] = { false }, has_lax[SCOPES] = { false };
 
     GS_VEC_EACH_POINTER(const struct policy_object, o, &p->heirs) {
-        if (!guards_select(p->m, o, s, e))
+        if (!rulesets_select(p->m, o, s, e))
             continue;
         has_strict[scope_of(o, s)] |= is_mode(&o->peer.mtls, "STRICT");
         has_lax[scope_of(o, s)] |= is_lax(&o->peer.mtls);
@@ -142,7 +142,7 @@ stays_protected(struct pruning *p, const struct service *s, const struct endpoin
     for (size_t i = 0; i < p->heirs.count && p->protection != BY_DENY; i++) {
         const struct policy_object *o = p->heirs.items[i];
 
-        if (!guards_select(p->m, o, s, e))
+        if (!rulesets_select(p->m, o, s, e))
             continue;
         /* The next endpoint probably has the same heir, so try that one first. */
         p->heirs.items[i] = p->heirs.items[0];
@@ -161,7 +161,7 @@ find_opened(struct pruning *p, bool *selects)
 
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
         gs_pulse_beat();
-        if (!guards_select(p->m, p->deleted, s, e))
+        if (!rulesets_select(p->m, p->deleted, s, e))
             continue;
         *selects = true;
         if (!stays_protected(p, s, e))

@@ -567,10 +567,10 @@ struct objects {
     struct object_index virtual_services, connection_routes, destination_rules;
     struct object_index http_routes, grpc_routes, rate_limits, rollouts;
     struct maint_set maintenances; /* active ones */
-    /* The only objects that can affect the guard of an endpoint, sorted by key: security policy,
+    /* The only objects that can affect the ruleset of an endpoint, sorted by key: security policy,
      * and objects that are quarantined. objects_activate() collects them, so that building the
-     * guards of many services does not visit all routes for each of them. */
-    GS_VEC(struct object *) guarding;
+     * rulesets of many services does not visit all routes for each of them. */
+    GS_VEC(struct object *) security;
     /* The bytes that the versions which fit had at the last capacity_decide(), plus the bytes of
      * all versions that have arrived since. */
     size_t decoded_bytes;

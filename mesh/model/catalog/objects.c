@@ -58,7 +58,7 @@ touch(struct objects *s, const struct object *o)
     }
     if (o->kind == POLICY_SERVICE_ENTRY)
         s->touched_entries = true;
-    if (o->kind == POLICY_MAINTENANCE || policy_kind_guards(o->kind))
+    if (o->kind == POLICY_MAINTENANCE || policy_kind_is_security(o->kind))
         s->touched_instances = true;
 }
 
@@ -175,8 +175,9 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
         gs_digest_eq(&o->latest->hash, &r->hash))
         return GS_E_OK;
     /* Even a rejected version has an effect if the object is security policy, or if an earlier
-     * version of it is quarantined, because requests are then denied: see ../compile/guards.c. */
-    if (policy_kind_guards(o->kind) || o->lacks_former || (o->latest && o->latest->quarantined))
+     * version of it is quarantined, because requests are then denied: see ../compile/rulesets.c. */
+    if (policy_kind_is_security(o->kind) || o->lacks_former ||
+        (o->latest && o->latest->quarantined))
         s->activity = s->touched_instances = true;
     o->lacks_former = o->lacks_former && !r->deleted;
     object_version_unref(o->latest);
@@ -263,7 +264,7 @@ objects_fini(struct objects *s)
         gs_arena_fini(&s->transactions.items[i].arena);
     gs_free(s->items);
     gs_free(s->transactions.items);
-    gs_free(s->guarding.items);
+    gs_free(s->security.items);
     gs_free(s->virtual_services.items);
     gs_free(s->connection_routes.items);
     gs_free(s->http_routes.items);
@@ -631,7 +632,7 @@ admit_latest(struct objects *s)
             deactivate(s, o, claims.items[i].refused);
             changed++;
         }
-        if (policy_kind_guards(o->kind) && !o->latest->rejected != !claims.items[i].refused)
+        if (policy_kind_is_security(o->kind) && !o->latest->rejected != !claims.items[i].refused)
             s->activity = s->touched_instances = true;
         object_version_exclude(o->latest, o->key, claims.items[i].refused);
     }
@@ -685,12 +686,12 @@ prune_deleted(struct objects *s)
 }
 
 static void
-collect_guarding(struct objects *s)
+collect_security(struct objects *s)
 {
-    s->guarding.count = 0;
+    s->security.count = 0;
     GS_VEC_EACH_POINTER(struct object, o, s) {
-        if (policy_kind_guards(o->kind) || object_is_quarantined(o))
-            *GS_VEC_PUSH(&s->guarding) = o;
+        if (policy_kind_is_security(o->kind) || object_is_quarantined(o))
+            *GS_VEC_PUSH(&s->security) = o;
     }
 }
 
@@ -730,7 +731,7 @@ objects_activate(struct objects *s, uint64_t now_ms)
     forget_transactions(s);
     end_tallies(s);
     prune_deleted(s);
-    collect_guarding(s);
+    collect_security(s);
     return changed;
 }
 

@@ -66,8 +66,8 @@ put_endpoints(struct gs_buf *b, const struct model *m, const struct catalog_serv
             (void)gs_buf_put(b, offer->hash, sizeof(offer->hash));
             put_u64(b, offer->owner->revision << 1 | offer_is_exported(offer));
             /* The workloadSelector of a ServiceEntry can take endpoints from another service. Their
-             * per-endpoint state (slot) and access policy (guard) then come from that service too,
-             * so its hash is part of our input. */
+             * per-endpoint state (slot) and access policy (ruleset) then come from that service
+             * too, so its hash is part of our input. */
             if (offer->service != s)
                 (void)gs_buf_put(b, offer->service->input_hash, sizeof(s->input_hash));
         }
@@ -116,7 +116,7 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
         (void)gs_buf_put(&b, s->offers.items[i]->hash, sizeof(s->offers.items[i]->hash));
     put_endpoints(&b, m, s);
     (void)gs_buf_put(&b, s->rules_hash, sizeof(s->rules_hash));
-    guards_input(m, s, &b);
+    rulesets_input(m, s, &b);
     end_hash(&b, hash);
 }
 
@@ -450,7 +450,7 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
     b->service.endpoints = out;
     b->service.endpoint_count = (uint32_t)count;
     outside_addresses(s, &b->service, a);
-    guards_build(m, b, out);
+    rulesets_build(m, b, out);
 }
 
 /* Returns true if the endpoint can get new requests. An endpoint in TIER_PENDING cannot, because it

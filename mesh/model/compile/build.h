@@ -265,28 +265,28 @@ const struct route_rule *rollouts_rule_at(const struct virtual_host *v, size_t i
 uint32_t rollouts_backend(const struct route_rule *rule, const struct catalog_service *s,
                           struct gs_slice version);
 
-/* ---- the policy that controls access (guards.c) ---- */
+/* ---- the policy that controls access (rulesets.c) ---- */
 
 /* Appends the hashes of the objects that may apply to the local instances of a service. */
-void guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
-/* Sets the guard, which is the compiled access policy, of each endpoint of the blob for which
- * guards_protect() is true. */
-void guards_build(const struct model *m, struct service_blob *b, struct endpoint *endpoints);
-/* Can the endpoint have a guard, that is, does this node enforce access policy for it? */
-bool guards_protect(const struct model *m, const struct endpoint *e);
+void rulesets_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out);
+/* Sets the ruleset, which is the compiled access policy, of each endpoint of the blob for which
+ * rulesets_apply_to() is true. */
+void rulesets_build(const struct model *m, struct service_blob *b, struct endpoint *endpoints);
+/* Can the endpoint have a ruleset, that is, does this node enforce access policy for it? */
+bool rulesets_apply_to(const struct model *m, const struct endpoint *e);
 /* Is a ServiceEntry unused because it has crashed the node? See snapshot.lacks_entry. */
-bool guards_lack_entry(const struct model *m);
-/* Returns a hash of all policy objects from which guards are compiled. */
-uint64_t guards_policy_hash(const struct model *m);
+bool rulesets_lack_entry(const struct model *m);
+/* Returns a hash of all policy objects from which rulesets are compiled. */
+uint64_t rulesets_policy_hash(const struct model *m);
 /* Builds the table of endpoints that their service no longer lists, for the next snapshot
  * (unlisted.c). Call it once all blobs are built. Returns NULL if the table has not changed. */
 struct unlisted *unlisted_build(const struct model *m);
 /* Does the object apply to this instance? */
-bool guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
-                   const struct endpoint *e);
+bool rulesets_select(const struct model *m, const struct policy_object *o, const struct service *s,
+                     const struct endpoint *e);
 /* Does the object apply to any endpoint of the service? */
-bool guards_select_any(const struct model *m, const struct policy_object *o,
-                       const struct service *s);
+bool rulesets_select_any(const struct model *m, const struct policy_object *o,
+                         const struct service *s);
 
 struct authz_condition;
 /* jwt_rules.c. Compiles one rule of a RequestAuthentication. The caller sets the rule's name. */

@@ -194,7 +194,7 @@ model_flush(struct model *m, uint64_t now_ms)
     unlisted = unlisted_build(m);
     m->closing.count = 0;
     if (m->objects.activity) {
-        m->lacks_entry = guards_lack_entry(m);
+        m->lacks_entry = rulesets_lack_entry(m);
         prices = pricing_build(m);
     }
     if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed || unlisted || prices ||

@@ -100,7 +100,7 @@ charge_port(struct charging *z, const struct catalog_service *s, size_t bytes)
 
         if (o->self)
             /* A port with instances on this node is never left out, because their access policy
-             * (their guards) must always be enforced. */
+             * (their rulesets) must always be enforced. */
             return true;
         if (*paid + bytes > z->share)
             continue;

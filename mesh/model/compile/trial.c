@@ -1,13 +1,13 @@
-/* trial.c - compiles guards as they would be after a change, without making that change. A trial is
- * a shallow copy of the model that has another list of security objects, so guards.c builds its
- * guards exactly as it builds the real ones. */
+/* trial.c - compiles rulesets as they would be after a change, without making that change. A trial
+ * is a shallow copy of the model that has another list of security objects, so rulesets.c builds
+ * its rulesets exactly as it builds the real ones. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/api.h>
 
 #include "mesh/model/compile/build.h"
 
 struct model_trial {
-    struct model copy; /* it owns only objects.guarding */
+    struct model copy; /* it owns only objects.security */
     struct gs_arena arena;
     GS_VEC(const struct object *) written;
     size_t deleted;
@@ -23,11 +23,11 @@ is_named(const struct object *o, enum policy_kind kind, struct gs_slice ns, stru
 static const struct object *
 take(struct model_trial *t, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
 {
-    for (size_t i = 0; i < t->copy.objects.guarding.count; i++) {
-        const struct object *o = t->copy.objects.guarding.items[i];
+    for (size_t i = 0; i < t->copy.objects.security.count; i++) {
+        const struct object *o = t->copy.objects.security.items[i];
 
         if (is_named(o, kind, ns, name)) {
-            GS_VEC_REMOVE(&t->copy.objects.guarding, i);
+            GS_VEC_REMOVE(&t->copy.objects.security, i);
             return o;
         }
     }
@@ -60,9 +60,9 @@ write_object(struct model_trial *t, const struct policy_object *p)
     o->name = p->name;
     o->root_ns = t->copy.o.root_ns;
     o->latest = o->active = v;
-    at = GS_VEC_LOWER_BOUND(&t->copy.objects.guarding, other,
+    at = GS_VEC_LOWER_BOUND(&t->copy.objects.security, other,
                             gs_slice_cmp((*other)->key, o->key) < 0);
-    *GS_VEC_INSERT(&t->copy.objects.guarding, at) = o;
+    *GS_VEC_INSERT(&t->copy.objects.security, at) = o;
     *GS_VEC_PUSH(&t->written) = o;
 }
 
@@ -72,16 +72,16 @@ model_trial_new(const struct model *m, const struct model_change *c)
     struct model_trial *t = gs_zalloc(sizeof(*t));
 
     t->copy = *m;
-    memset(&t->copy.objects.guarding, 0, sizeof(t->copy.objects.guarding));
-    GS_VEC_EACH_POINTER(struct object, o, &m->objects.guarding)
-        *GS_VEC_PUSH(&t->copy.objects.guarding) = o;
+    memset(&t->copy.objects.security, 0, sizeof(t->copy.objects.security));
+    GS_VEC_EACH_POINTER(struct object, o, &m->objects.security)
+        *GS_VEC_PUSH(&t->copy.objects.security) = o;
     gs_arena_init(&t->arena, NULL, 0, 4096);
     for (size_t i = 0; i < c->object_count; i++) {
-        if (policy_kind_guards(c->objects[i]->kind))
+        if (policy_kind_is_security(c->objects[i]->kind))
             write_object(t, c->objects[i]);
     }
     GS_EACH(const struct model_key, k, c->deletes, c->delete_count)
-        t->deleted += policy_kind_guards(k->kind) && take(t, k->kind, k->ns, k->name);
+        t->deleted += policy_kind_is_security(k->kind) && take(t, k->kind, k->ns, k->name);
     if (t->written.count + t->deleted > 0)
         return t;
     model_trial_free(t);
@@ -93,17 +93,17 @@ model_trial_free(struct model_trial *t)
 {
     if (!t)
         return;
-    gs_free(t->copy.objects.guarding.items);
+    gs_free(t->copy.objects.security.items);
     gs_free(t->written.items);
     gs_arena_fini(&t->arena);
     gs_free(t);
 }
 
-const struct authz_guard *
-model_trial_guard(const struct model_trial *t, const struct service *s, const struct endpoint *e,
-                  struct gs_arena *a)
+const struct authz_ruleset *
+model_trial_ruleset(const struct model_trial *t, const struct service *s, const struct endpoint *e,
+                    struct gs_arena *a)
 {
-    return model_guard(&t->copy, s, e, a);
+    return model_ruleset(&t->copy, s, e, a);
 }
 
 bool

@@ -1,4 +1,4 @@
-/* unlisted.c - keeps the guards of endpoints that their service no longer lists, because open
+/* unlisted.c - keeps the rulesets of endpoints that their service no longer lists, because open
  * connections to them must still obey current policy (struct unlisted). An endpoint stays in the
  * table until its slot is released, which happens only after its last connection has ended. */
 #include <gossamer/base/alloc.h>
@@ -29,7 +29,7 @@ is_dropped(const struct model *m, uint32_t service_id, const struct endpoint *e)
 }
 
 /* Adds to `out` the endpoints that the current snapshot has and the next one lacks. Only endpoints
- * that can have a guard count, that is, those for which this node enforces access policy. */
+ * that can have a ruleset count, that is, those for which this node enforces access policy. */
 static void
 find_dropped(const struct model *m, const struct snapshot *root, struct dropped *out)
 {
@@ -37,14 +37,14 @@ find_dropped(const struct model *m, const struct snapshot *root, struct dropped 
         const struct service *s = root->services[id];
 
         for (uint32_t i = 0; s && s != next_service(m, id) && i < s->endpoint_count; i++) {
-            if (guards_protect(m, &s->endpoints[i]) && is_dropped(m, id, &s->endpoints[i]))
+            if (rulesets_apply_to(m, &s->endpoints[i]) && is_dropped(m, id, &s->endpoints[i]))
                 *GS_VEC_PUSH(out) = (struct unlisted_endpoint){ s->endpoints[i], id };
         }
     }
 }
 
 static struct endpoint
-copy_with_guard(const struct model *m, const struct endpoint *from, struct gs_arena *a)
+copy_with_ruleset(const struct model *m, const struct endpoint *from, struct gs_arena *a)
 {
     static const struct origin origins[] = { { .is_target = false }, { .is_target = true } };
     struct label *labels = gs_arena_alloc(a, (from->label_count + 1) * sizeof(*labels));
@@ -72,7 +72,7 @@ copy_with_guard(const struct model *m, const struct endpoint *from, struct gs_ar
     s.name = gs_slice_head(rest, (size_t)gs_slice_rfind(rest, ':'));
     (void)!gs_slice_to_u64(gs_slice_from(rest, s.name.len + 1), &port);
     s.port = (uint16_t)port;
-    e.guard = model_guard(m, &s, &e, a);
+    e.ruleset = model_ruleset(m, &s, &e, a);
     return e;
 }
 
@@ -125,7 +125,7 @@ unlisted_build(const struct model *m)
         if (is_dropped(m, former->items[i].service_id, &former->items[i].endpoint))
             *GS_VEC_PUSH(&all) = carry_over(m, former->items[i]);
     }
-    policy_hash = all.count > 0 && (added > 0 || m->objects.activity) ? guards_policy_hash(m)
+    policy_hash = all.count > 0 && (added > 0 || m->objects.activity) ? rulesets_policy_hash(m)
                                                                       : former->policy_hash;
     if (added > 0 || m->closing.count > 0 || policy_hash != former->policy_hash) {
         t = gs_zalloc(sizeof(*t));
@@ -135,7 +135,7 @@ unlisted_build(const struct model *m)
         t->policy_hash = policy_hash;
         for (size_t i = 0; i < all.count; i++)
             items[i] =
-                (struct unlisted_endpoint){ copy_with_guard(m, &all.items[i].endpoint, &t->arena),
+                (struct unlisted_endpoint){ copy_with_ruleset(m, &all.items[i].endpoint, &t->arena),
                                             all.items[i].service_id };
     }
     gs_free(all.items);

@@ -416,7 +416,7 @@ get_object(struct reader *r, const msgpack_object *map, struct policy_object *ou
     (void)reader_enter(r, GS_SLICE("spec"));
     /* In security policy an unknown field is an error, because skipping a condition could grant
      * access. */
-    r->strict = policy_kind_guards(out->kind);
+    r->strict = policy_kind_is_security(out->kind);
     if (!get_message(r, spec, kind_get(out->kind)->spec, &out->place))
         return false;
     out->metadata.place.given = out->place.given = true;

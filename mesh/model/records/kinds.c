@@ -135,7 +135,7 @@ policy_kind_routes(enum policy_kind k)
 }
 
 bool
-policy_kind_guards(enum policy_kind k)
+policy_kind_is_security(enum policy_kind k)
 {
     return k == POLICY_AUTHORIZATION || k == POLICY_PEER_AUTHENTICATION ||
            k == POLICY_REQUEST_AUTHENTICATION;

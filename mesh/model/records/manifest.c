@@ -322,7 +322,7 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
     size_t errors = l->r.problems->errors, first = l->r.problems->count;
     bool partial, only_for_gateways;
 
-    if (policy_kind_guards(kind))
+    if (policy_kind_is_security(kind))
         doc = with_default_spec(&l->m->arena, doc);
     o->kind = kind;
     o->file = l->o->file ? gs_arena_strdup(&l->m->arena, gs_slice_str(l->o->file)) : NULL;
@@ -331,7 +331,7 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
     read_spec(l, doc, o);
     only_for_gateways =
         kind == POLICY_VIRTUAL_SERVICE && o->vs.gateways.count > 0 && !vs_is_for_mesh(&o->vs);
-    partial = !policy_kind_guards(kind) && (l->o->allow_unsupported || only_for_gateways) &&
+    partial = !policy_kind_is_security(kind) && (l->o->allow_unsupported || only_for_gateways) &&
               skip_errors(l->r.problems, first, l->r.problems->errors - errors);
     if (l->m->count >= APPLY_OBJECTS_MAX) {
         reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),

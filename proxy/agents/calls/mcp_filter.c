@@ -90,8 +90,8 @@ allows(struct mcp_list *l, const struct mcp_call *c)
     gs_pulse_beat();
     j->head.mcp = c;
     is_allowed =
-        !p->guard ||
-        authz_decide(p->guard, &p->from, p->domain, &j->head).enforced.result == AUTHZ_ALLOWED;
+        !p->ruleset ||
+        authz_decide(p->ruleset, &p->from, p->domain, &j->head).enforced.result == AUTHZ_ALLOWED;
     j->filter->work_bytes += j->head_bytes + (path_work_bytes - before);
     if (j->filter->work_bytes > MCP_LIST_WORK_BYTES && !l->flaw)
         l->flaw = "it has too many items for a request with such a path or such headers";
@@ -531,7 +531,7 @@ mcp_filter_edit(struct exchange *x, mcp_edit_cb edit)
  * list is that its cacheScope becomes "private", and the versions of MCP that have a cacheScope
  * also require that header. */
 void
-mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb find_policy)
+mcp_filter_start(struct exchange *x, const struct authz_ruleset *g, mcp_policy_cb find_policy)
 {
     const struct head *h = &x->head;
     bool of_models = (authz_restricts_body(g) & READS_MODEL) && model_read_is_list(h);

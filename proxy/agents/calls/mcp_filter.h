@@ -10,11 +10,11 @@
 #include "proxy/exchange/exchange.h"
 
 struct mcp_policy { /* what authz_decide() needs for further calls of the same caller */
-    const struct authz_guard *guard; /* The compiled policy, or NULL if no policy applies. */
+    const struct authz_ruleset *ruleset; /* The compiled policy, or NULL if no policy applies. */
     struct authz_source from;
     struct gs_slice domain;
-    /* Storage for `guard` and `from`, which may point into `copy` and `tokens`. */
-    struct authz_guard copy;
+    /* Storage for `ruleset` and `from`, which may point into `copy` and `tokens`. */
+    struct authz_ruleset copy;
     struct authn_result tokens;
 };
 /* Looks up the caller's current policy. The filter calls it for each message, because a stream can
@@ -23,7 +23,7 @@ typedef void (*mcp_policy_cb)(struct exchange *x, struct mcp_policy *out);
 
 /* Call it for each attempt that the policy g has allowed, if g->reads_body is set. If the response
  * may have a list of tools or models, this replaces x->downstream with the filter. */
-void mcp_filter_start(struct exchange *x, const struct authz_guard *g, mcp_policy_cb find_policy);
+void mcp_filter_start(struct exchange *x, const struct authz_ruleset *g, mcp_policy_cb find_policy);
 
 /* Writes a changed copy of a whole body to `out`. Returns false if the body stays as it is. */
 typedef bool (*mcp_edit_cb)(struct exchange *x, struct gs_slice body, struct gs_buf *out);

@@ -332,8 +332,8 @@ wait_on_data(struct exchange *x, struct gs_slice bytes)
 
 /* ---- a wait at another node ---- */
 
-/* The other node ends a wait that lasts too long. The timer here only guards against one that does
- * not, and so only the first wait on a connection counts. */
+/* The other node ends a wait that lasts too long. The timer here only protects against one that
+ * does not, and so only the first wait on a connection counts. */
 #define REPORT_MARGIN_MS 5000
 
 void

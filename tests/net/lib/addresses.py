@@ -10,17 +10,17 @@ import socket
 def _claim():
     """(X, the socket that holds the claim until this process ends)"""
     for x in range(2, 250):
-        guard = socket.socket()
+        lock = socket.socket()
         try:
-            guard.bind((f"127.{x}.0.1", 9999))
-            guard.listen()
-            return x, guard
+            lock.bind((f"127.{x}.0.1", 9999))
+            lock.listen()
+            return x, lock
         except OSError:
-            guard.close()
+            lock.close()
     raise RuntimeError("no free part of 127.0.0.0/8")
 
 
-_network, _guard = _claim()
+_network, _lock = _claim()
 _numbers = itertools.count(1)
 
 

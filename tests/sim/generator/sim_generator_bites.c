@@ -114,7 +114,7 @@ WRAP(struct gs_slice, trust_account_principal, const struct trust *t, const stru
         t, p, bite->mutation == MIXES_ACCOUNTS ? GS_SLICE("default/agent") : account, out);
 }
 
-WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
+WRAP(struct authz_decision, authz_decide, const struct authz_ruleset *g,
      const struct authz_source *from, struct gs_slice domain, const struct head *h)
 {
     struct authz_decision d = __real_authz_decide(g, from, domain, h);

@@ -78,7 +78,7 @@ WRAP(struct gs_slice, trust_account_principal, const struct trust *t, const stru
      struct gs_slice account, char *out);
 WRAP(enum trust_verdict, trust_judge, const struct trust *t, const struct trust_peer *p,
      uint64_t wall_ms);
-WRAP(struct authz_decision, authz_decide, const struct authz_guard *g,
+WRAP(struct authz_decision, authz_decide, const struct authz_ruleset *g,
      const struct authz_source *from, struct gs_slice domain, const struct head *h);
 WRAP(void, enforce_on_snapshot, struct worker *w, const struct snapshot *previous);
 WRAP(void, proxy_adopt, struct proxy *p, int fd, const char *tunnel);
@@ -197,7 +197,7 @@ __wrap_trust_judge(const struct trust *t, const struct trust_peer *p, uint64_t w
 }
 
 struct authz_decision
-__wrap_authz_decide(const struct authz_guard *g, const struct authz_source *from,
+__wrap_authz_decide(const struct authz_ruleset *g, const struct authz_source *from,
                     struct gs_slice domain, const struct head *h)
 {
     struct authz_decision d = __real_authz_decide(g, from, domain, h);

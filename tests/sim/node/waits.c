@@ -130,7 +130,7 @@ hold_for_policies(struct mesh *m)
 
     expect(m, apply(&m->nodes[0], POLICY("action: DENY, rules: [{ when: [{ key: "
                                          "'request.headers[mcp-name]', values: [b] }] }]")) == 200);
-    expect_wait(m, WAIT_GUARD_BODY, (struct ask){ TOOL_CALL });
+    expect_wait(m, WAIT_AUTHORIZE_BODY, (struct ask){ TOOL_CALL });
     server_start(&issuer, m, 1, 8443, never_respond);
     expect(m, apply(&m->nodes[0],
                     OBJECT("security", "RequestAuthentication",

@@ -34,7 +34,7 @@ begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, 
     json_kstr(j, "namespace", kube_text(t, "metadata.namespace"));
     json_kobj(j, "annotations");
     json_kstr(j, POLICY_SOURCE, source);
-    if (is_trusted(trusted, t) && !policy_kind_guards(kind))
+    if (is_trusted(trusted, t) && !policy_kind_is_security(kind))
         json_kstr(j, POLICY_TRUSTED, "true");
     if (kind == POLICY_ROLLOUT) {
         char run[96];
@@ -243,14 +243,15 @@ kube_translate(enum policy_kind kind, const struct tree *t, const struct config_
         if (encode(&j, value, refusal))
             return value->len > 0 ? GS_E_OK : GS_E_NOT_FOUND;
     }
-    if (policy_kind_guards(kind) && kind != POLICY_PEER_AUTHENTICATION &&
+    if (policy_kind_is_security(kind) && kind != POLICY_PEER_AUTHENTICATION &&
         leaves_gateways_open(tree_find(t, "spec")))
         (void)gs_buf_put_str(refusal, "; pods of its gateways may stay open");
     /* The security policy was refused, so encode a strict replacement. The mistake may be in the
      * policy's selector or targets (its scope), or in an annotation, and would then make the
      * replacement invalid too. So try with both parts first, and drop them until the replacement is
      * valid. */
-    for (int with = WITH_SCOPE | WITH_ANNOTATIONS; policy_kind_guards(kind) && with >= 0; with--) {
+    for (int with = WITH_SCOPE | WITH_ANNOTATIONS; policy_kind_is_security(kind) && with >= 0;
+         with--) {
         if (encode_closed(kind, t, (unsigned)with, value))
             break;
     }

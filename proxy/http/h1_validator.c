@@ -1,4 +1,4 @@
-/* h1_guard.c - checks the syntax of heads and chunked bodies (RFC 9112).
+/* h1_validator.c - checks the syntax of heads and chunked bodies (RFC 9112).
  *
  *   request   BLANK* METHOD ' ' TARGET ' ' VERSION CR LF   (FIELD)* CR LF
  *   response  VERSION ' ' STATUS [' ' PHRASE] CR LF        (FIELD)* CR LF
@@ -6,7 +6,7 @@
  *
  * All state between two bytes is in the struct, so the result does not depend on how the input is
  * split. Whole fields, values and data are skipped in runs; the rest is checked byte by byte. */
-#include "proxy/http/h1_guard.h"
+#include "proxy/http/h1_validator.h"
 
 #include <endian.h>
 #include <stdio.h>
@@ -18,7 +18,7 @@
 #include <gossamer/head.h>
 #include <gossamer/limits/http.h>
 
-enum guard_state {
+enum validator_state {
     G_START,
     G_START_LF, /* after the CR of a blank line */
     G_METHOD,
@@ -49,25 +49,25 @@ static const unsigned char token_char[256] = {
 };
 
 static enum reason
-reject(const struct h1_guard *g, struct gs_why *why, enum reason r, const char *text)
+reject(const struct h1_validator *v, struct gs_why *why, enum reason r, const char *text)
 {
     snprintf(why->text, sizeof(why->text), "%s", text);
-    if (!g->responses)
+    if (!v->responses)
         return r;
     return r == REASON_HEAD_TOO_LARGE || r == REASON_LINE_TOO_LONG ? REASON_UPSTREAM_HEAD_LARGE
                                                                    : REASON_UPSTREAM_HEAD;
 }
 
 void
-h1_guard_init(struct h1_guard *g, bool responses)
+h1_validator_init(struct h1_validator *v, bool responses)
 {
-    *g = (struct h1_guard){ .state = G_START, .responses = responses };
+    *v = (struct h1_validator){ .state = G_START, .responses = responses };
 }
 
 bool
-h1_guard_in_first_line(const struct h1_guard *g)
+h1_validator_in_first_line(const struct h1_validator *v)
 {
-    return g->state <= G_LINE_LF;
+    return v->state <= G_LINE_LF;
 }
 
 /* Number of bytes before the first control character other than tab. */
@@ -177,50 +177,50 @@ fields_run(const char *p, size_t len)
 }
 
 size_t
-h1_guard_fields(struct h1_guard *g, struct gs_slice bytes, struct field *out, size_t *count)
+h1_validator_fields(struct h1_validator *v, struct gs_slice bytes, struct field *out, size_t *count)
 {
     size_t at = 0, n = 0, line, colon;
 
-    if (g->state != G_FIELD_START)
+    if (v->state != G_FIELD_START)
         return 0;
     for (; n < HEAD_FIELDS_MAX && (line = field_line(bytes.ptr + at, bytes.len - at, &colon));
          at += line)
         out[n++] = (struct field){ { bytes.ptr + at, colon },
                                    { bytes.ptr + at + colon + 1, line - colon - 3 } };
     if (bytes.len - at < 2 || bytes.ptr[at] != '\r' || bytes.ptr[at + 1] != '\n' ||
-        g->head_bytes + at + 2 > HEAD_BYTES_MAX)
+        v->head_bytes + at + 2 > HEAD_BYTES_MAX)
         return 0;
-    g->head_bytes += (uint32_t)at + 2;
-    g->state = G_DONE;
+    v->head_bytes += (uint32_t)at + 2;
+    v->state = G_DONE;
     *count = n;
     return at + 2;
 }
 
 static bool
-head_budget(struct h1_guard *g, size_t bytes)
+head_budget(struct h1_validator *v, size_t bytes)
 {
-    g->head_bytes += (uint32_t)bytes;
-    return g->head_bytes <= HEAD_BYTES_MAX;
+    v->head_bytes += (uint32_t)bytes;
+    return v->head_bytes <= HEAD_BYTES_MAX;
 }
 
 /* One byte of "HTTP/d.d". */
 static enum reason
-version_byte(struct h1_guard *g, char c, struct gs_why *why)
+version_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     static const char shape[] = "HTTP/0.0";
-    unsigned at = g->digits++;
+    unsigned at = v->digits++;
 
     GS_ASSERT(at < sizeof(shape) - 1); /* version_state() handles the next byte */
     if (at == 5 || at == 7) {
         if (c < '0' || c > '9')
-            return reject(g, why, REASON_BAD_HEAD, "malformed HTTP version");
+            return reject(v, why, REASON_BAD_HEAD, "malformed HTTP version");
         if (at == 5 && c != '1')
-            return reject(g, why, REASON_HTTP_VERSION, "HTTP version is not 1.x");
-        g->minor = (uint8_t)(c - '0');
+            return reject(v, why, REASON_HTTP_VERSION, "HTTP version is not 1.x");
+        v->minor = (uint8_t)(c - '0');
         return REASON_NONE;
     }
     if (c != shape[at])
-        return reject(g, why, REASON_BAD_HEAD, "malformed HTTP version");
+        return reject(v, why, REASON_BAD_HEAD, "malformed HTTP version");
     return REASON_NONE;
 }
 
@@ -236,37 +236,37 @@ other_protocol(char first)
 }
 
 static enum reason
-start_byte(struct h1_guard *g, char c, struct gs_why *why)
+start_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c == '\r') {
-        if (g->responses || g->blank_lines++ >= HEAD_BLANK_LINES_MAX)
-            return reject(g, why, REASON_BAD_HEAD, "blank lines before the first line");
-        g->state = G_START_LF;
+        if (v->responses || v->blank_lines++ >= HEAD_BLANK_LINES_MAX)
+            return reject(v, why, REASON_BAD_HEAD, "blank lines before the first line");
+        v->state = G_START_LF;
         return REASON_NONE;
     }
-    g->line_bytes = 0;
-    g->digits = 0;
-    if (g->responses) {
-        g->state = G_VERSION;
-        return c == 'H' ? version_byte(g, c, why)
-                        : reject(g, why, REASON_BAD_HEAD, other_protocol(c));
+    v->line_bytes = 0;
+    v->digits = 0;
+    if (v->responses) {
+        v->state = G_VERSION;
+        return c == 'H' ? version_byte(v, c, why)
+                        : reject(v, why, REASON_BAD_HEAD, other_protocol(c));
     }
     if (c == 0x16) /* the first byte of TLS */
-        return reject(g, why, REASON_NOT_HTTP, "use http:// instead of https://");
+        return reject(v, why, REASON_NOT_HTTP, "use http:// instead of https://");
     if (!token_char[(unsigned char)c])
-        return reject(g, why, REASON_BAD_HEAD, "the request does not start with a method");
-    g->state = G_METHOD;
+        return reject(v, why, REASON_BAD_HEAD, "the request does not start with a method");
+    v->state = G_METHOD;
     return REASON_NONE;
 }
 
 static enum reason
-method_byte(struct h1_guard *g, char c, struct gs_why *why)
+method_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c == ' ') {
-        g->state = G_TARGET;
-        g->has_target = false;
+        v->state = G_TARGET;
+        v->has_target = false;
     } else if (!token_char[(unsigned char)c]) {
-        return reject(g, why, REASON_BAD_HEAD, "the method is not a token");
+        return reject(v, why, REASON_BAD_HEAD, "the method is not a token");
     }
     return REASON_NONE;
 }
@@ -279,172 +279,172 @@ is_target_char(char c)
 }
 
 static enum reason
-target_byte(struct h1_guard *g, char c, struct gs_why *why)
+target_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c == ' ') {
-        if (!g->has_target)
-            return reject(g, why, REASON_BAD_HEAD, "two spaces in the request line");
-        g->state = G_VERSION;
-        g->digits = 0;
+        if (!v->has_target)
+            return reject(v, why, REASON_BAD_HEAD, "two spaces in the request line");
+        v->state = G_VERSION;
+        v->digits = 0;
         return REASON_NONE;
     }
-    if (c == '\r' && g->has_target)
-        return reject(g, why, REASON_HTTP_VERSION, "no HTTP version in the request line");
+    if (c == '\r' && v->has_target)
+        return reject(v, why, REASON_HTTP_VERSION, "no HTTP version in the request line");
     if (!is_target_char(c))
-        return reject(g, why, REASON_BAD_HEAD, "invalid byte in the request target");
-    g->has_target = true;
+        return reject(v, why, REASON_BAD_HEAD, "invalid byte in the request target");
+    v->has_target = true;
     return REASON_NONE;
 }
 
 static enum reason
-version_state(struct h1_guard *g, char c, struct gs_why *why)
+version_state(struct h1_validator *v, char c, struct gs_why *why)
 {
-    if (g->digits < 8)
-        return version_byte(g, c, why);
-    if (g->responses && c == ' ') {
-        g->state = G_STATUS;
-        g->digits = 0;
+    if (v->digits < 8)
+        return version_byte(v, c, why);
+    if (v->responses && c == ' ') {
+        v->state = G_STATUS;
+        v->digits = 0;
         return REASON_NONE;
     }
-    if (!g->responses && c == '\r') {
-        g->state = G_LINE_LF;
+    if (!v->responses && c == '\r') {
+        v->state = G_LINE_LF;
         return REASON_NONE;
     }
-    return reject(g, why, REASON_BAD_HEAD, "malformed first line");
+    return reject(v, why, REASON_BAD_HEAD, "malformed first line");
 }
 
 static enum reason
-status_byte(struct h1_guard *g, char c, struct gs_why *why)
+status_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
-    GS_ASSERT(g->responses);
-    if (g->digits < 3) {
-        if (c < '0' || c > '9' || (g->digits == 0 && c == '0'))
-            return reject(g, why, REASON_BAD_HEAD, "status is not a number from 100 to 999");
-        g->digits++;
+    GS_ASSERT(v->responses);
+    if (v->digits < 3) {
+        if (c < '0' || c > '9' || (v->digits == 0 && c == '0'))
+            return reject(v, why, REASON_BAD_HEAD, "status is not a number from 100 to 999");
+        v->digits++;
         return REASON_NONE;
     }
     if (c == ' ')
-        g->state = G_PHRASE;
+        v->state = G_PHRASE;
     else if (c == '\r')
-        g->state = G_LINE_LF;
+        v->state = G_LINE_LF;
     else
-        return reject(g, why, REASON_BAD_HEAD, "status is not a number from 100 to 999");
+        return reject(v, why, REASON_BAD_HEAD, "status is not a number from 100 to 999");
     return REASON_NONE;
 }
 
 static enum reason
-field_start_byte(struct h1_guard *g, char c, struct gs_why *why)
+field_start_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c == '\r') {
-        g->state = G_END_LF;
+        v->state = G_END_LF;
         return REASON_NONE;
     }
     if (c == ' ' || c == '\t')
-        return reject(g, why, REASON_BAD_HEAD, "folded header line");
+        return reject(v, why, REASON_BAD_HEAD, "folded header line");
     if (!token_char[(unsigned char)c])
-        return reject(g, why, REASON_BAD_HEAD, "malformed field name");
-    g->state = G_NAME;
+        return reject(v, why, REASON_BAD_HEAD, "malformed field name");
+    v->state = G_NAME;
     return REASON_NONE;
 }
 
 static enum reason
-name_byte(struct h1_guard *g, char c, struct gs_why *why)
+name_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c == ':')
-        g->state = G_VALUE;
+        v->state = G_VALUE;
     else if (!token_char[(unsigned char)c])
-        return reject(g, why, REASON_BAD_HEAD, "malformed field name");
+        return reject(v, why, REASON_BAD_HEAD, "malformed field name");
     return REASON_NONE;
 }
 
 static enum reason
-need_lf(struct h1_guard *g, char c, unsigned next, struct gs_why *why)
+need_lf(struct h1_validator *v, char c, unsigned next, struct gs_why *why)
 {
     if (c != '\n')
-        return reject(g, why, REASON_BAD_HEAD, "CR without LF");
-    g->state = (uint8_t)next;
+        return reject(v, why, REASON_BAD_HEAD, "CR without LF");
+    v->state = (uint8_t)next;
     return REASON_NONE;
 }
 
 /* Check a byte of a head or of trailers. */
 static enum reason
-head_byte(struct h1_guard *g, char c, struct gs_why *why)
+head_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
-    switch ((enum guard_state)g->state) {
+    switch ((enum validator_state)v->state) {
     case G_START:
-        return start_byte(g, c, why);
+        return start_byte(v, c, why);
     case G_START_LF:
-        return need_lf(g, c, G_START, why);
+        return need_lf(v, c, G_START, why);
     case G_METHOD:
-        return method_byte(g, c, why);
+        return method_byte(v, c, why);
     case G_TARGET:
-        return target_byte(g, c, why);
+        return target_byte(v, c, why);
     case G_VERSION:
-        return version_state(g, c, why);
+        return version_state(v, c, why);
     case G_STATUS:
-        return status_byte(g, c, why);
+        return status_byte(v, c, why);
     case G_PHRASE:
     case G_VALUE:
         if (c != '\r')
-            return reject(g, why, REASON_BAD_HEAD,
+            return reject(v, why, REASON_BAD_HEAD,
                           c == '\n' ? "LF without CR" : "control character in a line");
-        g->state = g->state == G_PHRASE ? G_LINE_LF : G_FIELD_LF;
+        v->state = v->state == G_PHRASE ? G_LINE_LF : G_FIELD_LF;
         return REASON_NONE;
     case G_LINE_LF:
-        return need_lf(g, c, G_FIELD_START, why);
+        return need_lf(v, c, G_FIELD_START, why);
     case G_FIELD_START:
-        return field_start_byte(g, c, why);
+        return field_start_byte(v, c, why);
     case G_NAME:
-        return name_byte(g, c, why);
+        return name_byte(v, c, why);
     case G_FIELD_LF:
-        return need_lf(g, c, G_FIELD_START, why);
+        return need_lf(v, c, G_FIELD_START, why);
     case G_END_LF:
-        return need_lf(g, c, G_DONE, why);
+        return need_lf(v, c, G_DONE, why);
     default:
-        GS_UNREACHABLE("guard state");
+        GS_UNREACHABLE("validator state");
     }
 }
 
 static bool
-in_run(const struct h1_guard *g)
+in_run(const struct h1_validator *v)
 {
-    return g->state == G_VALUE || g->state == G_PHRASE;
+    return v->state == G_VALUE || v->state == G_PHRASE;
 }
 
 static enum reason
-check_line(struct h1_guard *g, size_t bytes, struct gs_why *why)
+check_line(struct h1_validator *v, size_t bytes, struct gs_why *why)
 {
-    if (!h1_guard_in_first_line(g))
+    if (!h1_validator_in_first_line(v))
         return REASON_NONE;
-    g->line_bytes += (uint32_t)bytes;
-    if (g->line_bytes > HEAD_LINE_MAX)
-        return reject(g, why, REASON_LINE_TOO_LONG, "the request line is too long");
+    v->line_bytes += (uint32_t)bytes;
+    if (v->line_bytes > HEAD_LINE_MAX)
+        return reject(v, why, REASON_LINE_TOO_LONG, "the request line is too long");
     return REASON_NONE;
 }
 
 /* Skips the rest of "HTTP/1.1", and returns the number of bytes. Returns 0 if the version is
  * another one, or has not arrived completely. */
 static size_t
-version_run(struct h1_guard *g, const char *p, size_t len)
+version_run(struct h1_validator *v, const char *p, size_t len)
 {
-    size_t rest = 8 - (size_t)g->digits;
+    size_t rest = 8 - (size_t)v->digits;
 
-    if (len < rest || memcmp(p, &"HTTP/1.1"[g->digits], rest) != 0)
+    if (len < rest || memcmp(p, &"HTTP/1.1"[v->digits], rest) != 0)
         return 0;
-    g->digits = 8;
-    g->minor = 1;
+    v->digits = 8;
+    v->minor = 1;
     return rest;
 }
 
 /* Returns the length of the first line with its CR LF, if that is a complete HTTP/1.1 request line
  * or "HTTP/1.1 200 OK". Otherwise returns 0. */
 static size_t
-common_line(const struct h1_guard *g, const char *p, size_t len)
+common_line(const struct h1_validator *v, const char *p, size_t len)
 {
     size_t i = 0, target;
 
     len = len < HEAD_LINE_MAX ? len : HEAD_LINE_MAX;
-    if (g->responses)
+    if (v->responses)
         return len >= 17 && memcmp(p, "HTTP/1.1 200 OK\r\n", 17) == 0 ? 17 : 0;
     while (i < len && token_char[(uint8_t)p[i]])
         i++;
@@ -456,178 +456,178 @@ common_line(const struct h1_guard *g, const char *p, size_t len)
 }
 
 enum reason
-h1_guard_head(struct h1_guard *g, struct gs_slice bytes, size_t *used, bool *done, size_t *patch,
-              struct gs_why *why)
+h1_validator_head(struct h1_validator *v, struct gs_slice bytes, size_t *used, bool *done,
+                  size_t *patch, struct gs_why *why)
 {
     size_t i = 0;
     enum reason r = REASON_NONE;
 
     *patch = SIZE_MAX;
     *done = false;
-    if (g->head_bytes == 0 && (*used = common_line(g, bytes.ptr, bytes.len)) > 0) {
-        g->state = G_FIELD_START;
-        g->minor = 1;
-        g->head_bytes = (uint32_t)*used;
+    if (v->head_bytes == 0 && (*used = common_line(v, bytes.ptr, bytes.len)) > 0) {
+        v->state = G_FIELD_START;
+        v->minor = 1;
+        v->head_bytes = (uint32_t)*used;
         return REASON_NONE;
     }
-    while (i < bytes.len && r == REASON_NONE && g->state != G_DONE) {
+    while (i < bytes.len && r == REASON_NONE && v->state != G_DONE) {
         size_t from = i;
-        bool version = g->state == G_VERSION && g->digits == 7;
-        bool first_line = g->state == G_LINE_LF;
+        bool version = v->state == G_VERSION && v->digits == 7;
+        bool first_line = v->state == G_LINE_LF;
 
-        if (in_run(g))
+        if (in_run(v))
             i += text_run(bytes.ptr + i, bytes.len - i);
-        else if (g->state == G_FIELD_START)
+        else if (v->state == G_FIELD_START)
             i += fields_run(bytes.ptr + i, bytes.len - i);
-        else if (g->state == G_VERSION && g->digits <= 1)
-            i += version_run(g, bytes.ptr + i, bytes.len - i);
+        else if (v->state == G_VERSION && v->digits <= 1)
+            i += version_run(v, bytes.ptr + i, bytes.len - i);
         if (i < bytes.len) {
-            r = head_byte(g, bytes.ptr[i], why);
-            if (version && g->minor > 1)
+            r = head_byte(v, bytes.ptr[i], why);
+            if (version && v->minor > 1)
                 *patch = i;
             i++;
         }
         if (r == REASON_NONE)
-            r = check_line(g, i - from, why);
-        if (r == REASON_NONE && !head_budget(g, i - from))
-            r = reject(g, why, REASON_HEAD_TOO_LARGE, "the head is too large");
+            r = check_line(v, i - from, why);
+        if (r == REASON_NONE && !head_budget(v, i - from))
+            r = reject(v, why, REASON_HEAD_TOO_LARGE, "the head is too large");
         if (first_line)
             break;
     }
     GS_ASSERT(i <= bytes.len);
     GS_ASSERT(*patch == SIZE_MAX || *patch < i);
     *used = i;
-    *done = g->state == G_DONE;
+    *done = v->state == G_DONE;
     return r;
 }
 
 /* ---- chunked bodies ---- */
 
 void
-h1_guard_start_chunks(struct h1_guard *g)
+h1_validator_start_chunks(struct h1_validator *v)
 {
-    GS_ASSERT(g->state == G_DONE); /* the head is complete */
-    g->state = G_CHUNK_SIZE;
-    g->digits = 0;
-    g->left = 0;
-    g->ext_bytes = 0;
-    g->head_bytes = 0; /* now counts the bytes of trailers */
+    GS_ASSERT(v->state == G_DONE); /* the head is complete */
+    v->state = G_CHUNK_SIZE;
+    v->digits = 0;
+    v->left = 0;
+    v->ext_bytes = 0;
+    v->head_bytes = 0; /* now counts the bytes of trailers */
 }
 
 static enum reason
-reject_chunk(const struct h1_guard *g, struct gs_why *why, const char *text)
+reject_chunk(const struct h1_validator *v, struct gs_why *why, const char *text)
 {
     snprintf(why->text, sizeof(why->text), "%s", text);
-    return g->responses ? REASON_UPSTREAM_FRAMING : REASON_BAD_FRAMING;
+    return v->responses ? REASON_UPSTREAM_FRAMING : REASON_BAD_FRAMING;
 }
 
 /* Blanks after a chunk size are allowed only in responses. In a request, the application might read
  * them differently from us. */
 static bool
-is_chunk_blank(const struct h1_guard *g, char c)
+is_chunk_blank(const struct h1_validator *v, char c)
 {
-    return g->responses && (c == ' ' || c == '\t');
+    return v->responses && (c == ' ' || c == '\t');
 }
 
 static enum reason
-chunk_size_byte(struct h1_guard *g, char c, struct gs_why *why)
+chunk_size_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
-    int v = gs_hex_value(c);
+    int digit = gs_hex_value(c);
 
-    if (v >= 0) {
-        if (g->digits++ >= CHUNK_SIZE_DIGITS_MAX || g->left > (UINT64_MAX >> 5))
-            return reject_chunk(g, why, "chunk size too long");
-        g->left = g->left * 16 + (uint64_t)v;
+    if (digit >= 0) {
+        if (v->digits++ >= CHUNK_SIZE_DIGITS_MAX || v->left > (UINT64_MAX >> 5))
+            return reject_chunk(v, why, "chunk size too long");
+        v->left = v->left * 16 + (uint64_t)digit;
         return REASON_NONE;
     }
-    if (g->digits == 0)
-        return reject_chunk(g, why, "chunk size is not hexadecimal");
+    if (v->digits == 0)
+        return reject_chunk(v, why, "chunk size is not hexadecimal");
     if (c == '\r')
-        g->state = G_CHUNK_LF;
+        v->state = G_CHUNK_LF;
     else if (c == ';')
-        g->state = G_CHUNK_EXT;
-    else if (is_chunk_blank(g, c))
-        g->state = G_CHUNK_BLANKS;
+        v->state = G_CHUNK_EXT;
+    else if (is_chunk_blank(v, c))
+        v->state = G_CHUNK_BLANKS;
     else
-        return reject_chunk(g, why, "chunk size is not hexadecimal");
+        return reject_chunk(v, why, "chunk size is not hexadecimal");
     return REASON_NONE;
 }
 
 static enum reason
-chunk_blank_byte(struct h1_guard *g, char c, struct gs_why *why)
+chunk_blank_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
-    if (++g->ext_bytes > CHUNK_EXT_BYTES_MAX)
-        return reject_chunk(g, why, "chunk extensions are too long");
+    if (++v->ext_bytes > CHUNK_EXT_BYTES_MAX)
+        return reject_chunk(v, why, "chunk extensions are too long");
     if (c == '\r')
-        g->state = G_CHUNK_LF;
+        v->state = G_CHUNK_LF;
     else if (c == ';')
-        g->state = G_CHUNK_EXT;
-    else if (!is_chunk_blank(g, c))
-        return reject_chunk(g, why, "bytes after a chunk size");
+        v->state = G_CHUNK_EXT;
+    else if (!is_chunk_blank(v, c))
+        return reject_chunk(v, why, "bytes after a chunk size");
     return REASON_NONE;
 }
 
 static enum reason
-chunk_ext_byte(struct h1_guard *g, char c, struct gs_why *why)
+chunk_ext_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c == '\r') {
-        g->state = G_CHUNK_LF;
+        v->state = G_CHUNK_LF;
         return REASON_NONE;
     }
     if (((unsigned char)c < 0x20 && c != '\t') || c == 0x7f)
-        return reject_chunk(g, why, "control character in a chunk extension");
-    if (++g->ext_bytes > CHUNK_EXT_BYTES_MAX)
-        return reject_chunk(g, why, "chunk extensions are too long");
+        return reject_chunk(v, why, "control character in a chunk extension");
+    if (++v->ext_bytes > CHUNK_EXT_BYTES_MAX)
+        return reject_chunk(v, why, "chunk extensions are too long");
     return REASON_NONE;
 }
 
 static enum reason
-chunk_lf_byte(struct h1_guard *g, char c, struct gs_why *why)
+chunk_lf_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     if (c != '\n')
-        return reject_chunk(g, why, "CR without LF in a chunk line");
-    g->state = g->left > 0 ? G_CHUNK_DATA : G_FIELD_START;
+        return reject_chunk(v, why, "CR without LF in a chunk line");
+    v->state = v->left > 0 ? G_CHUNK_DATA : G_FIELD_START;
     return REASON_NONE;
 }
 
 static enum reason
-chunk_byte(struct h1_guard *g, char c, struct gs_why *why)
+chunk_byte(struct h1_validator *v, char c, struct gs_why *why)
 {
     enum reason r;
 
-    switch ((enum guard_state)g->state) {
+    switch ((enum validator_state)v->state) {
     case G_CHUNK_SIZE:
-        return chunk_size_byte(g, c, why);
+        return chunk_size_byte(v, c, why);
     case G_CHUNK_BLANKS:
-        return chunk_blank_byte(g, c, why);
+        return chunk_blank_byte(v, c, why);
     case G_CHUNK_EXT:
-        return chunk_ext_byte(g, c, why);
+        return chunk_ext_byte(v, c, why);
     case G_CHUNK_LF:
-        return chunk_lf_byte(g, c, why);
+        return chunk_lf_byte(v, c, why);
     case G_CHUNK_DATA_CR:
-        g->state = G_CHUNK_DATA_LF;
-        return c == '\r' ? REASON_NONE : reject_chunk(g, why, "bytes after chunk data");
+        v->state = G_CHUNK_DATA_LF;
+        return c == '\r' ? REASON_NONE : reject_chunk(v, why, "bytes after chunk data");
     case G_CHUNK_DATA_LF:
-        g->state = G_CHUNK_SIZE;
-        g->digits = 0;
-        return c == '\n' ? REASON_NONE : reject_chunk(g, why, "bytes after chunk data");
+        v->state = G_CHUNK_SIZE;
+        v->digits = 0;
+        return c == '\n' ? REASON_NONE : reject_chunk(v, why, "bytes after chunk data");
     default:                      /* trailers */
-        r = head_byte(g, c, why); /* fills why */
+        r = head_byte(v, c, why); /* fills why */
         if (r != REASON_NONE)
-            return g->responses ? REASON_UPSTREAM_FRAMING : REASON_BAD_FRAMING;
-        if (++g->head_bytes > TRAILER_BYTES_MAX)
-            return reject_chunk(g, why, "trailers are too large");
+            return v->responses ? REASON_UPSTREAM_FRAMING : REASON_BAD_FRAMING;
+        if (++v->head_bytes > TRAILER_BYTES_MAX)
+            return reject_chunk(v, why, "trailers are too large");
         return REASON_NONE;
     }
 }
 
 /* Classifies the next byte of a chunked body as framing or data, a chunk extension, or trailers. */
 static enum h1_run
-run_of(const struct h1_guard *g, char c)
+run_of(const struct h1_validator *v, char c)
 {
-    switch ((enum guard_state)g->state) {
+    switch ((enum validator_state)v->state) {
     case G_CHUNK_SIZE:
-        return c == ';' || is_chunk_blank(g, c) ? H1_RUN_EXTENSION : H1_RUN_FRAMING;
+        return c == ';' || is_chunk_blank(v, c) ? H1_RUN_EXTENSION : H1_RUN_FRAMING;
     case G_CHUNK_BLANKS:
     case G_CHUNK_EXT:
         return c == '\r' ? H1_RUN_FRAMING : H1_RUN_EXTENSION;
@@ -643,48 +643,48 @@ run_of(const struct h1_guard *g, char c)
 
 /* Skip bytes that need no check, or only one for control characters. Returns their number. */
 static size_t
-skip_run(struct h1_guard *g, const char *p, size_t len)
+skip_run(struct h1_validator *v, const char *p, size_t len)
 {
     size_t n;
 
-    if (g->state == G_CHUNK_DATA) {
-        GS_ASSERT(g->left > 0);
-        n = len < g->left ? len : (size_t)g->left;
-        g->left -= n;
-        if (g->left == 0)
-            g->state = G_CHUNK_DATA_CR;
+    if (v->state == G_CHUNK_DATA) {
+        GS_ASSERT(v->left > 0);
+        n = len < v->left ? len : (size_t)v->left;
+        v->left -= n;
+        if (v->left == 0)
+            v->state = G_CHUNK_DATA_CR;
         return n;
     }
-    if (!in_run(g))
+    if (!in_run(v))
         return 0;
     n = text_run(p, len);
-    g->head_bytes += (uint32_t)n;
+    v->head_bytes += (uint32_t)n;
     return n;
 }
 
 enum reason
-h1_guard_chunks(struct h1_guard *g, struct gs_slice bytes, size_t *used, enum h1_run *run,
-                bool *done, struct gs_why *why)
+h1_validator_chunks(struct h1_validator *v, struct gs_slice bytes, size_t *used, enum h1_run *run,
+                    bool *done, struct gs_why *why)
 {
     size_t i = 0;
     enum reason r = REASON_NONE;
 
     GS_ASSERT(bytes.len > 0);
-    *run = run_of(g, bytes.ptr[0]);
-    while (i < bytes.len && r == REASON_NONE && g->state != G_DONE &&
-           run_of(g, bytes.ptr[i]) == *run) {
-        size_t skipped = skip_run(g, bytes.ptr + i, bytes.len - i);
+    *run = run_of(v, bytes.ptr[0]);
+    while (i < bytes.len && r == REASON_NONE && v->state != G_DONE &&
+           run_of(v, bytes.ptr[i]) == *run) {
+        size_t skipped = skip_run(v, bytes.ptr + i, bytes.len - i);
 
         i += skipped;
         if (skipped == 0)
-            r = chunk_byte(g, bytes.ptr[i++], why);
+            r = chunk_byte(v, bytes.ptr[i++], why);
     }
-    if (r == REASON_NONE && g->head_bytes > TRAILER_BYTES_MAX)
-        r = reject_chunk(g, why, "trailers are too large");
+    if (r == REASON_NONE && v->head_bytes > TRAILER_BYTES_MAX)
+        r = reject_chunk(v, why, "trailers are too large");
     if (!GS_HOLDS(i > 0)) /* without progress, the caller would loop forever */
-        r = reject(g, why, REASON_OWN_FAULT, "the parser is stuck");
+        r = reject(v, why, REASON_OWN_FAULT, "the parser is stuck");
     GS_ASSERT(i <= bytes.len);
     *used = i;
-    *done = g->state == G_DONE;
+    *done = v->state == G_DONE;
     return r;
 }

@@ -1,6 +1,6 @@
-/* guards.c - compiles AuthorizationPolicies, PeerAuthentications and RequestAuthentications into
- * the *guard* of an endpoint, which is the access policy that the proxy enforces for it. A node
- * builds guards for the endpoints that it connects to itself: its local instances, and servers
+/* rulesets.c - compiles AuthorizationPolicies, PeerAuthentications and RequestAuthentications into
+ * the *ruleset* of an endpoint, which is the access policy that the proxy enforces for it. A node
+ * builds rulesets for the endpoints that it connects to itself: its local instances, and servers
  * outside the mesh.
  *
  * If this node cannot read the newest version of an object, only the object's kind and namespace
@@ -65,7 +65,7 @@ covers(const struct model *m, const struct object *o, struct gs_slice ns)
 static bool
 may_apply(const struct model *m, const struct object *o, struct gs_slice ns)
 {
-    if (policy_kind_guards(o->kind))
+    if (policy_kind_is_security(o->kind))
         return (o->active || is_unreadable(o)) && covers(m, o, ns);
     if (o->kind == POLICY_RATE_LIMIT || o->kind == POLICY_DESTINATION_RULE)
         return object_is_quarantined(o);
@@ -92,9 +92,9 @@ quarantine_closes(const struct building *b, const struct object *o, const struct
 }
 
 bool
-guards_lack_entry(const struct model *m)
+rulesets_lack_entry(const struct model *m)
 {
-    return GS_ANY(i, m->objects.guarding.count, is_lost_entry(m->objects.guarding.items[i]));
+    return GS_ANY(i, m->objects.security.count, is_lost_entry(m->objects.security.items[i]));
 }
 
 /* Calls each() for the active RequestAuthentications that may apply in a namespace. Every node does
@@ -129,12 +129,12 @@ put_claim_input(const struct object *o, void *out)
 }
 
 void
-guards_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
+rulesets_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
     each_authentication(m, s->ns, put_claim_input, out);
     if (!offers_find(s, m->catalog.self) && !external_offer(s))
         return;
-    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.guarding) {
+    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.security) {
         const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
 
         if (!may_apply(m, o, s->ns))
@@ -146,11 +146,11 @@ guards_input(const struct model *m, const struct catalog_service *s, struct gs_b
 }
 
 uint64_t
-guards_policy_hash(const struct model *m)
+rulesets_policy_hash(const struct model *m)
 {
     uint64_t hash = 0;
 
-    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.guarding) {
+    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.security) {
         const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
 
         if (may_apply(m, o, o->ns))
@@ -175,8 +175,8 @@ service_of(const struct model *m, const struct service *s, const struct endpoint
 }
 
 bool
-guards_select(const struct model *m, const struct policy_object *o, const struct service *s,
-              const struct endpoint *e)
+rulesets_select(const struct model *m, const struct policy_object *o, const struct service *s,
+                const struct endpoint *e)
 {
     const struct az_selector *selector = security_selector(o);
     struct dr_subset subset = { .labels = { .items = selector->labels.items,
@@ -202,11 +202,11 @@ guards_select(const struct model *m, const struct policy_object *o, const struct
 }
 
 bool
-guards_select_any(const struct model *m, const struct policy_object *o, const struct service *s)
+rulesets_select_any(const struct model *m, const struct policy_object *o, const struct service *s)
 {
     gs_pulse_beat();
     for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
-        if (guards_select(m, o, service_of(m, s, e), e))
+        if (rulesets_select(m, o, service_of(m, s, e), e))
             return true;
     }
     return false;
@@ -381,20 +381,20 @@ denies_all(const struct object *o)
             gs_slice_eq(policy_source(o->active->object), GS_SLICE(POLICY_SOURCE_CLOSED)));
 }
 
-/* Returns true if the object adds an authorization policy to the guard of this endpoint. The guard
- * is the compiled access policy that the proxy enforces for it. */
+/* Returns true if the object adds an authorization policy to the ruleset of this endpoint. The
+ * ruleset is the compiled access policy that the proxy enforces for it. */
 static bool
 authorizes_endpoint(const struct building *b, const struct object *o, const struct endpoint *e)
 {
     if (o->kind != POLICY_AUTHORIZATION && !denies_all(o))
         return false;
-    if (!policy_kind_guards(o->kind) && !quarantine_closes(b, o, e))
+    if (!policy_kind_is_security(o->kind) && !quarantine_closes(b, o, e))
         return false;
-    return is_unreadable(o) || guards_select(b->m, o->active->object, b->service, e);
+    return is_unreadable(o) || rulesets_select(b->m, o->active->object, b->service, e);
 }
 
 static void
-add_policies(struct building *b, const struct endpoint *e, struct authz_guard *g)
+add_policies(struct building *b, const struct endpoint *e, struct authz_ruleset *g)
 {
     const struct authz_policy **all =
         gs_arena_alloc(b->arena, b->candidates.count * sizeof(const struct authz_policy *));
@@ -437,17 +437,17 @@ build_jwt_rules(const struct building *b, const struct object *o)
     return all;
 }
 
-/* Adds the JWT rules of all RequestAuthentications that select the endpoint to its guard g. The
+/* Adds the JWT rules of all RequestAuthentications that select the endpoint to its ruleset g. The
  * rules of several such objects apply together. */
 static void
-add_jwt_rules(struct building *b, const struct endpoint *e, struct authz_guard *g)
+add_jwt_rules(struct building *b, const struct endpoint *e, struct authz_ruleset *g)
 {
     GS_VEC(const struct authn_rule *) all = { NULL };
 
     GS_VEC_EACH(struct candidate, c, &b->candidates) {
         GS_WORK_ON(subject_of(c->o));
         if (c->o->kind != POLICY_REQUEST_AUTHENTICATION || denies_all(c->o) ||
-            !guards_select(b->m, c->o->active->object, b->service, e))
+            !rulesets_select(b->m, c->o->active->object, b->service, e))
             continue;
         if (!c->jwt_rules)
             c->jwt_rules = build_jwt_rules(b, c->o);
@@ -474,7 +474,7 @@ add_claim_headers(const struct object *o, void *arg)
     const struct policy_text *name;
 
     GS_WORK_ON(object_subject(o));
-    if (!security_claim_header(&a->authn, 0) || !guards_select_any(all->b->m, a, all->b->service))
+    if (!security_claim_header(&a->authn, 0) || !rulesets_select_any(all->b->m, a, all->b->service))
         return;
     for (size_t i = 0; (name = security_claim_header(&a->authn, i)); i++)
         *GS_VEC_PUSH(&all->names) = build_lower(all->b->arena, name->text);
@@ -535,7 +535,7 @@ find_strict(const struct building *b, const struct endpoint *e, uint16_t port)
             continue;
         if (is_unreadable(o))
             return o;
-        if (!guards_select(b->m, o->active->object, b->service, e))
+        if (!rulesets_select(b->m, o->active->object, b->service, e))
             continue;
         at = &oldest[o->active->object->peer.selector.labels.count > 0 ? WORKLOAD
                      : gs_slice_eq(o->ns, b->service->ns)              ? NAMESPACE
@@ -565,9 +565,9 @@ strict_at(const struct building *b, const struct endpoint *e, uint16_t port)
     return name;
 }
 
-/* Lists the ports at which the requirement for mutual TLS differs from the guard's default. */
+/* Lists the ports at which the requirement for mutual TLS differs from the ruleset's default. */
 static void
-add_port_modes(const struct building *b, const struct endpoint *e, struct authz_guard *g)
+add_port_modes(const struct building *b, const struct endpoint *e, struct authz_ruleset *g)
 {
     GS_VEC(struct authz_port_mode) modes = { NULL };
 
@@ -576,7 +576,7 @@ add_port_modes(const struct building *b, const struct endpoint *e, struct authz_
 
         GS_WORK_ON(subject_of(o));
         if (o->kind != POLICY_PEER_AUTHENTICATION || is_unreadable(o) ||
-            !guards_select(b->m, o->active->object, b->service, e))
+            !rulesets_select(b->m, o->active->object, b->service, e))
             continue;
         for (size_t k = 0; k < o->active->object->peer.ports.count; k++) {
             uint64_t port;
@@ -594,21 +594,21 @@ add_port_modes(const struct building *b, const struct endpoint *e, struct authz_
     gs_free(modes.items);
 }
 
-/* ---- guards ---- */
+/* ---- rulesets ---- */
 
 static void
 find_candidates(struct building *b)
 {
-    GS_VEC_EACH_POINTER(const struct object, o, &b->m->objects.guarding) {
+    GS_VEC_EACH_POINTER(const struct object, o, &b->m->objects.security) {
         if (may_apply(b->m, o, b->service->ns))
             *GS_VEC_PUSH(&b->candidates) = (struct candidate){ o, NULL };
     }
 }
 
-static const struct authz_guard *
-build_guard(struct building *b, const struct endpoint *e)
+static const struct authz_ruleset *
+build_ruleset(struct building *b, const struct endpoint *e)
 {
-    struct authz_guard g = { .instance = e->addr, .allowing = "" };
+    struct authz_ruleset g = { .instance = e->addr, .allowing = "" };
 
     if (b->candidates.count == 0)
         return NULL;
@@ -625,14 +625,14 @@ build_guard(struct building *b, const struct endpoint *e)
 
 /* As in Istio, policy does not protect pods that are not in the mesh. */
 bool
-guards_protect(const struct model *m, const struct endpoint *e)
+rulesets_apply_to(const struct model *m, const struct endpoint *e)
 {
     return (e->local || e->origin) && !gs_id_eq(&e->owner, &m->catalog.cluster->id) &&
            slices_unmeshed(e->labels, e->label_count).len == 0;
 }
 
 void
-guards_build(const struct model *m, struct service_blob *blob, struct endpoint *endpoints)
+rulesets_build(const struct model *m, struct service_blob *blob, struct endpoint *endpoints)
 {
     struct building b = { m, &blob->service, &blob->arena };
     uint32_t local = 0;
@@ -640,27 +640,27 @@ guards_build(const struct model *m, struct service_blob *blob, struct endpoint *
     find_claim_headers(&b, &blob->service);
     for (uint32_t i = 0; i < blob->service.endpoint_count; i++) {
         gs_pulse_beat();
-        if (!guards_protect(m, &endpoints[i]))
+        if (!rulesets_apply_to(m, &endpoints[i]))
             continue;
         if (local++ == 0)
             find_candidates(&b);
-        endpoints[i].guard = service_of(m, b.service, &endpoints[i]) == b.service
-                                 ? build_guard(&b, &endpoints[i])
-                                 : model_guard(m, b.service, &endpoints[i], b.arena);
-        blob->service.guarded = blob->service.guarded || endpoints[i].guard;
+        endpoints[i].ruleset = service_of(m, b.service, &endpoints[i]) == b.service
+                                   ? build_ruleset(&b, &endpoints[i])
+                                   : model_ruleset(m, b.service, &endpoints[i], b.arena);
+        blob->service.has_rulesets = blob->service.has_rulesets || endpoints[i].ruleset;
     }
     gs_free(b.candidates.items);
 }
 
-const struct authz_guard *
-model_guard(const struct model *m, const struct service *s, const struct endpoint *e,
-            struct gs_arena *a)
+const struct authz_ruleset *
+model_ruleset(const struct model *m, const struct service *s, const struct endpoint *e,
+              struct gs_arena *a)
 {
     struct building b = { m, service_of(m, s, e), a };
-    const struct authz_guard *g;
+    const struct authz_ruleset *g;
 
     find_candidates(&b);
-    g = build_guard(&b, e);
+    g = build_ruleset(&b, e);
     gs_free(b.candidates.items);
     return g;
 }
