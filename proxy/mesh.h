@@ -69,7 +69,7 @@ bool mesh_out_close_idle(struct mesh_out *o);
 /* Drains all connections to other nodes: each closes when it has no streams left. */
 void mesh_out_close(struct mesh_out *o);
 void mesh_out_abort(struct mesh_out *o);
-/* Lists the memory that the connections hold, so that the memory budget can choose what to
+/* Lists the memory that the connections hold, so that the overload manager can choose what to
  * close. */
 void mesh_out_list_holders(struct mesh_out *o, struct holders *to);
 bool mesh_out_empty(const struct mesh_out *o);

@@ -165,7 +165,7 @@ proxy_sources = files(
     'route/route_decide.c',
     'route/rule.c',
     'route/secrets.c',
-    'state/budget.c',
+    'state/overload.c',
     'state/directory.c',
     'state/holders.c',
     'state/inbox.c',

@@ -188,7 +188,7 @@ worker_stop(struct worker *w)
     w->stopped = true;
     gs_defer_cancel(&w->drain_step);
     access_log_close(w->access);
-    budget_stop(w);
+    overload_stop(w);
     inbound_drain(w->peers.inbound);
     gs_loop_disarm(w->loop, &w->retire_timer);
     gs_loop_disarm(w->loop, &w->drain_timer);
@@ -469,7 +469,7 @@ on_wake(void *arg)
     wait_on_wake(w);
     pool_on_wake(w->upstream.pool);
     open_answer(w);
-    budget_update(w);
+    overload_update(w);
     if (atomic_exchange(&w->trim_requested, false))
         shed_spare(w);
     close_idle_links(w);
@@ -505,7 +505,7 @@ on_sample(struct gs_timer *t)
                           memory_order_relaxed);
     atomic_store_explicit(&w->counters.loop_lag_us, w->loop->lag_max_us, memory_order_relaxed);
     w->loop->lag_max_us = 0;
-    budget_update(w);
+    overload_update(w);
     if (!gs_list_empty(&w->clients.conns) || w->loop->blocks.used_bytes > 0)
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
 }

@@ -122,7 +122,7 @@ sweep(struct records *g, uint64_t now_ms)
     size_t gone = g->is_catching_up ? 0 : store_sweep(&g->store, now_ms);
 
     g->dropped += gone;
-    g->sweep_ms = store_over_budget(&g->store) ? now_ms + SWEEP_AFTER_MS : UINT64_MAX;
+    g->sweep_ms = store_over_quota(&g->store) ? now_ms + SWEEP_AFTER_MS : UINT64_MAX;
     if (gone > 0)
         drop_lists_later(g, now_ms);
 }
@@ -258,7 +258,7 @@ records_install(struct records *g, uint64_t now_ms, struct version *v, enum reco
         drop_list(g, former_transaction, r);
     if (r->current->r.class == GOSSIP_OPERATOR)
         drop_lists_later(g, now_ms);
-    if (store_over_budget(&g->store) && g->sweep_ms == UINT64_MAX)
+    if (store_over_quota(&g->store) && g->sweep_ms == UINT64_MAX)
         g->sweep_ms = now_ms + SWEEP_AFTER_MS;
     return m;
 }

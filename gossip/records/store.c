@@ -340,7 +340,7 @@ tombstones_max(const struct store *s)
 }
 
 bool
-store_over_budget(const struct store *s)
+store_over_quota(const struct store *s)
 {
     return s->use[GOSSIP_OPERATOR].tombstones > tombstones_max(s);
 }
@@ -380,7 +380,7 @@ store_sweep(struct store *s, uint64_t now_ms)
     size_t before = s->count, kept = tombstones_max(s), count = 0;
     struct record **tombstones;
 
-    if (!store_over_budget(s))
+    if (!store_over_quota(s))
         return 0;
     tombstones = gs_calloc(s->use[GOSSIP_OPERATOR].tombstones, sizeof(struct record *));
     for (size_t i = 0; i < s->use[GOSSIP_OPERATOR].records; i++) {

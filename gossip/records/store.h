@@ -80,7 +80,7 @@ void store_remove(struct store *s, struct record *r);
  * many were dropped. */
 size_t store_sweep(struct store *s, uint64_t now_ms);
 /* Are there too many tombstones? */
-bool store_over_budget(const struct store *s);
+bool store_over_quota(const struct store *s);
 /* Would this tombstone of policy, whose key the store lacks, be the next one to be dropped? */
 bool store_is_surplus(const struct store *s, const struct gossip_record *tombstone);
 void store_check(const struct store *s);

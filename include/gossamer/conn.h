@@ -1,6 +1,6 @@
 /* conn.h - a client's connection, whatever its protocol. Each protocol embeds `struct conn` and
  * implements its operations. So routing can find out who the client is, and drains, take-overs and
- * the memory budget can treat all connections alike. A connection belongs to one thread. */
+ * the overload manager can treat all connections alike. A connection belongs to one thread. */
 #pragma once
 
 #include <gossamer/base/stream.h>
@@ -9,7 +9,7 @@
 struct conn;
 struct http_handler;
 
-/* What the memory budget needs in order to choose which connection to close. */
+/* What the overload manager needs in order to choose which connection to close. */
 struct conn_usage {
     size_t bytes;        /* the memory that closing it would free */
     uint64_t stalled_ms; /* how long it has waited for its peer to read, or to complete a head */

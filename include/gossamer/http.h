@@ -97,10 +97,10 @@ side_held(struct side *to)
     return to && to->ops->held ? to->ops->held(to) : 0;
 }
 
-/* Returns a number that identifies the endpoint that a request goes to, so that the memory budget
- * can group requests by endpoint. Requests that still wait for an endpoint share one number for
- * their service, until that service changes. Returns 0 if the request has neither an endpoint nor a
- * service. A client's connection or stream stores the number, because the client may still be
+/* Returns a number that identifies the endpoint that a request goes to, so that the overload
+ * manager can group requests by endpoint. Requests that still wait for an endpoint share one number
+ * for their service, until that service changes. Returns 0 if the request has neither an endpoint
+ * nor a service. A client's connection or stream stores the number, because the client may still be
  * reading the response after the exchange has ended. */
 static inline uintptr_t
 side_endpoint(struct side *to)

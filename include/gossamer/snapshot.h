@@ -671,8 +671,8 @@ struct service { /* one namespace, name and port */
     bool has_rulesets; /* at least one endpoint has an authorization policy */
     /* Only limited nodes offer this port, and the memory that their invites may use for policy
      * (INVITE_POLICY_MB) is used up. So the service gets neither policy nor endpoints here
-     * (mesh/model/compile/port_budget.c). */
-    bool is_over_budget;
+     * (mesh/model/compile/port_quota.c). */
+    bool is_over_quota;
     /* An endpoint on this node has EXCLUDE_ALL (as with `when_unhealthy: close`), so the requests
      * in flight to it must be ended. */
     bool closes;
@@ -726,8 +726,8 @@ struct snapshot_settings { /* settings from the node's configuration; a timeout 
     /* The size at which the access log is rotated (0: never), and the number of older files that
      * are kept. */
     uint32_t access_max_mb, access_keep;
-    /* The limit for the memory that traffic holds in all workers (proxy/state/budget.h); 0:
-     * BUDGET_MB. */
+    /* The limit for the memory that traffic holds in all workers (proxy/state/overload.h); 0:
+     * MEMORY_LIMIT_MB. */
     uint32_t buffer_mb;
     /* This node's address. Authorization policies see it as the source address of the node's
      * applications. */

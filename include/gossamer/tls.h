@@ -11,7 +11,7 @@ enum tls_file { TLS_ROOTS, TLS_CERTIFICATE, TLS_KEY, TLS_REVOKED, TLS_FILES };
 void tls_ignore_host_config(void);
 
 /* Call this before the first use of OpenSSL. From then on, each stream charges the memory that
- * OpenSSL allocates for it to its loop's budget. */
+ * OpenSSL allocates for it to its loop's share of the memory limit. */
 void tls_count_memory(void);
 
 struct tls_context; /* what a client trusts and presents; immutable */

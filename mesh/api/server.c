@@ -422,7 +422,7 @@ shed_readers(struct admin *a)
 
         if (conn_of_link(n)->handler != &a->tcp_listener.handler)
             continue;
-        if (u.stalled_ms >= BUDGET_CHECK_MS && held + u.bytes > ADMIN_HELD_BYTES / 2)
+        if (u.stalled_ms >= OVERLOAD_CHECK_MS && held + u.bytes > ADMIN_HELD_BYTES / 2)
             conn_shed(n);
         else
             held += u.bytes;
@@ -560,7 +560,7 @@ on_data(struct side *to, struct gs_slice bytes)
         return;
     /* The workers already limit the number and the size of the bodies of other nodes. A common
      * limit here would let limited nodes lock out full ones. */
-    if (c->listener->kind != LISTENER_PEERS && c->body.len + bytes.len > BUDGET_SMALL_BYTES &&
+    if (c->listener->kind != LISTENER_PEERS && c->body.len + bytes.len > OVERLOAD_SMALL_BYTES &&
         c->listener->body_bytes + bytes.len > ADMIN_HELD_BYTES)
         refuse_body(c, 503, "GS0503", "too many large requests are in flight; try again");
     else if (gs_buf_put_slice(&c->body, bytes) == GS_E_OK)

@@ -15,7 +15,7 @@
 void
 gs_block_pool_init(struct gs_block_pool *p)
 {
-    *p = (struct gs_block_pool){ .promised_max = BUDGET_MB << 18 };
+    *p = (struct gs_block_pool){ .promised_max = MEMORY_LIMIT_MB << 18 };
 }
 
 void
@@ -45,8 +45,8 @@ static void
 set_held(struct gs_block_pool *p, size_t bytes)
 {
     p->held_bytes = bytes;
-    if ((bytes >= p->reported_bytes + BUDGET_STEP_BYTES ||
-         bytes + BUDGET_STEP_BYTES <= p->reported_bytes) &&
+    if ((bytes >= p->reported_bytes + OVERLOAD_STEP_BYTES ||
+         bytes + OVERLOAD_STEP_BYTES <= p->reported_bytes) &&
         p->on_change)
         p->on_change(p->arg);
 }

@@ -55,7 +55,7 @@ gs_buf_clear(struct gs_buf *b)
 }
 
 /* Returns the next larger capacity. A small buffer doubles, but a large one grows by only a
- * quarter. The buffers of many bodies can grow at the same moment, and the proxy's memory budget
+ * quarter. The buffers of many bodies can grow at the same moment, and the proxy's memory limit
  * has no reserve for all of them to double. */
 static size_t
 next_cap(size_t cap, size_t max)

@@ -5,7 +5,7 @@
  *        └──────────┘ a full node's response does not fit now
  *
  * A full node keeps its place in the window until its response is parsed. The responses of limited
- * nodes have a budget of their own, and are parsed only when all others are. */
+ * nodes have a quota of their own, and are parsed only when all others are. */
 #include "mesh/peers/survey.h"
 
 #include <stdlib.h>
@@ -22,7 +22,7 @@
 #define TOO_LATE "was left out, because the other nodes took too long"
 #define TOO_MUCH "has sent more than fits into one response; ask for less, such as one service"
 
-/* The part of the survey's memory budget that one group of nodes uses. The limited nodes that
+/* The part of the survey's memory quota that one group of nodes uses. The limited nodes that
  * joined with the same invite form a group, and all full nodes form another. */
 struct share {
     /* Identifies the group's invite, or is 0 for the full nodes. It comes from terms_share(). */
@@ -64,7 +64,7 @@ struct survey {
     size_t at, cost;     /* the position in the first response of `arrived`, and its cost so far */
 };
 
-/* ---- the budget ---- */
+/* ---- the quota ---- */
 
 static bool
 is_limited(const struct asked *a)
@@ -72,7 +72,7 @@ is_limited(const struct asked *a)
     return a->share->invite != 0;
 }
 
-/* Adds `by` bytes to the budget that a's node has used. To give bytes back, pass a negated value:
+/* Adds `by` bytes to the quota that a's node has used. To give bytes back, pass a negated value:
  * the unsigned sums wrap around. */
 static void
 charge(struct asked *a, size_t by)
@@ -82,7 +82,7 @@ charge(struct asked *a, size_t by)
 }
 
 static bool
-is_over_budget(const struct asked *a)
+is_over_quota(const struct asked *a)
 {
     if (!is_limited(a))
         return a->share->bytes > FULL_BYTES;
@@ -104,7 +104,7 @@ goes_before(const struct asked *a, const struct asked *b)
     return a->share == b->share ? a->bytes > b->bytes : a->share->bytes > b->share->bytes;
 }
 
-/* Called when more of a response has arrived. While the survey is over its memory budget, this
+/* Called when more of a response has arrived. While the survey is over its memory quota, this
  * drops responses. Limited nodes are grouped by the invite with which they joined, and the largest
  * response of the group with the most bytes goes first. A full node is asked again later, and the
  * window shrinks. That ends, because a window of a few nodes always fits. */
@@ -114,7 +114,7 @@ on_grown(struct peer_query *c)
     struct asked *grown = GS_CONTAINER(c, struct asked, call);
     struct survey *s = grown->survey;
 
-    for (recount(grown); is_over_budget(grown);) {
+    for (recount(grown); is_over_quota(grown);) {
         struct asked *victim = grown;
 
         for (struct asked *a = s->nodes; is_limited(grown) && a < s->nodes + s->count; a++) {
@@ -146,7 +146,7 @@ answer_of(const struct asked *a)
 }
 
 /* Parses the next piece of the current response, and returns its cost in bytes. Moves on to the
- * next response if this one has ended, is invalid or exceeds the budget. */
+ * next response if this one has ended, is invalid or exceeds the quota. */
 static size_t
 read_piece(struct survey *s)
 {
@@ -157,7 +157,7 @@ read_piece(struct survey *s)
 
     s->cost += cost;
     charge(a, is_limited(a) ? cost : 0);
-    if (piece == SURVEY_PIECE && !is_over_budget(a) && s->cost <= SURVEY_BYTES_MAX)
+    if (piece == SURVEY_PIECE && !is_over_quota(a) && s->cost <= SURVEY_BYTES_MAX)
         return cost;
     if (piece != SURVEY_END)
         peer_query_drop(&a->call,

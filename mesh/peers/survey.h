@@ -51,7 +51,7 @@ struct survey_options {
      * read() is called repeatedly for each response with status 200, one response after the other.
      * Full nodes come first, in the order in which their responses arrive.
      * It parses the piece at *at, which is 0 at first, and advances *at. It sets *cost to the bytes
-     * of the budget that the piece takes. It must not free the survey. */
+     * of the quota that the piece takes. It must not free the survey. */
     enum survey_piece (*read)(void *arg, const struct survey_answer *a, size_t *at, size_t *cost);
 };
 

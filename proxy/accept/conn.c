@@ -83,7 +83,7 @@ conn_complete_authority(const struct conn *c, struct gs_slice *authority)
         *authority = gs_slice_str(c->destination);
 }
 
-/* ---- drains and budgets ---- */
+/* ---- drains and the memory limit ---- */
 
 void
 conn_drain(struct gs_list *link)

@@ -404,7 +404,7 @@ on_opened(void *arg, struct stream *s, const struct mux_request *r)
     if (!is)
         return;
     gs_block_pool_charge(&w->loop->blocks, &is->charged,
-                         in_link_is_full(l) ? 0 : BUDGET_STRANGER_BYTES);
+                         in_link_is_full(l) ? 0 : OVERLOAD_STRANGER_BYTES);
     is->caller = callers_label(w, l->limited ? peer_caller(w->secure.trust, &l->peer, r->caller)
                                              : r->caller);
     streams_changed(l->in, 1);
@@ -653,7 +653,8 @@ inbound_open(struct inbound *in, struct stream *s, const struct trust_peer *peer
     gs_list_push_back(&in->links, &l->link);
     counter_add(&w->counters.mesh_accepted, 1);
     counter_add(&w->counters.mesh_open, 1);
-    gs_block_pool_charge(&w->loop->blocks, &l->charged, in_link_is_full(l) ? 0 : BUDGET_LINK_BYTES);
+    gs_block_pool_charge(&w->loop->blocks, &l->charged,
+                         in_link_is_full(l) ? 0 : OVERLOAD_LINK_BYTES);
     check_guest(l);
     move_to_invites(l);
     if (!l->has_moved)

@@ -54,7 +54,7 @@ struct in_link { /* one connection from another node */
      * happened. */
     uint64_t distrusted_ms;
     struct call_places places;
-    uint32_t charged; /* bytes charged to the memory budget */
+    uint32_t charged; /* bytes charged to the memory limit */
     /* A copy of the peer's SPIFFE ID, because the TLS stream may close before the streams inside
      * it. */
     char principal[];
@@ -75,7 +75,7 @@ struct in_stream {
     struct authz_source sender;
     /* The stream carries a client's own bytes, so a gossamer-client header in it is not trusted. */
     bool is_tcp;
-    /* The bytes that this stream has charged to the memory budget. It is 0 if the peer is a full
+    /* The bytes that this stream has charged to the memory limit. It is 0 if the peer is a full
      * node. */
     uint32_t charged;
     uint16_t port;

@@ -1,6 +1,7 @@
-/* shed.c - frees memory when a worker holds more than its budget allows (budget.h). It gives up the
- * cheapest things first: bodies that are kept for a retry, then mirrors, then idle connections.
- * Only then does it close connections and streams that are in use, in the order of holders.h. */
+/* shed.c - frees memory when a worker holds more than the memory limit allows (overload.h). It
+ * gives up the cheapest things first: bodies that are kept for a retry, then mirrors, then idle
+ * connections. Only then does it close connections and streams that are in use, in the order of
+ * holders.h. */
 #include "proxy/accept/shed.h"
 
 #include <gossamer/base/alloc.h>
@@ -70,20 +71,20 @@ shed(struct worker *w, size_t bytes)
 static void
 on_freed(struct gs_defer *d)
 {
-    GS_CONTAINER(d, struct worker, budget.shed)->loop->blocks.overrun = false;
+    GS_CONTAINER(d, struct worker, overload.shed)->loop->blocks.overrun = false;
 }
 
 static void
 on_shed(struct gs_defer *d)
 {
-    struct worker *w = GS_CONTAINER(d, struct worker, budget.shed);
+    struct worker *w = GS_CONTAINER(d, struct worker, overload.shed);
     size_t excess, freed, closed;
     struct replay *r;
 
     gs_loop_free_later(w->loop, d, on_freed);
-    while ((r = budget_next_evicted(w)))
+    while ((r = overload_next_evicted(w)))
         body_evict(r);
-    excess = budget_excess(w);
+    excess = overload_excess(w);
     if (excess == 0)
         return;
     if (!gs_list_empty(&w->exchanges.mirrors)) {
@@ -99,40 +100,40 @@ on_shed(struct gs_defer *d)
     GS_LOG_AT_MOST(
         1, GS_LOG_WARN, "proxy.buffers_full",
         "closed=%zu limit_mb=%zu hint=\"if this traffic is wanted, raise proxy.buffer_mb\"", closed,
-        budget_limit(w) >> 20);
+        overload_limit(w) >> 20);
 }
 
 static void
 trim(struct worker *w)
 {
     exchange_pool_free(w);
-    budget_trim(w);
+    overload_trim(w);
 }
 
 static void
 on_trim(struct gs_timer *t)
 {
-    trim(GS_CONTAINER(t, struct worker, budget.trim));
+    trim(GS_CONTAINER(t, struct worker, overload.trim));
 }
 
 static void
 on_timer(struct gs_timer *t)
 {
-    struct worker *w = GS_CONTAINER(t, struct worker, budget.timer);
+    struct worker *w = GS_CONTAINER(t, struct worker, overload.timer);
 
-    if (w->budget.peak_bytes > BUDGET_BURST_BYTES &&
-        w->budget.recent_bytes < w->budget.peak_bytes / 4) {
-        w->budget.peak_bytes = 0;
+    if (w->overload.peak_bytes > OVERLOAD_BURST_BYTES &&
+        w->overload.recent_bytes < w->overload.peak_bytes / 4) {
+        w->overload.peak_bytes = 0;
         trim(w);
     }
-    w->budget.recent_bytes = 0;
-    budget_update(w);
+    w->overload.recent_bytes = 0;
+    overload_update(w);
 }
 
 void
 shed_start(struct worker *w)
 {
-    budget_start(w, on_shed, on_timer, on_trim);
+    overload_start(w, on_shed, on_timer, on_trim);
 }
 
 void

@@ -594,7 +594,7 @@ agents_lack_other_target(const struct exchange *x)
     return x->failover && !failover_has_usable(x);
 }
 
-/* The bytes that the exchange holds here, for the node's budget of memory. */
+/* The bytes that the exchange holds here, for the node's memory limit. */
 static inline size_t
 agents_held_bytes(const struct exchange *x)
 {

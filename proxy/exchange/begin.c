@@ -171,8 +171,8 @@ prepare(struct exchange *x, const struct head *h)
     if (route->limits_query)
         limits_keep(x, h);
     exchange_charge(x);
-    if (w->counters.exchanges_open > BUDGET_FEW_REQUESTS &&
-        !budget_admits(w, x->caller, x->stat, &x->alike)) {
+    if (w->counters.exchanges_open > OVERLOAD_FEW_REQUESTS &&
+        !overload_admits(w, x->caller, x->stat, &x->alike)) {
         exchange_fail(x, REASON_MEMORY, NULL);
         return false;
     }

@@ -1,6 +1,6 @@
 /* body.c - buffers a request's body. Bytes that still have to be sent count towards the memory
- * budget like any other buffer. Bytes that are kept only for a possible retry are counted
- * separately, so that they never slow down other requests (see budget.h). */
+ * limit like any other buffer. Bytes that are kept only for a possible retry are counted
+ * separately, so that they never slow down other requests (see overload.h). */
 #include "proxy/exchange/body.h"
 
 #include <gossamer/limits/agents.h>
@@ -82,7 +82,7 @@ body_drop(struct exchange *x, enum request_body why)
     x->body.state = why;
     x->body.unsent = 0;
     if (x->body.replay.bytes > 0)
-        budget_release(x->worker, &x->body.replay);
+        overload_release(x->worker, &x->body.replay);
     exchange_charge(x);
 }
 
@@ -109,7 +109,7 @@ body_evict(struct replay *r)
 {
     struct exchange *x = GS_CONTAINER(r, struct exchange, body.replay);
 
-    budget_release(x->worker, r);
+    overload_release(x->worker, r);
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED) || x->body.unsent > 0 ||
         x->body.is_needed)
         exchange_charge(x);
@@ -150,8 +150,8 @@ allow_size(struct exchange *x, size_t bytes)
 static void
 charge_as_kept(struct exchange *x)
 {
-    if (x->body.kept.cap <= BUDGET_SMALL_BYTES || x->body.kept.cap == x->body.replay.bytes ||
-        budget_keep(x->worker, &x->body.replay, x->body.kept.cap) || x->body.is_needed)
+    if (x->body.kept.cap <= OVERLOAD_SMALL_BYTES || x->body.kept.cap == x->body.replay.bytes ||
+        overload_keep(x->worker, &x->body.replay, x->body.kept.cap) || x->body.is_needed)
         exchange_charge(x);
     else
         body_drop(x, BODY_NO_MEMORY);

@@ -39,6 +39,6 @@ void body_evict(struct replay *r);
 /* Returns an empty buffer for a feature that collects a response, such as a list of tools. The
  * buffer belongs to the exchange, which frees it in the end. Call exchange_charge() whenever its
  * size has changed: its memory then counts as the caller's, so that the node can find and close
- * that caller's connection when the budget is exceeded. */
+ * that caller's connection when the memory limit is exceeded. */
 struct gs_buf *body_new_buffer(struct exchange *x, size_t max_bytes);
 void body_free(struct exchange *x); /* frees the kept body, and all those buffers */

@@ -80,7 +80,7 @@ connection_for(const struct exchange *x)
         return POOL_NEW;
     if (x->route.egress && !h->http2) {
         bool may_repeat =
-            h->idempotent && h->framing != FRAMING_CHUNKED && h->length <= BUDGET_SMALL_BYTES;
+            h->idempotent && h->framing != FRAMING_CHUNKED && h->length <= OVERLOAD_SMALL_BYTES;
 
         if (!may_repeat)
             return POOL_NEW;

@@ -96,7 +96,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got
      * these bytes, so the rest of the request is not sent. */
     uint32_t unsent;
-    /* The bytes that are charged to the memory budget: the part of `kept` that `replay` does not
+    /* The bytes that are charged to the memory limit: the part of `kept` that `replay` does not
      * cover, the other buffers, and the arena if it has outgrown arena_bytes. */
     uint32_t charged;
     enum request_body state; /* can the body that arrived so far be sent again? */
@@ -230,7 +230,7 @@ struct exchange {
     struct end_user *user;
 
     /* Bookkeeping for the memory of the exchange. */
-    /* A counter of this caller's requests in flight to the subset, or NULL. budget_admits() has
+    /* A counter of this caller's requests in flight to the subset, or NULL. overload_admits() has
      * incremented it, and it is decremented when the request ends. */
     uint32_t *alike;
     struct gs_list open; /* in worker.exchanges.open */
@@ -251,7 +251,7 @@ same_service(const struct service *a, const struct service *b)
     return a->port == b->port && gs_slice_eq(a->name, b->name) && gs_slice_eq(a->ns, b->ns);
 }
 
-/* Is the budget for memory under pressure? */
+/* Is the node close to its memory limit? */
 static inline bool
 exchange_is_tight(const struct exchange *x)
 {
@@ -478,7 +478,7 @@ void result_tunnel_moved(struct exchange *x);       /* bytes have passed, in eit
 void result_end(struct exchange *x, enum reason r); /* the attempt has ended */
 
 /* body.c */
-void exchange_charge(struct exchange *x); /* updates its charge to the memory budget */
+void exchange_charge(struct exchange *x); /* updates its charge to the memory limit */
 /* Returns true if the request might have to be sent again after a failure. That is not limited to
  * idempotent requests. Any request is sent again if another node reports that it was not processed,
  * or if a reused connection was closed before the request arrived. */

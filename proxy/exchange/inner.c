@@ -20,7 +20,7 @@ struct inner {
     struct head head, trailers;       /* in `arena`; `trailers` has no fields if there are none */
     struct child_destination to;
     struct gs_buf backlog;
-    uint32_t charged; /* bytes of `backlog` that are charged to the memory budget */
+    uint32_t charged; /* bytes of `backlog` that are charged to the memory limit */
     struct gs_arena arena;
     struct gs_defer later; /* runs pump(), and in the end do_free() */
     bool has_ended;        /* the outer exchange has sent all of the request */

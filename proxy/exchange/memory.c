@@ -21,7 +21,7 @@ allocate(const struct worker *w, const struct head *h)
         for (size_t i = 0; i < h->count; i++)
             bytes += sizeof(struct field) + h->fields[i].name.len + h->fields[i].value.len + 4;
         /* For a large head, keep this first allocation small. The head then goes into chunks that
-         * the arena allocates later, and only those are charged to the memory budget. */
+         * the arena allocates later, and only those are charged to the memory limit. */
         if (bytes > 2 * EXCHANGE_ARENA_BYTES)
             bytes = ARENA_SPARE_BYTES;
     }

@@ -24,7 +24,7 @@ pace_take(struct exchange *x, size_t bytes)
 {
     struct worker_pace *p = &x->worker->exchanges.pace;
 
-    if (bytes <= BUDGET_SMALL_BYTES || p->running == x)
+    if (bytes <= OVERLOAD_SMALL_BYTES || p->running == x)
         return true;
     if (p->used_bytes + bytes > TURN_HELD_BYTES)
         return false;
@@ -43,7 +43,7 @@ pace_charge(struct exchange *x, size_t bytes)
 bool
 pace_is_spent(const struct exchange *x, size_t bytes)
 {
-    return bytes > BUDGET_SMALL_BYTES && x->worker->exchanges.pace.used_bytes > TURN_HELD_BYTES;
+    return bytes > OVERLOAD_SMALL_BYTES && x->worker->exchanges.pace.used_bytes > TURN_HELD_BYTES;
 }
 
 static struct pace_job *
@@ -117,7 +117,7 @@ run_jobs(struct worker_pace *p)
             gs_list_push_back(&p->jobs, &job->link); /* so smaller bodies overtake it */
             return;
         }
-        bytes += GS_MAX(job->bytes, (size_t)BUDGET_SMALL_BYTES);
+        bytes += GS_MAX(job->bytes, (size_t)OVERLOAD_SMALL_BYTES);
         run_job(p, job);
     }
 }

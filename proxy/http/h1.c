@@ -33,7 +33,7 @@ enum h1_state { H1_HEAD, H1_LENGTH, H1_CHUNKS, H1_CLOSE, H1_DONE };
 struct h1_pool {
     struct h1_store *free;
     unsigned free_count;
-    struct gs_block_pool *account; /* the memory budget that stored heads are charged to, or NULL */
+    struct gs_block_pool *account; /* the memory limit that stored heads are charged to, or NULL */
     struct gs_buf buf;             /* A scratch buffer, which h1_pool_buf() lends out. */
     llhttp_t after_line[2]; /* by enum h1_role: a parser that has just read usual_lines[role] */
 };

@@ -197,7 +197,7 @@ h1_validator_fields(struct h1_validator *v, struct gs_slice bytes, struct field 
 }
 
 static bool
-head_budget(struct h1_validator *v, size_t bytes)
+head_has_room(struct h1_validator *v, size_t bytes)
 {
     v->head_bytes += (uint32_t)bytes;
     return v->head_bytes <= HEAD_BYTES_MAX;
@@ -489,7 +489,7 @@ h1_validator_head(struct h1_validator *v, struct gs_slice bytes, size_t *used, b
         }
         if (r == REASON_NONE)
             r = check_line(v, i - from, why);
-        if (r == REASON_NONE && !head_budget(v, i - from))
+        if (r == REASON_NONE && !head_has_room(v, i - from))
             r = reject(v, why, REASON_HEAD_TOO_LARGE, "the head is too large");
         if (first_line)
             break;

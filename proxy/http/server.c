@@ -502,7 +502,7 @@ sink_room(void *sink)
         if (c->pipelined.len > 0 || stream_room(c->conn.stream) == 0)
             return 0;
         return c->loop->blocks.pressure == GS_PRESSURE_NONE ? STREAM_HIGH_BYTES
-                                                            : BUDGET_SMALL_BYTES;
+                                                            : OVERLOAD_SMALL_BYTES;
     case CONN_BUSY:
         /* A socket calls this function only when more input has arrived. So we can no longer assume
          * that the current request is the client's last. */
@@ -719,7 +719,7 @@ sink_data(void *sink, struct gs_slice bytes)
     if (gs_fsm_is(&c->fsm, CONN_LINGER))
         linger_input(c, bytes.len);
     else if (c->loop->blocks.pressure == GS_PRESSURE_FULL && !gs_fsm_is(&c->fsm, CONN_BUSY) &&
-             bytes.len + h1_held(&c->codec) > BUDGET_SMALL_BYTES)
+             bytes.len + h1_held(&c->codec) > OVERLOAD_SMALL_BYTES)
         server_refuse(c, REASON_MEMORY, NULL);
     else
         conn_feed(c, bytes);

@@ -34,7 +34,7 @@ struct server_conn {
     /* Identifies the endpoint that the connection's memory counts for. It is side_endpoint() at the
      * start of the last response. */
     uintptr_t endpoint;
-    uint32_t charged; /* bytes of `pipelined` that are charged to the memory budget */
+    uint32_t charged; /* bytes of `pipelined` that are charged to the memory limit */
     uint32_t linger_bytes;
     struct gs_fsm fsm;
     uint8_t request_state;

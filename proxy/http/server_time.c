@@ -1,6 +1,6 @@
 /* server_time.c - the parts of a client's HTTP/1 connection that do not parse or write messages:
  * its timeouts, the refusal of malformed requests, its drain and hand-over to the next process, and
- * its part in the memory budget. The connection has one timer, whose meaning depends on the
+ * what it charges to the memory limit. The connection has one timer, whose meaning depends on the
  * state. */
 #include "proxy/http/server_parts.h"
 
@@ -307,7 +307,7 @@ server_refuse(struct server_conn *c, enum reason r, const char *details)
     server_linger(c);
 }
 
-/* ---- budgets ---- */
+/* ---- the memory limit ---- */
 
 static struct conn_usage
 usage(struct conn *base)
@@ -354,11 +354,11 @@ waits_for_client(struct conn *base)
     if (gs_fsm_is(&c->fsm, CONN_CLOSING) || (c->relays && gs_fsm_is(&c->fsm, CONN_BUSY)))
         return false;
     if (c->conn.stream->queue.bytes > 0)
-        return stream_stalled_ms(base->stream) >= BUDGET_CHECK_MS;
+        return stream_stalled_ms(base->stream) >= OVERLOAD_CHECK_MS;
     if (!gs_fsm_is(&c->fsm, CONN_BUSY) || c->has_left)
         return true;
     return c->request_state == REQUEST_RECEIVING && !c->switched &&
-           c->loop->now_ms - c->input_ms >= BUDGET_CHECK_MS;
+           c->loop->now_ms - c->input_ms >= OVERLOAD_CHECK_MS;
 }
 
 const struct conn_protocol server_protocol = {

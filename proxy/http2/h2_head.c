@@ -139,7 +139,7 @@ ends_request(const struct h2_stream *hs)
 }
 
 /* Returns true if a large block of headers must be refused for lack of memory. Those of a new
- * request are refused whenever the memory budget is full. Those of a response, and trailers, are
+ * request are refused whenever the memory limit is reached. Those of a response, and trailers, are
  * refused only if this worker also has to free memory. They cannot be exempt, because with HPACK
  * one read can expand to megabytes. */
 static bool
@@ -167,7 +167,7 @@ h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value)
     h->bytes += name.len + value.len;
     if (name.len == 0 || h->refused != REASON_NONE || exceeds_limits(m, hs, h))
         return refuse_head(hs, REASON_HEAD_TOO_LARGE);
-    if (h->bytes > BUDGET_STREAM_BYTES && lacks_memory(hs))
+    if (h->bytes > OVERLOAD_STREAM_BYTES && lacks_memory(hs))
         return refuse_head(hs, REASON_MEMORY);
     keep_field(h, name, value);
     /* A small head needs no charge, because a connection receives only one head at a time. */

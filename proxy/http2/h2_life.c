@@ -46,14 +46,14 @@ h2_flush_later(struct h2 *m)
         gs_loop_at_turn_end(m->loop, &m->flush);
 }
 
-/* Charges nghttp2's memory to the memory budget. Up to the usual size of a session, that memory
- * counts as fixed state. The node closes no session to free fixed state, because the budget has
- * already admitted the session's requests. But if a client's session has no request in flight, all
- * of its memory counts like a buffer. */
+/* Charges nghttp2's memory to the memory limit. Up to the usual size of a session, that memory
+ * counts as fixed state. The node closes no session to free fixed state, because the overload
+ * manager has already admitted the session's requests. But if a client's session has no request in
+ * flight, all of its memory counts like a buffer. */
 void
 h2_charge(struct h2 *m)
 {
-    size_t usual = BUDGET_SESSION_BYTES + m->stream_count * BUDGET_SESSION_STREAM_BYTES;
+    size_t usual = OVERLOAD_SESSION_BYTES + m->stream_count * OVERLOAD_SESSION_STREAM_BYTES;
     bool is_in_use = !m->conn;
 
     for (struct gs_list *n = m->streams.next; n != &m->streams && !is_in_use; n = n->next)

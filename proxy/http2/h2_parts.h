@@ -36,7 +36,7 @@ struct h2_head { /* a head or trailers, with its own memory */
     struct gs_arena arena;
     struct head head;
     size_t bytes;
-    uint32_t charged;    /* bytes charged to the memory budget */
+    uint32_t charged;    /* bytes charged to the memory limit */
     enum reason refused; /* set if the head exceeds the limits or the memory that is left */
     bool ends_stream;    /* its frame has END_STREAM */
 };
@@ -59,7 +59,7 @@ struct h2_stream {
     int32_t id;
     uint32_t window; /* receive window in bytes */
     uint32_t credit; /* bytes that the peer may still send, plus those that wait in `in` */
-    /* Servers: bytes charged to the memory budget while the closed stream waits for the peer. */
+    /* Servers: bytes charged to the memory limit while the closed stream waits for the peer. */
     uint32_t charged;
     /* The input bytes that were consumed since adapt_window() last considered growing the
      * window. */
@@ -184,7 +184,7 @@ h2_refused(struct h2 *m, enum reason why)
 void h2_life_init(struct h2 *m, const struct h2_options *o);
 bool h2_has_large_frames(const struct h2 *m);
 void h2_flush_later(struct h2 *m);
-void h2_charge(struct h2 *m); /* charges nghttp2's current memory to the budget */
+void h2_charge(struct h2 *m); /* charges nghttp2's current memory to the memory limit */
 void h2_end(struct h2 *m, enum reason why, void (*close)(struct stream *s));
 void h2_maybe_ended(struct h2 *m); /* Call this after a stream was removed from h2->streams. */
 /* Counts a protocol error of the peer, and aborts the connection. */
@@ -272,8 +272,8 @@ size_t h2_head_size(const struct h2 *m);
 void h2_head_start(struct h2_stream *hs);
 /* False: the headers are far too large, or a name is empty. The caller then resets the stream. */
 bool h2_head_put(struct h2_stream *hs, struct gs_slice name, struct gs_slice value);
-/* Charges the head's memory to the budget. Call it for a head that is large, or that is kept for
- * later. */
+/* Charges the head's memory to the memory limit. Call it for a head that is large, or that is kept
+ * for later. */
 void h2_head_charge(struct h2 *m, struct h2_head *h);
 void h2_head_describe(struct h2_stream *hs);        /* sets the flags and the framing of hs->head */
 struct h2_head *h2_head_take(struct h2_stream *hs); /* hs->head, or NULL; the caller frees it */

@@ -352,7 +352,7 @@ h2_wire_consumed(struct h2_stream *hs, size_t bytes)
 static void
 charge_if_large(struct h2 *m)
 {
-    if (m->library.bytes > (size_t)m->library.state + m->library.rest + BUDGET_STEP_BYTES)
+    if (m->library.bytes > (size_t)m->library.state + m->library.rest + OVERLOAD_STEP_BYTES)
         h2_charge(m);
 }
 

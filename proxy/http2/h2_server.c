@@ -287,7 +287,7 @@ shed_stream(struct gs_list *link)
     h2_request_cancel(hs, REASON_MEMORY);
 }
 
-/* Lists the streams for the memory budget. A connection may carry the calls of many clients, so
+/* Lists the streams for the overload manager. A connection may carry the calls of many clients, so
  * each stream is judged alone. If the peer is another node, a stream with an open flow control
  * window does not count as stalled, because its output only waits behind that of other streams. */
 static void
@@ -315,8 +315,8 @@ waits_for_client(struct conn *base)
     struct h2 *m = of_conn(base)->h2;
 
     GS_LIST_EACH_ENTRY(struct h2_stream, hs, &m->streams, link) {
-        if (!gs_fsm_is(&hs->fsm, HS_HEADERS) && stream_stalled_ms(&hs->base) < BUDGET_CHECK_MS)
-            return h2_own_usage(m).stalled_ms >= BUDGET_CHECK_MS;
+        if (!gs_fsm_is(&hs->fsm, HS_HEADERS) && stream_stalled_ms(&hs->base) < OVERLOAD_CHECK_MS)
+            return h2_own_usage(m).stalled_ms >= OVERLOAD_CHECK_MS;
     }
     return h2_running(m);
 }

@@ -61,23 +61,24 @@ maybe_free(struct h2_stream *hs)
     if (hs->charged > 0)
         gs_block_pool_charge(pool_of(hs), &hs->charged, 0);
     else if (m->role == H2_SERVER)
-        gs_block_pool_add_state(pool_of(hs), -BUDGET_STREAM_BYTES);
+        gs_block_pool_add_state(pool_of(hs), -OVERLOAD_STREAM_BYTES);
     if (hs->input == INPUT_OPEN)
         return_window(hs);
     gs_loop_free_later(m->loop, &hs->deferred_free, do_free);
     h2_maybe_ended(m);
 }
 
-/* Changes how the memory budget counts a stream that outlasts its request. While a stream has a
- * request, its memory counts as fixed state, which the budget limits only by refusing new requests.
- * From now on it counts like a buffer, so that the stream can be closed to free memory. */
+/* Changes how the overload manager counts a stream that outlasts its request. While a stream has a
+ * request, its memory counts as fixed state, which the overload manager limits only by refusing new
+ * requests. From now on it counts like a buffer, so that the stream can be closed to free
+ * memory. */
 static void
 charge_remains(struct h2_stream *hs)
 {
     if (!hs->in_session || hs->h2->role != H2_SERVER || hs->charged > 0)
         return;
-    gs_block_pool_add_state(pool_of(hs), -BUDGET_STREAM_BYTES);
-    gs_block_pool_charge(pool_of(hs), &hs->charged, BUDGET_STREAM_BYTES);
+    gs_block_pool_add_state(pool_of(hs), -OVERLOAD_STREAM_BYTES);
+    gs_block_pool_charge(pool_of(hs), &hs->charged, OVERLOAD_STREAM_BYTES);
 }
 
 static void
@@ -181,9 +182,9 @@ deliver(struct h2_stream *hs)
     }
 }
 
-/* Input that the sink cannot take is buffered even if the memory budget is full, because the flow
+/* Input that the sink cannot take is buffered even if the memory limit is reached, because the flow
  * control window limits the amount. Failing this stream could be unfair, since another caller may
- * have filled the budget. The worker chooses separately what to close. */
+ * have used up the memory. The worker chooses separately what to close. */
 void
 h2_stream_data(struct h2_stream *hs, struct gs_slice bytes)
 {
@@ -507,7 +508,7 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
     hs->moved_ms = hs->round_ms = m->loop->now_ms;
     hs->window = hs->credit = H2_WINDOW_BYTES;
     if (m->role == H2_SERVER)
-        gs_block_pool_add_state(pool_of(hs), BUDGET_STREAM_BYTES);
+        gs_block_pool_add_state(pool_of(hs), OVERLOAD_STREAM_BYTES);
     gs_list_push_back(&m->streams, &hs->link);
     return hs;
 }

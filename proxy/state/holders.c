@@ -64,7 +64,7 @@ rank_of(const struct conn_usage *u)
 {
     uint64_t wait_ms = u->stalled_ms < WAIT_MAX_MS ? u->stalled_ms : WAIT_MAX_MS;
 
-    if (u->bytes > BUDGET_WAITING_BYTES && u->quiet_ms >= BUDGET_CHECK_MS)
+    if (u->bytes > OVERLOAD_WAITING_BYTES && u->quiet_ms >= OVERLOAD_CHECK_MS)
         wait_ms += quiet_ms_of(u) / QUIET_DIVISOR;
     return u->bytes * (WAIT_MIN_MS + wait_ms) / (u->shared ? SHARED_DIVISOR : 1);
 }

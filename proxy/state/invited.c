@@ -93,12 +93,12 @@ least_used(const struct invited_share *s)
 }
 
 /* Returns how many connections of nodes that joined with an invite this worker may have. Each
- * connection is charged to the memory budget, and if these used it up, the calls of all other nodes
- * would be refused. So they may take only a quarter of the budget. */
+ * connection is charged to the memory limit, and if these used it up, the calls of all other nodes
+ * would be refused. So they may take only a quarter of that limit. */
 static size_t
 places(const struct worker *w)
 {
-    size_t affordable = budget_limit(w) / 4 / BUDGET_LINK_BYTES;
+    size_t affordable = overload_limit(w) / 4 / OVERLOAD_LINK_BYTES;
 
     return (affordable < INVITE_LINKS_MAX ? affordable : INVITE_LINKS_MAX) / w->opts->workers + 1;
 }

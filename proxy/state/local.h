@@ -14,7 +14,7 @@
 #include <gossamer/base/vec.h>
 
 #include "proxy/authz/counts.h"
-#include "proxy/state/budget.h"
+#include "proxy/state/overload.h"
 #include "proxy/state/shared.h"
 #include "proxy/upstream/outlier.h"
 #include "proxy/upstream/retry.h"
@@ -284,7 +284,7 @@ struct worker {
     uint32_t index;
     struct snapshot *root; /* current snapshot; changes only between two events */
     struct h1_pool *h1;
-    struct budget budget;
+    struct overload overload;
 
     struct worker_clients clients;
     struct worker_peers peers;

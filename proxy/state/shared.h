@@ -54,7 +54,7 @@ struct proxy {
     _Atomic uint32_t mesh_connections;
     _Atomic bool outlier_lock;
     /* The memory of all workers in buffers, in the fixed state of connections and requests, and in
-     * bodies that are kept for retries. See budget.h. */
+     * bodies that are kept for retries. See overload.h. */
     _Atomic size_t held_bytes, fixed_bytes, replay_bytes;
     /* The part of the retry budget that does not depend on traffic, by service id. There are
      * SERVICES_MAX entries, but unused pages take no memory. */

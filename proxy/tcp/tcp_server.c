@@ -49,7 +49,7 @@ struct tcp_conn {
     /* Identifies the endpoint that the connection's memory counts for. It is side_endpoint() at the
      * start of the response. */
     uintptr_t endpoint;
-    uint32_t charged; /* bytes of `input` that are charged to the memory budget */
+    uint32_t charged; /* bytes of `input` that are charged to the memory limit */
     struct gs_fsm fsm;
     enum content content;
     struct detect_disguise disguise;
@@ -587,7 +587,7 @@ sink_closed(void *sink)
     gs_loop_free_later(c->loop, &c->deferred_free, do_free);
 }
 
-/* ---- drains and budgets ---- */
+/* ---- drains and the memory limit ---- */
 
 /* Only sets a flag, because a byte stream has no safe point at which it could be closed or handed
  * over. If the connection later turns out to be HTTP, it is closed after one request. */

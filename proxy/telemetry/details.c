@@ -81,7 +81,7 @@ details_of_subset(struct exchange *x)
         s->name.len > 0 ? s->name.ptr : "", s->other_count, s->other_count == 1 ? "" : "s");
     uint32_t counts[GS_COUNT(states)] = { 0 };
 
-    if (x->route.service->is_over_budget)
+    if (x->route.service->is_over_quota)
         return gs_arena_printf(&x->arena, "%s: %.*s has too many ports for the size of its policy",
                                reason_info(REASON_NO_ENDPOINT)->text,
                                GS_SLICE_FMT(x->route.service->name));

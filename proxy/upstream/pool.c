@@ -23,7 +23,7 @@
 #include "proxy/upstream/fair.h"
 
 /* Fewer connects may run at once for HTTP/2 than for HTTP/1. Each HTTP/2 connection takes much
- * memory, and the memory budget admits a request before that memory is allocated. */
+ * memory, and the overload manager admits a request before that memory is allocated. */
 #define HTTP2_CONNECTS_MAX (POOL_CONNECTS_MAX / 16)
 
 enum pool_kind { POOL_INSTANCES, POOL_MESH, POOL_OWN_LIMIT, POOL_KINDS };
@@ -301,7 +301,7 @@ pool_shed_idle(struct pool *p, size_t bytes)
         GS_LIST_EACH_SAFE(n, &p->by_age[kind]) {
             if (freed < bytes && has_large_state(of_age(n))) {
                 upstream_close(of_age(n));
-                freed += BUDGET_LINK_BYTES;
+                freed += OVERLOAD_LINK_BYTES;
             }
         }
     }
@@ -818,7 +818,7 @@ is_worth_keeping(const struct pool *p, const struct upstream *c)
     if (p->closing || c->is_tunnel || idle >= POOL_IDLE_MAX)
         return false;
     return (idle == 0 && !c->has_large_heads) || !has_large_state(c) ||
-           budget_keeps_idle(p->worker);
+           overload_keeps_idle(p->worker);
 }
 
 /* Gives the connection's free streams to the first waiters. If streams are left, the connection

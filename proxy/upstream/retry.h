@@ -34,7 +34,7 @@ enum request_progress {
 enum request_body {
     BODY_KEPT,      /* everything that arrived so far can be sent again */
     BODY_TOO_LARGE, /* more than REPLAY_BYTES_MAX or REPLAY_LARGE_BYTES_MAX */
-    BODY_NO_MEMORY, /* the budget had no room for it */
+    BODY_NO_MEMORY, /* the memory limit left no room for it */
     BODY_GONE,      /* it was not kept, because the request must not be repeated */
 };
 

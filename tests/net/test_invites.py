@@ -259,7 +259,7 @@ def test_check_reports_why_an_invited_node_is_not_ready(mesh):
     assert "full-nodes" in findings(b) and "no-join" not in findings(b)
 
 
-def test_a_port_beyond_the_budget_of_an_invite_is_reported(mesh):
+def test_a_port_beyond_the_quota_of_an_invite_is_reported(mesh):
     a, app = mesh.node(), mesh.app("v1")
     rule = subsets("tools", "v1", "v2")
     rule["spec"]["subsets"][1]["trafficPolicy"] = {

@@ -310,7 +310,7 @@ async def hidden_tool(t):
 
 @kind("client", "http2")
 async def endless_calls(t):
-    """A node holds each of these bodies, and together they can exceed its budget."""
+    """A node holds each of these bodies, and together they can exceed its memory limit."""
     async def send(stream):
         with contextlib.suppress(*ENDED):
             stream.send_head({**t.head, "x-soak-denied": 1})

@@ -204,7 +204,7 @@ class Cluster:
         return any(p.poll() or p.poll() == 0 and p not in n.retired for n, p in self.processes() if not n.starting)
 
     def measure(self):
-        """Each process has its own budget. A socket that it has closed still counts while it holds data."""
+        """Each process has its own memory limit. A socket that it has closed still counts while it holds data."""
         pids = {p.pid: n for n, p in self.processes() if p.poll() is None}
         inodes = {target: pid for pid in pids for target in descriptors(pid)}
         before = {pid: status_mb(pid, "VmRSS") for pid in pids}

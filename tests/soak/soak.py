@@ -146,7 +146,7 @@ async def run(args, cluster):
         text = f"{name} grew by {heap:.1f} MiB while its sockets held {sockets:.1f} MiB"
         log(f"{text}; the limit is {BUFFER_MB} + {ALLOWANCE_MB} MiB")
         if heap + sockets > BUFFER_MB + ALLOWANCE_MB:
-            fault("memory", f"{name} has exceeded its budget", text)
+            fault("memory", f"{name} has exceeded its memory limit", text)
     return set()
 
 

@@ -114,7 +114,7 @@ holders_are_ordered(void **state)
     }
 }
 
-/* The budget is 64 MiB, so closing begins above 48, and ends at 44. */
+/* The memory limit is 64 MiB, so closing begins above 48, and ends at 44. */
 static void
 the_fullest_worker_closes_first(void **state)
 {
@@ -135,11 +135,11 @@ the_fullest_worker_closes_first(void **state)
         proxy.held_bytes = (rows[i].held[0] + rows[i].held[1]) << 20;
         for (size_t k = 0; k < 2; k++) {
             workers[k] = (struct worker){ &proxy, &proxy.opts, &loops[k], .root = &root };
-            workers[k].budget.held_bytes = loops[k].blocks.held_bytes = rows[i].held[k] << 20;
+            workers[k].overload.held_bytes = loops[k].blocks.held_bytes = rows[i].held[k] << 20;
             proxy.workers[k] = &workers[k];
         }
         for (size_t k = 0; k < 2; k++)
-            assert_int_equal(budget_excess(&workers[k]), rows[i].excess[k] << 20);
+            assert_int_equal(overload_excess(&workers[k]), rows[i].excess[k] << 20);
     }
 }
 

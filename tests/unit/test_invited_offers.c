@@ -280,14 +280,14 @@ count_served(const struct world *w, unsigned first)
         bool has_policy = find_target(w, "a.ai", (uint16_t)port).vhost || s->subset_count > 1;
 
         assert_int_equal(has_policy, s->endpoint_count > 0);
-        assert_int_equal(has_policy, !s->is_over_budget);
+        assert_int_equal(has_policy, !s->is_over_quota);
         count += has_policy;
     }
     return count;
 }
 
 static void
-each_kind_of_copy_has_a_budget(void **state)
+each_kind_of_copy_has_a_quota(void **state)
 {
     static const char *const rows[] = {
         LARGE_ROUTE,
@@ -328,7 +328,7 @@ each_kind_of_copy_has_a_budget(void **state)
            "version: v9 }, " MAGLEV " }]")
 
 static void
-an_invite_cannot_take_the_budget_of_another(void **state)
+an_invite_cannot_take_the_quota_of_another(void **state)
 {
     const size_t port_bytes = 3 * 2 * HASH_TABLE_MAX + 2 * SUBSET_BYTES;
     const size_t own = ((size_t)INVITE_POLICY_MB << 20) / port_bytes;
@@ -378,7 +378,7 @@ a_route_to_a_left_out_port_finds_no_endpoint(void **state)
 /* ---- kubernetes.api_policy_only ---- */
 
 static void
-then_all_members_share_one_budget(void **state)
+then_all_members_share_one_quota(void **state)
 {
     struct world *w = *state;
 
@@ -441,10 +441,10 @@ main(void)
         TEST(an_unknown_node_may_be_limited),
         TEST(its_ports_displace_no_route),
         TEST(a_full_node_makes_a_port_count),
-        TEST(each_kind_of_copy_has_a_budget),
-        TEST(an_invite_cannot_take_the_budget_of_another),
+        TEST(each_kind_of_copy_has_a_quota),
+        TEST(an_invite_cannot_take_the_quota_of_another),
         TEST(a_route_to_a_left_out_port_finds_no_endpoint),
-        TEST(then_all_members_share_one_budget),
+        TEST(then_all_members_share_one_quota),
         TEST(then_members_do_not_decide_the_protocol),
     };
 

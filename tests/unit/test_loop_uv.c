@@ -375,9 +375,10 @@ on_slow_event(struct gs_poll *p, int status, int events)
 
 /* Given  three events in one poll
  * When   the first one takes long, and defers a call that closes the second poll
- * Then   that is freed before the third event, and the timers of the budget run, but no timeout */
+ * Then   that is freed before the third event, and the timers of the overload manager run, but no
+ * timeout */
 static void
-the_budget_does_not_wait_for_a_long_turn(void **state)
+overload_timers_do_not_wait_for_a_long_turn(void **state)
 {
     struct gs_loop *l = turn.loop = gs_loop_new("test", 1);
 
@@ -451,7 +452,7 @@ main(void)
         cmocka_unit_test(idle_time_does_not_count_as_lag),
         cmocka_unit_test(no_timer_fires_early),
         cmocka_unit_test(the_longest_turn_is_measured_in_processor_time),
-        cmocka_unit_test(the_budget_does_not_wait_for_a_long_turn),
+        cmocka_unit_test(overload_timers_do_not_wait_for_a_long_turn),
         cmocka_unit_test(only_a_peer_that_owes_an_acknowledgement_is_suspect),
         cmocka_unit_test(names_are_resolved),
     };

@@ -365,9 +365,9 @@ put_block(struct attack *a, uint32_t stream, unsigned fields, size_t value)
     gs_buf_fini(&b);
 }
 
-/* The header is within its limits, so the reason is the budget. */
+/* The header is within its limits, so the reason is the memory limit. */
 static void
-test_large_header_with_a_full_budget(void **state)
+test_large_header_with_full_memory(void **state)
 {
     struct attack *a = attack_new(true);
 
@@ -613,7 +613,7 @@ main(void)
         cmocka_unit_test(test_slow_pings),
         cmocka_unit_test(test_rapid_reset),
         cmocka_unit_test(test_too_many_streams),
-        cmocka_unit_test(test_large_header_with_a_full_budget),
+        cmocka_unit_test(test_large_header_with_full_memory),
         cmocka_unit_test(test_headers),
         cmocka_unit_test(test_endless_header),
         cmocka_unit_test(test_continuations),

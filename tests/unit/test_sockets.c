@@ -1,4 +1,5 @@
-/* test_sockets.c - the budget of a loop counts what the kernel and OpenSSL hold for its streams. */
+/* test_sockets.c - the memory limit of a loop counts what the kernel and OpenSSL hold for its
+ * streams. */
 #include <errno.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
@@ -169,9 +170,9 @@ a_burst_gets_small_buffers(void **state)
     assert_in_range(stream->sent + stream->queue.bytes, 1, 3 * STREAM_HIGH_BYTES);
 }
 
-/* Otherwise hundreds of new connections could each hide 64 KiB from the budget. */
+/* Otherwise hundreds of new connections could each hide 64 KiB from the memory limit. */
 static void
-a_tight_budget_measures_at_once(void **state)
+tight_memory_is_measured_at_once(void **state)
 {
     (void)state;
     loop->blocks.pressure = GS_PRESSURE_TIGHT;
@@ -322,7 +323,7 @@ closed_sockets_leave_descriptors_for_others(void **state)
     assert_ptr_equal(loop->remains.next, loop->remains.prev);
     assert_int_equal(close(first_peer), 0);
 
-    first_peer = peer; /* but none is freed while the budget closes others */
+    first_peer = peer; /* but none is freed while the overload manager closes others */
     assert_int_equal(connect_peer(), 0);
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 8, usual.rlim_max }), 0);
     stream_write_slice(stream, gs_slice(bytes, SOCKET_UNSENT_BYTES));
@@ -483,7 +484,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(a_tight_budget_measures_at_once),
+        TEST(tight_memory_is_measured_at_once),
         TEST(output_that_nobody_reads_is_limited_and_counted),
         TEST(input_that_nobody_reads_is_limited_and_counted),
         TEST(a_closed_socket_counts_until_its_output_is_read),

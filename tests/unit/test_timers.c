@@ -132,7 +132,8 @@ test_blocks(void **state)
     gs_blocks_clear(&q, &pool);
     assert_int_equal(pool.free_count == 0, GS_ASAN);
 
-    gs_block_pool_trim(&pool); /* spare blocks are not counted, so a tight budget keeps none */
+    gs_block_pool_trim(
+        &pool); /* spare blocks are not counted, so none is kept when memory is tight */
     pool.pressure = GS_PRESSURE_TIGHT;
     gs_blocks_put(&q, &pool, piece, sizeof(piece));
     gs_blocks_clear(&q, &pool);

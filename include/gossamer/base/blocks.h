@@ -28,7 +28,7 @@ enum gs_pressure {
 };
 
 /* The blocks of one loop. The pool also counts all other memory that the loop holds for traffic, so
- * that the node can keep to its memory budget (proxy/state/budget.h). */
+ * that the node can keep to its memory limit (proxy/state/overload.h). */
 struct gs_block_pool {
     struct gs_block *free;
     size_t free_count;
@@ -44,17 +44,17 @@ struct gs_block_pool {
      * buffered data does not free this memory. See gs_block_pool_charge_library(). Any thread may
      * read it. */
     _Atomic size_t state_bytes;
-    /* The owner of the memory budget, which has set on_change, also sets `pressure`, `frugal` and
-     * `overrun`, according to how much of the budget is in use. */
+    /* The overload manager, which has set on_change, also sets `pressure`, `frugal` and
+     * `overrun`, according to how much of the memory limit is in use. */
     enum gs_pressure pressure;
-    /* More than an eighth of the memory budget is in use. Buffers are then kept smaller, especially
+    /* More than an eighth of the memory limit is in use. Buffers are then kept smaller, especially
      * those of sockets whose peer has a short round trip. */
     bool frugal;
-    /* The memory budget is exceeded. Streams must read no more in this turn of the loop, because
+    /* The memory limit is exceeded. Streams must read no more in this turn of the loop, because
      * memory is freed only when the turn ends. */
     bool overrun;
-    /* Called when held_bytes differs from reported_bytes by BUDGET_STEP_BYTES. The callback updates
-     * reported_bytes, and must not change any queue. May be NULL. */
+    /* Called when held_bytes differs from reported_bytes by OVERLOAD_STEP_BYTES. The callback
+     * updates reported_bytes, and must not change any queue. May be NULL. */
     void (*on_change)(void *arg);
     void *arg;
     size_t reported_bytes;

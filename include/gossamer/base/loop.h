@@ -28,7 +28,7 @@ struct gs_loop {      /* embedded in the struct that drives it: in loop_uv.c, or
     struct gs_list frees;
     struct gs_list dirty; /* streams whose output is flushed at the end of the event */
     struct gs_list event_ends, turn_ends;
-    /* The sockets whose kernel buffers may hold data, which counts toward the memory budget. See
+    /* The sockets whose kernel buffers may hold data, which counts toward the memory limit. See
      * mesh/base/os/socket_memory.h. */
     struct gs_list sockets;
     struct gs_timer socket_timer; /* measures the kernel's memory for those sockets */

@@ -111,7 +111,7 @@ struct stream {
 /* The socket of a closed stream, which is kept open until its peer has taken the last output. */
 struct stream_remains {
     struct gs_list link;                         /* in loop.remains */
-    size_t bytes;                                /* its memory, as charged to the memory budget */
+    size_t bytes;                                /* its memory, as charged to the memory limit */
     uint64_t moved_ms;                           /* when the peer last took some of the output */
     uint64_t (*peer_hash)(struct gs_list *link); /* identifies the peer: see gs_owner_hash() */
     void (*shed)(struct gs_list *link); /* resets the connection, and frees this struct at once */

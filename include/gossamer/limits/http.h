@@ -82,7 +82,7 @@
 /* A connection between nodes is not closed to make room if it was used so recently. */
 #define MUX_JUST_USED_MS 100
 /* Connections with limited nodes (grant.h), in addition to MUX_CONNECTIONS_MAX. The limit is lower
- * if the memory budget is small. */
+ * if the memory limit is small. */
 #define INVITE_LINKS_MAX 4096
 /* Bytes of all header names and values of one stream between nodes. The headers that nodes send
  * need less than 1 KiB. */

@@ -12,7 +12,7 @@
 #define CACHE_KEPT_BYTES (1u << 20)
 #define BLOCKS_KEPT_MAX 64 /* free blocks per loop: 1 MiB */
 /* The one large buffer that a loop keeps for reuse. It is enough for a prompt with a few images. A
- * worker frees one above BUDGET_BURST_BYTES within a second after the last such prompt. */
+ * worker frees one above OVERLOAD_BURST_BYTES within a second after the last such prompt. */
 #define SPARE_BYTES_MAX (16u << 20)
 
 /* ---- streams ---- */

@@ -72,34 +72,34 @@
 #define MODEL_NAMES_MAX 64
 #define MODEL_NAME_MAX 200 /* bytes of a model name; Bedrock's ARNs are the longest */
 
-/* ---- memory for traffic (proxy/state/budget.h), and connections to the inbound port ---- */
+/* ---- memory for traffic (proxy/state/overload.h), and connections to the inbound port ---- */
 /* The default for the setting proxy.buffer_mb if the node cannot find out how much memory it
  * has. */
-#define BUDGET_MB 44
+#define MEMORY_LIMIT_MB 44
 /* A worker reports its memory use to the other workers whenever that has changed by this much. */
-#define BUDGET_STEP_BYTES (128 * 1024)
-#define BUDGET_CHECK_MS 500 /* a connection without progress for this long is stalled */
+#define OVERLOAD_STEP_BYTES (128 * 1024)
+#define OVERLOAD_CHECK_MS 500 /* a connection without progress for this long is stalled */
 /* If a worker's memory for traffic has peaked above this size and has then fallen to below a
  * quarter of the peak, the worker returns its free memory to the system. */
-#define BUDGET_BURST_BYTES (2u << 20)
+#define OVERLOAD_BURST_BYTES (2u << 20)
 /* Requests and bodies up to this size are accepted and kept even if memory is short. */
-#define BUDGET_SMALL_BYTES 4096
+#define OVERLOAD_SMALL_BYTES 4096
 /* When memory is short, long waits make a request more likely to be closed. For a request that
  * holds at most this much, the wait for the server does not count. */
-#define BUDGET_WAITING_BYTES (16 * 1024)
+#define OVERLOAD_WAITING_BYTES (16 * 1024)
 /* Reserved for each stream of a peer that is not a full member of the mesh. */
-#define BUDGET_STRANGER_BYTES (24 * 1024)
+#define OVERLOAD_STRANGER_BYTES (24 * 1024)
 /* The memory that is counted for the state of each HTTP/2 stream that a peer has opened. */
-#define BUDGET_STREAM_BYTES 1536
+#define OVERLOAD_STREAM_BYTES 1536
 /* The state of a connection from a peer that is not a full member. */
-#define BUDGET_LINK_BYTES (32 * 1024)
+#define OVERLOAD_LINK_BYTES (32 * 1024)
 /* The memory that nghttp2 usually needs for one HTTP/2 session, without its streams. */
-#define BUDGET_SESSION_BYTES (54 * 1024)
+#define OVERLOAD_SESSION_BYTES (54 * 1024)
 /* The memory that nghttp2 usually needs for each stream of a session. */
-#define BUDGET_SESSION_STREAM_BYTES 512
+#define OVERLOAD_SESSION_STREAM_BYTES 512
 /* The usual state of a TLS connection, with its certificates and the buffers for two TLS
  * records. */
-#define BUDGET_TLS_BYTES (96 * 1024)
+#define OVERLOAD_TLS_BYTES (96 * 1024)
 /* Connections from one address of a member, per worker. A member needs many, because it opens one
  * for each of its workers, and with certificates from an outside issuer also for each service
  * account. */

@@ -107,7 +107,7 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
 
     if (!to)
         problem = "does not exist, or does not have that port";
-    else if (to->is_over_budget)
+    else if (to->is_over_quota)
         problem = "has too many ports for the size of its policy";
     else if (b->subset >= to->subset_count)
         problem = "is not defined";

@@ -117,10 +117,10 @@ run_if_due(struct gs_loop *l, struct gs_timer *t)
     t->fire(t);
 }
 
-/* Interrupts a long turn of the loop between two events, to run the timers of the memory budget and
- * to free what has been closed. A turn with hundreds of handshakes, for example, can take a second.
- * Without the interruption, the kernel's buffers would fill in that time, and freed memory would
- * stay in the heap. `rest` has the events that have not been handled yet. */
+/* Interrupts a long turn of the loop between two events, to run the timers of the overload manager
+ * and to free what has been closed. A turn with hundreds of handshakes, for example, can take a
+ * second. Without the interruption, the kernel's buffers would fill in that time, and freed memory
+ * would stay in the heap. `rest` has the events that have not been handled yet. */
 static void
 end_slice(struct gs_loop_uv *uv, struct epoll_event *rest, int count)
 {

@@ -1,5 +1,5 @@
 /* socket_memory.c - limits the kernel's socket buffers, and charges them to the loop's memory
- * budget. It also keeps the descriptor of a closed stream while the peer has not taken the last
+ * limit. It also keeps the descriptor of a closed stream while the peer has not taken the last
  * output. Such a "closed socket" is reset if its peer stops reading, or if descriptors run
  * short. */
 #include "mesh/base/os/socket_memory.h"
@@ -157,7 +157,7 @@ check_closed(struct closed_socket *c)
         return false;
     }
     if (now_ms - c->remains.moved_ms <
-        (queued_bytes(c->memory.fd, SIOCINQ) > 0 ? BUDGET_CHECK_MS : SOCKET_CLOSED_MS))
+        (queued_bytes(c->memory.fd, SIOCINQ) > 0 ? OVERLOAD_CHECK_MS : SOCKET_CLOSED_MS))
         return true;
     reset_closed(&c->remains.link);
     dropped_count(DROPPED_UNREAD);
@@ -266,8 +266,8 @@ pick_victim(struct gs_loop *l)
  * their last output (closed sockets). Descriptors are short if those sockets hold more than a
  * quarter of the allowed number. They are also short if newest_fd has reached half of the limit:
  * the kernel assigns the lowest free number, so all lower ones are in use. Each loop may always
- * keep one closed socket. While the memory budget is overrun we do nothing, because the budget's
- * code then holds pointers to these sockets, and closes them itself. */
+ * keep one closed socket. While the memory limit is overrun we do nothing, because the overload
+ * manager's code then holds pointers to these sockets, and closes them itself. */
 static void
 limit_closed(struct gs_loop *l, int newest_fd)
 {

@@ -1,4 +1,4 @@
-/* socket_memory.h - limits the kernel's buffers of a socket, and charges them to the memory budget
+/* socket_memory.h - limits the kernel's buffers of a socket, and charges them to the memory limit
  * of its loop. That is needed because, with cgroup v2, they count towards the memory limit of the
  * process.
  *
@@ -6,7 +6,7 @@
  * much smaller steps while memory is tight. While the buffers may not be empty, we also ask every
  * SOCKET_MEASURE_MS. So an idle socket is neither measured nor charged.
  *
- * On a loop without a budget, nothing is measured or limited. */
+ * On a loop without a memory limit, nothing is measured or limited. */
 #pragma once
 
 #include <gossamer/base/loop.h>
@@ -26,14 +26,14 @@ struct socket_memory {
 
 void socket_memory_init(struct socket_memory *m, int fd);
 /* Starts measuring the socket's buffers. Call it when input is left waiting in the kernel, or after
- * more than BUDGET_SMALL_BYTES have been read or written. */
+ * more than OVERLOAD_SMALL_BYTES have been read or written. */
 void socket_memory_watch(struct gs_loop *l, struct socket_memory *m);
 
 static inline void
 socket_memory_moved(struct gs_loop *l, struct socket_memory *m, size_t bytes)
 {
     m->unmeasured += (uint32_t)bytes;
-    if (m->unmeasured > BUDGET_SMALL_BYTES)
+    if (m->unmeasured > OVERLOAD_SMALL_BYTES)
         socket_memory_watch(l, m);
 }
 

@@ -569,7 +569,7 @@ on_readable(struct tcp *t)
         return;
     }
     if (s->loop->blocks.overrun)
-        return; /* over the memory budget: the next poll reports the input again */
+        return; /* over the memory limit: the next poll reports the input again */
     room = GS_MIN(room, LOOP_SCRATCH_BYTES);
     do {
         n = recv(t->poll.fd, s->loop->scratch, room, 0);
@@ -578,7 +578,7 @@ on_readable(struct tcp *t)
         GS_ASSERT((size_t)n <= room);
         /* If a small read has returned less than we asked for, the kernel's receive buffer is
          * empty. Its memory then need not be measured. */
-        if ((size_t)n == room || n > BUDGET_SMALL_BYTES)
+        if ((size_t)n == room || n > OVERLOAD_SMALL_BYTES)
             socket_memory_moved(s->loop, &t->memory, (size_t)n);
         s->sink_ops->data(s->sink, gs_slice(s->loop->scratch, (size_t)n));
         return;

@@ -80,7 +80,7 @@ tls_count_memory(void)
 }
 
 /* Charges to this stream what OpenSSL has allocated since `allocated` had the value `before`. Up to
- * BUDGET_TLS_BYTES, the memory counts as the usual state of a connection. A connection that uses
+ * OVERLOAD_TLS_BYTES, the memory counts as the usual state of a connection. A connection that uses
  * more may be closed when memory is short. That limit does not apply during the handshake, because
  * handshakes are already limited in number and time. */
 static void
@@ -90,7 +90,7 @@ charge(struct tls *t, size_t before)
 
     t->library.bytes = bytes > 0 ? (size_t)bytes : 0;
     gs_block_pool_charge_library(&t->base.loop->blocks, &t->library,
-                                 t->input == INPUT_HANDSHAKE ? UINT32_MAX : BUDGET_TLS_BYTES);
+                                 t->input == INPUT_HANDSHAKE ? UINT32_MAX : OVERLOAD_TLS_BYTES);
 }
 
 /* ---- the BIO ---- */

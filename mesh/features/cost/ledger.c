@@ -442,7 +442,7 @@ read_own(void *job, const struct survey_answer *a, size_t *at, size_t *cost)
     if (!from || !terms_are_limited(&from->terms) || !block_next(&rest, &b) ||
         b.rows.len > COST_INVITE_BYTES)
         return SURVEY_INVALID;
-    /* The survey charges *cost, in bytes, to the sender's part of its budget. Here the cost stands
+    /* The survey charges *cost, in bytes, to the sender's part of its quota. Here the cost stands
      * for the time that it takes to process the block's rows. */
     *cost = 8 * (a->body.len - rest.len - *at) + 1024;
     *at = a->body.len - rest.len;

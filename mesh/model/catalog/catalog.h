@@ -27,7 +27,7 @@ struct catalog_invite {
     size_t owners, ports, instances;
     size_t new_ports; /* the ports that they have added in the hour that ends at until_ms */
     uint64_t until_ms;
-    size_t policy_bytes; /* the bytes of policy that ../compile/port_budget.c charges to it */
+    size_t policy_bytes; /* the bytes of policy that ../compile/port_quota.c charges to it */
     /* Whether the nodes that count against this quota may be limited nodes. That is true for every
      * real invite. Nodes whose role is not known yet count against the stand-in invite
      * catalog.unknown, for which it becomes true once the mesh has had a limited node. */
@@ -167,8 +167,8 @@ struct catalog_service { /* one namespace, name and port */
     uint64_t rules_hash[2]; /* of the DestinationRules that apply to the service */
     bool dirty;             /* an offer changed */
     /* The policy of this port exceeds the memory limit for the ports of limited nodes, so the
-     * service gets neither policy nor endpoints (../compile/port_budget.c). */
-    bool is_over_budget;
+     * service gets neither policy nor endpoints (../compile/port_quota.c). */
+    bool is_over_quota;
     bool is_hidden; /* it is in catalog.hidden, and has no id */
     /* The shard of the table of host names that has this service: names_shard() of its name. */
     uint8_t shard;

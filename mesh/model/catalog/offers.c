@@ -708,7 +708,7 @@ target_of(const struct catalog_offer *offer, const struct catalog_instance *i)
     const struct catalog_owner *o = offer->owner;
 
     if (o->outside != (external_offer(offer->service) != NULL) || is_too_far(offer, i) ||
-        offer->service->is_over_budget)
+        offer->service->is_over_quota)
         return (struct target){ TIER_PENDING, false, false };
     if (i->host && i->use == LISTED_LOST && i->reported != TIER_PENDING)
         return (struct target){ TIER_LOST, true, true };

@@ -104,7 +104,7 @@ build_input_hash(const struct model *m, const struct catalog_service *s, uint64_
 {
     struct gs_buf b = { .max = INPUT_BYTES_MAX };
 
-    put_u64(&b, (uint64_t)s->id << 1 | s->is_over_budget);
+    put_u64(&b, (uint64_t)s->id << 1 | s->is_over_quota);
     put_text(&b, m->o.zone);
     /* If the service consists of servers outside the mesh, add the hash of their list (the offer)
      * here. put_endpoints() would skip that hash if the list has no endpoints. */
@@ -645,20 +645,20 @@ static void
 build_subsets(struct model *m, const struct catalog_service *s, struct service_blob *b)
 {
     const struct dr_subset *from[1 + SUBSETS_MAX] = { [SUBSET_ALL] = NULL };
-    size_t general = s->is_over_budget ? 1 : 1 + resolve_general_subsets(m, s, from + 1);
-    size_t count = s->is_over_budget ? 1 : 1 + resolve_subsets(m, s, from + 1);
+    size_t general = s->is_over_quota ? 1 : 1 + resolve_general_subsets(m, s, from + 1);
+    size_t count = s->is_over_quota ? 1 : 1 + resolve_subsets(m, s, from + 1);
     struct subset *out = gs_arena_alloc(&b->arena, count * sizeof(*out));
     struct subsetting z = { m, s, b };
 
-    z.selective_count = s->is_over_budget ? 0 : resolve_selective_rules(m, s, z.selective);
+    z.selective_count = s->is_over_quota ? 0 : resolve_selective_rules(m, s, z.selective);
     b->service.subset_count = z.variants = (uint32_t)count;
     if (z.selective_count > 0)
         count_variants(&z);
     for (size_t i = 0; i < count; i++) {
         struct subset *last = &out[i], *next;
 
-        GS_WORK_ON(object_subject(i < general && !s->is_over_budget ? resolve_rule_of(m, s, from[i])
-                                                                    : NULL));
+        GS_WORK_ON(object_subject(i < general && !s->is_over_quota ? resolve_rule_of(m, s, from[i])
+                                                                   : NULL));
         /* The subsets at index `general` and above are defined only by DestinationRules for
          * particular callers. Such a subset gets only its name here. The loop below adds a variant
          * of it for each of those rules, and only the variants have endpoints. */
@@ -686,7 +686,7 @@ build_blob(struct model *m, struct catalog_service *s)
     b->service.ns = gs_arena_copy(&b->arena, s->ns);
     b->service.name = gs_arena_copy(&b->arena, s->name);
     b->service.port = s->port;
-    b->service.is_over_budget = s->is_over_budget;
+    b->service.is_over_quota = s->is_over_quota;
     b->service.kind = outside_kind(s);
     if (s->offers.count > 0)
         b->service.protocol = protocol_on_port(offers_protocol(s, NULL), s->port);

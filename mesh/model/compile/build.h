@@ -176,11 +176,11 @@ void left_out_find_rules(struct model *m, const struct catalog_service *s);
  * between the two. The result is empty if there is no such host. */
 struct gs_slice left_out_host(const struct object *o, enum left_out what);
 
-/* ---- port_budget.c ---- */
+/* ---- port_quota.c ---- */
 
-/* Sets is_over_budget of each service whose policy does not fit into the memory that is allowed for
+/* Sets is_over_quota of each service whose policy does not fit into the memory that is allowed for
  * it. Call it after policy objects or the nodes' offers of services have changed. */
-void port_budget_update(struct model *m);
+void port_quota_update(struct model *m);
 
 /* ---- parts of a blob (rules.c, actions.c) ---- */
 

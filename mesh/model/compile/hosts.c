@@ -181,9 +181,9 @@ find_hosts(struct model *m)
             continue;
         len = snprintf(text, sizeof(text), "%.*s.%.*s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns));
         s->vhost = NO_ID;
-        if (!s->is_over_budget)
+        if (!s->is_over_quota)
             left_out_find_rules(m, s);
-        if (len > 0 && (size_t)len < sizeof(text) && m->objects.count > 0 && !s->is_over_budget)
+        if (len > 0 && (size_t)len < sizeof(text) && m->objects.count > 0 && !s->is_over_quota)
             use_host(m, s, gs_slice(text, (size_t)len), s->port);
         m->hosts.changed = m->hosts.changed || s->vhost != before;
     }
@@ -452,7 +452,7 @@ hosts_check(const struct model *m)
     }
     for (size_t i = 0; i < m->catalog.count && !m->hosts.full; i++) {
         const struct catalog_service *s = m->catalog.items[i];
-        bool has_policy = policy_init(&p, m, s, GS_SLICE_NONE, s->port) && !s->is_over_budget;
+        bool has_policy = policy_init(&p, m, s, GS_SLICE_NONE, s->port) && !s->is_over_quota;
 
         GS_ASSERT(has_policy == (s->vhost != NO_ID) || s->name.len + s->ns.len + 2 > HOST_TEXT);
         policy_fini(&p);

@@ -10,7 +10,7 @@ model_compile_lib = static_library('model_compile', files(
     'http_filters.c',
     'http_routes.c',
     'jwt_rules.c',
-    'port_budget.c',
+    'port_quota.c',
     'pricing.c',
     'rates.c',
     'rollouts.c',

@@ -184,7 +184,7 @@ model_flush(struct model *m, uint64_t now_ms)
     if (m->catalog.changed)
         f.activated += follow_services(m);
     if (m->objects.activity || m->catalog.changed)
-        port_budget_update(m);
+        port_quota_update(m);
     else if (!m->catalog.dirty)
         return f;
     gather_touched(m);
@@ -237,7 +237,7 @@ model_counters(const struct model *m, struct model_counters *out)
         gs_pulse_beat();
         out->endpoints += c->items[k]->shown;
         out->largest = c->items[k]->shown > out->largest ? c->items[k]->shown : out->largest;
-        out->ports_left_out += c->items[k]->is_over_budget;
+        out->ports_left_out += c->items[k]->is_over_quota;
         out->left_out += c->items[k]->left_out + c->items[k]->without_slot;
         while (!catalog_selector(c->items[k]) && (i = catalog_next(c->items[k], &at, &offer))) {
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);

@@ -581,9 +581,9 @@ subset_index(const struct model *m, const struct catalog_service *s, struct gs_s
     const struct dr_subset *subsets[SUBSETS_MAX];
     size_t count, at;
 
-    /* If the service's policy exceeds its memory budget, the service has only SUBSET_ALL, without
+    /* If the service's policy exceeds its quota of memory, the service has only SUBSET_ALL, without
      * endpoints. */
-    if (name.len == 0 || s->is_over_budget)
+    if (name.len == 0 || s->is_over_quota)
         return SUBSET_ALL;
     count = resolve_subsets(m, s, subsets);
     at = find_subset(subsets, count, name);

@@ -273,8 +273,8 @@ release(struct filter *f, const char *flaw)
         f->path = gs_arena_copy(&x->arena, message);
     is_replaced = (message.len > 0 || flaw) &&
                   rewrite(f, message.len > 0 ? message : GS_SLICE(""), flaw, &out);
-    /* Free the copies that are not sent. The memory budget counts only one copy of a list, and the
-     * client's queue is about to get another. */
+    /* Free the copies that are not sent. The overload manager counts only one copy of a list, and
+     * the client's queue is about to get another. */
     gs_buf_fini(&data);
     gs_buf_fini(is_replaced ? f->held : &out);
     if (is_replaced && f->has_events) {

@@ -653,7 +653,7 @@ mcp_read_bytes(const struct head *h)
     if (!head_has_body(h) || mcp_read_flaw(h))
         return 0;
     /* Of a body that is too large, only the beginning is read, to find the id for the error. */
-    return is_declared_large(h) ? BUDGET_SMALL_BYTES : MCP_BODY_BYTES_MAX;
+    return is_declared_large(h) ? OVERLOAD_SMALL_BYTES : MCP_BODY_BYTES_MAX;
 }
 
 struct mcp_call

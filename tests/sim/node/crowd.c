@@ -329,7 +329,7 @@ on_done(void *mesh)
     crowd.is_done = true;
 }
 
-/* One window of these responses is larger than the budget. */
+/* One window of these responses is larger than the memory limit. */
 static void
 large_responses_all_arrive(struct mesh *m)
 {

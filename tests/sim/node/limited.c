@@ -436,8 +436,8 @@ expect_calls_of_others(struct mesh *m)
     expect(m, reaches(m, 1, 0) && reaches(m, 0, 1) && reaches(m, 3, 0) && reaches(m, 0, 3));
 }
 
-/* With this budget, all invites together have 65 places. Node 2 takes them before the full node 3
- * and the other invite have connected. */
+/* With this memory limit, all invites together have 65 places. Node 2 takes them before the full
+ * node 3 and the other invite have connected. */
 static void
 an_invite_has_one_share_of_the_connections(struct mesh *m)
 {

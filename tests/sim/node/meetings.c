@@ -209,10 +209,10 @@ a_mirror_meets_a_target_that_leads_back(struct mesh *m)
 }
 
 /* Given  one provider with a list of models of 1 MB, and one that does not respond
- * When   a caller asks for the list on more connections than the budget has room for
- * Then   the node closes some of those, and stays near its budget */
+ * When   a caller asks for the list on more connections than the memory limit has room for
+ * Then   the node closes some of those, and stays near its limit */
 static void
-lists_of_models_meet_the_memory_budget(struct mesh *m)
+lists_of_models_meet_the_memory_limit(struct mesh *m)
 {
     char *list = padded("\"object\":\"list\",\"data\":[{\"id\":\"m\"}]", 1000000);
     struct line *lines[40];
@@ -547,7 +547,7 @@ const struct scenario_of_path meeting_scenarios[] = {
     SCENARIO(a_retry_meets_a_new_kind_of_service),
     SCENARIO(a_mirror_meets_a_new_kind_of_service),
     SCENARIO(a_mirror_meets_a_target_that_leads_back),
-    SCENARIO(lists_of_models_meet_the_memory_budget),
+    SCENARIO(lists_of_models_meet_the_memory_limit),
     SCENARIO(a_fallback_meets_claims_and_an_edited_body),
     SCENARIO(a_conversation_meets_a_split_and_a_budget),
     SCENARIO(an_unknown_caller_meets_a_budget),

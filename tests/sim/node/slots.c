@@ -420,7 +420,7 @@ a_large_body_waits(struct mesh *m)
     expect(m, has_succeeded(c) && blames_nobody(m));
 }
 
-/* Together, the bodies are larger than the memory budget. */
+/* Together, the bodies are larger than the memory limit. */
 static void
 waiting_uploads_do_not_fill_the_memory(struct mesh *m)
 {
@@ -437,16 +437,17 @@ waiting_uploads_do_not_fill_the_memory(struct mesh *m)
         expect(m, has_succeeded(calls[i]));
 }
 
-/* Simulates another worker of the instance's node, which takes or frees a quarter of the budget. */
+/* Simulates another worker of the instance's node, which takes or frees a quarter of the memory
+ * limit. */
 static void
 set_frugal(struct mesh *m, bool is_frugal)
 {
     struct worker *w = m->nodes[m->instances[0].machine->index].proxy->workers[0];
-    size_t bytes = budget_limit(w) / 4;
+    size_t bytes = overload_limit(w) / 4;
 
     atomic_fetch_add(&w->proxy->held_bytes, is_frugal ? bytes : -bytes);
     loop_touch(w->loop);
-    budget_update(w);
+    overload_update(w);
     expect(m, w->loop->blocks.frugal == is_frugal);
 }
 

@@ -114,13 +114,13 @@ static void
 put_usual_config(const struct node *n, struct gs_buf *out)
 {
     const struct snapshot_settings *t = &n->mesh->setup.timeouts;
-    char text[4][GS_ADDR_TEXT], forward[128] = "", budget[32] = "";
+    char text[4][GS_ADDR_TEXT], forward[128] = "", buffer[32] = "";
 
     if (n->mesh->setup.forwards)
         (void)snprintf(forward, sizeof(forward), "{ listen: '%s', to: 'tools:80', remote: true }",
                        at_port(n, 4141, text[0]));
     if (t->buffer_mb > 0)
-        (void)snprintf(budget, sizeof(budget), ", buffer_mb: %u", (unsigned)t->buffer_mb);
+        (void)snprintf(buffer, sizeof(buffer), ", buffer_mb: %u", (unsigned)t->buffer_mb);
     if (!n->terms)
         gs_buf_printf(out, "node: n%u\n", n->machine->index);
     gs_buf_printf(out,
@@ -130,7 +130,7 @@ put_usual_config(const struct node *n, struct gs_buf *out)
                   "timeouts: { response: %llums, takeover: %llums }\n"
                   "gossip:\n%s  bind: '%s'\n  join:\n",
                   at_port(n, 4140, text[0]), at_port(n, 4143 + n->inbound_shift, text[1]), forward,
-                  budget, n->mesh->setup.workers ?: 1, at_port(n, 4191, text[2]),
+                  buffer, n->mesh->setup.workers ?: 1, at_port(n, 4191, text[2]),
                   (unsigned long long)t->response_ms, (unsigned long long)n->takeover_ms,
                   n->mesh->keeps_key ? "" : "  key_file: " WHOLE_KEY_FILE "\n",
                   at_port(n, 4190, text[3]));

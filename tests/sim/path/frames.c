@@ -294,7 +294,7 @@ padding_does_not_use_up_the_window(struct mesh *m)
 }
 
 static void
-zero_windows_stay_within_the_budget(struct mesh *m)
+zero_windows_stay_within_the_limit(struct mesh *m)
 {
     struct line *l = http2_line(m);
     size_t most = 0;
@@ -335,7 +335,7 @@ streams_are_shed_one_by_one(struct mesh *m)
 
 /* The error response repeats the request's id, and heads have no flow control. */
 static void
-unread_heads_stay_within_the_budget(struct mesh *m)
+unread_heads_stay_within_the_limit(struct mesh *m)
 {
     static char block[15 + 14 + 3 + 16000] = "\x82\x86\x84\x01\x0a"
                                              "a.b.c.mesh"
@@ -355,7 +355,7 @@ unread_heads_stay_within_the_budget(struct mesh *m)
 
 /* Their exchanges have ended, so only the streams hold them. */
 static void
-complete_responses_stay_within_the_budget(struct mesh *m)
+complete_responses_stay_within_the_limit(struct mesh *m)
 {
     struct line *l = http2_line(m);
 
@@ -390,7 +390,7 @@ static const struct rate_limit by_tool = {
 
 /* The rate limit holds the bodies. Each fills its buffer, so one more byte doubles the buffer. */
 static void
-one_read_does_not_fill_the_budget(struct mesh *m)
+one_read_does_not_fill_the_memory(struct mesh *m)
 {
     const struct worker *w = m->nodes[0].proxy->workers[0];
     struct line *l = http2_line(m);
@@ -414,7 +414,7 @@ one_read_does_not_fill_the_budget(struct mesh *m)
     mesh_run(m, 100 * MS);
     loop_freeze(w->loop, false);
     mesh_run(m, 100 * MS);
-    expect(m, node_counters(&m->nodes[0]).shed > 0 && w->budget.peak_bytes < budget_limit(w));
+    expect(m, node_counters(&m->nodes[0]).shed > 0 && w->overload.peak_bytes < overload_limit(w));
     for (uint32_t i = 0; i < GS_COUNT(calls); i++) {
         frame(l, DATA, END_STREAM, 2 * i + 1, GS_SLICE(""));
         mesh_run(m, 100 * MS);
@@ -456,7 +456,7 @@ uploads_complete_during_an_overrun(struct mesh *m)
 
 /* Only END_STREAM waits for the window. One open request on each line keeps its session in use. */
 static void
-ended_streams_stay_within_the_budget(struct mesh *m)
+ended_streams_stay_within_the_limit(struct mesh *m)
 {
     struct line *lines[3];
 
@@ -477,7 +477,7 @@ ended_streams_stay_within_the_budget(struct mesh *m)
 
 /* Each has a stream whose head never ends. No exchange begins, so none can be refused. */
 static void
-sessions_stay_within_the_budget(struct mesh *m)
+sessions_stay_within_the_limit(struct mesh *m)
 {
     struct line *lines[150];
 
@@ -554,24 +554,24 @@ const struct scenario_of_path frame_scenarios[] = {
       .where = ONLY_HERE },
     { "http2.padding_does_not_use_up_the_window", padding_does_not_use_up_the_window,
       .where = ONLY_HERE },
-    { "http2.zero_windows_stay_within_the_budget", zero_windows_stay_within_the_budget,
+    { "http2.zero_windows_stay_within_the_limit", zero_windows_stay_within_the_limit,
       .where = ONLY_HERE, .setup = { GRPC, .timeouts.buffer_mb = 4 } },
     { "http2.streams_are_shed_one_by_one", streams_are_shed_one_by_one, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.idle_connections_are_shed_without_harm", idle_connections_are_shed_without_harm,
       .where = ONLY_HERE, .setup = { .protocol = WORKLOAD_HTTP2, .timeouts.buffer_mb = 2 } },
-    { "http2.ended_streams_stay_within_the_budget", ended_streams_stay_within_the_budget,
+    { "http2.ended_streams_stay_within_the_limit", ended_streams_stay_within_the_limit,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 1 } },
-    { "http2.unread_heads_stay_within_the_budget", unread_heads_stay_within_the_budget,
+    { "http2.unread_heads_stay_within_the_limit", unread_heads_stay_within_the_limit,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
-    { "http2.sessions_stay_within_the_budget", sessions_stay_within_the_budget, .where = ONLY_HERE,
+    { "http2.sessions_stay_within_the_limit", sessions_stay_within_the_limit, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 2 } },
-    { "http2.complete_responses_stay_within_the_budget", complete_responses_stay_within_the_budget,
+    { "http2.complete_responses_stay_within_the_limit", complete_responses_stay_within_the_limit,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 2 } },
     { "http2.a_complete_response_outlasts_a_flood_elsewhere",
       a_complete_response_outlasts_a_flood_elsewhere, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 8 } },
-    { "http2.one_read_does_not_fill_the_budget", one_read_does_not_fill_the_budget,
+    { "http2.one_read_does_not_fill_the_memory", one_read_does_not_fill_the_memory,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .rate = &by_tool } },
     { "http2.uploads_complete_during_an_overrun", uploads_complete_during_an_overrun,
       .setup = { .protocol = WORKLOAD_HTTP2, .instances = 1 } },

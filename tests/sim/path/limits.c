@@ -228,7 +228,7 @@ a_head_that_came_while_the_node_hung(struct mesh *m)
 
 #define HOARDERS 100
 #define LARGE "bytes:900000"
-#define SMALL_BUDGET .timeouts = { .buffer_mb = 2 }
+#define SMALL_LIMIT .timeouts = { .buffer_mb = 2 }
 
 /* Clients that never finish a large head, or never read a large response. Other requests succeed
  * meanwhile, and one that holds no memory outlasts them. */
@@ -311,7 +311,7 @@ expect_whole_download(struct mesh *m, struct line *paused)
     line_close(paused);
 }
 
-/* Its download is the largest, and has waited longest. But another caller fills the budget. */
+/* Its download is the largest, and has waited longest. But another caller uses up the memory. */
 static void
 another_caller_may_pause(struct mesh *m)
 {
@@ -345,7 +345,7 @@ an_upload_outlasts_a_flood_elsewhere(struct mesh *m)
 
 /* The client reads nothing at first, so the response has to wait in the nodes. */
 static void
-a_download_outlasts_a_full_budget(struct mesh *m)
+a_download_outlasts_an_overload(struct mesh *m)
 {
     struct line *paused = download_without_reading(m, 0, LARGE);
 
@@ -392,7 +392,7 @@ a_complete_response_outlasts_a_flood_elsewhere(struct mesh *m)
     expect_whole_download(m, paused);
 }
 
-/* Each holds little more than its state. Together they use up the budget. */
+/* Each holds little more than its state. Together they use up the memory. */
 static void
 small_streams_cost_no_other_caller(struct mesh *m)
 {
@@ -415,7 +415,7 @@ small_streams_cost_no_other_caller(struct mesh *m)
         line_close(heads[i]);
 }
 
-/* Only the node of the instance has a small budget. */
+/* Only the node of the instance has a small memory limit. */
 static void
 inbound_requests_are_admitted_by_caller(struct mesh *m)
 {
@@ -453,9 +453,9 @@ hoarders_make_room_for_requests(struct mesh *m)
         line_close(lines[i]);
 }
 
-/* Together they are much larger than the budget, but their clients read. */
+/* Together they are much larger than the memory limit, but their clients read. */
 static void
-large_transfers_share_the_budget(struct mesh *m)
+large_transfers_share_the_memory(struct mesh *m)
 {
     struct call *calls[8];
 
@@ -492,20 +492,20 @@ a_full_heap_is_trimmed_regularly(struct mesh *m)
 
     (void)ask_start(m, &(struct ask){ .how = "late:500" });
     mesh_run(m, 100 * MS);
-    budget_update(w);
-    expect(m, !gs_timer_armed(&w->budget.trim));
-    while (kept < GS_COUNT(bodies) && budget_keep(w, &bodies[kept], budget_limit(w) / 128))
+    overload_update(w);
+    expect(m, !gs_timer_armed(&w->overload.trim));
+    while (kept < GS_COUNT(bodies) && overload_keep(w, &bodies[kept], overload_limit(w) / 128))
         kept++;
     w->loop->blocks.held_bytes++; /* the bodies alone may use exactly half */
-    budget_update(w);
+    overload_update(w);
     w->loop->blocks.held_bytes--;
-    expect(m, gs_timer_armed(&w->budget.trim));
+    expect(m, gs_timer_armed(&w->overload.trim));
     while (kept > 0)
-        budget_release(w, &bodies[--kept]);
+        overload_release(w, &bodies[--kept]);
     mesh_until(m, m->calls_open == 0);
 }
 
-/* The burst is too small for budget.timer. Its exchanges are kept until the heap is trimmed. */
+/* The burst is too small for overload.timer. Its exchanges are kept until the heap is trimmed. */
 static void
 freed_memory_is_returned(struct mesh *m)
 {
@@ -527,8 +527,8 @@ idle_connections_to_instances_are_charged(struct mesh *m)
 
     expect(m, get(m)->status == 200);
     mesh_until(m, w->counters.connections_open == 0);
-    budget_update(w);
-    expect(m, w->counters.upstream_idle == 1 && w->budget.fixed_bytes > 0);
+    overload_update(w);
+    expect(m, w->counters.upstream_idle == 1 && w->overload.fixed_bytes > 0);
 }
 
 /* This queue simulates the queue of a mirror or of another node's stream. */
@@ -610,46 +610,46 @@ const struct scenario_of_path limit_scenarios[] = {
     { "limit.a_client_that_has_left_is_evicted", a_client_that_has_left_is_evicted },
     { "limit.many_fields_avoid_a_broken_instance", many_fields_avoid_a_broken_instance },
     { "limit.a_client_that_needs_no_response", a_client_that_needs_no_response },
-    { "budget.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
-      .setup = { SMALL_BUDGET } },
-    { "budget.a_full_heap_is_trimmed_regularly", a_full_heap_is_trimmed_regularly,
-      .where = ONLY_HERE, .setup = { SMALL_BUDGET } },
-    { "budget.idle_connections_to_instances_are_charged", idle_connections_to_instances_are_charged,
+    { "overload.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
+      .setup = { SMALL_LIMIT } },
+    { "overload.a_full_heap_is_trimmed_regularly", a_full_heap_is_trimmed_regularly,
+      .where = ONLY_HERE, .setup = { SMALL_LIMIT } },
+    { "overload.idle_connections_to_instances_are_charged",
+      idle_connections_to_instances_are_charged, .where = ONLY_HERE },
+    { "overload.queued_bytes_are_sampled_without_clients", queued_bytes_are_sampled_without_clients,
       .where = ONLY_HERE },
-    { "budget.queued_bytes_are_sampled_without_clients", queued_bytes_are_sampled_without_clients,
-      .where = ONLY_HERE },
-    { "budget.hanging_requests_are_limited", hanging_requests_are_limited, .where = ONLY_HERE,
-      .setup = { SMALL_BUDGET } },
-    { "budget.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_BUDGET } },
-    { "budget.a_small_request_may_wait", a_small_request_may_wait, .where = ONLY_HERE,
+    { "overload.hanging_requests_are_limited", hanging_requests_are_limited, .where = ONLY_HERE,
+      .setup = { SMALL_LIMIT } },
+    { "overload.hoarders_are_closed", hoarders_are_closed, .setup = { SMALL_LIMIT } },
+    { "overload.a_small_request_may_wait", a_small_request_may_wait, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 1, .clients = HTTP2_CLIENTS } },
-    { "budget.another_caller_may_pause", another_caller_may_pause,
+    { "overload.another_caller_may_pause", another_caller_may_pause,
       .setup = { .timeouts.buffer_mb = 4, .two_callers = true, NO_EJECTION } },
-    { "budget.an_upload_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
+    { "overload.an_upload_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
       .where = ONLY_HERE, .setup = { .instances = 1, .timeouts.buffer_mb = 8 } },
-    { "budget.a_stream_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
+    { "overload.a_stream_outlasts_a_flood_elsewhere", an_upload_outlasts_a_flood_elsewhere,
       .where = ONLY_HERE,
       .setup = { .instances = 1, .timeouts.buffer_mb = 8, .clients = HTTP2_CLIENTS } },
-    { "budget.a_download_outlasts_a_full_budget", a_download_outlasts_a_full_budget,
+    { "overload.a_download_outlasts_an_overload", a_download_outlasts_an_overload,
       .setup = { .protocol = WORKLOAD_HTTP2, .instances = 1 } },
-    { "budget.a_held_call_outlasts_a_flood_elsewhere", a_held_call_outlasts_a_flood_elsewhere,
+    { "overload.a_held_call_outlasts_a_flood_elsewhere", a_held_call_outlasts_a_flood_elsewhere,
       .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 8, .rate = &by_tool } },
-    { "budget.a_complete_response_outlasts_a_flood_elsewhere",
+    { "overload.a_complete_response_outlasts_a_flood_elsewhere",
       a_complete_response_outlasts_a_flood_elsewhere, .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 8 } },
-    { "budget.hoarders_make_room_for_requests", hoarders_make_room_for_requests, .where = ONLY_HERE,
-      .setup = { .timeouts.buffer_mb = 4 } },
-    { "budget.small_streams_cost_no_other_caller", small_streams_cost_no_other_caller,
+    { "overload.hoarders_make_room_for_requests", hoarders_make_room_for_requests,
+      .where = ONLY_HERE, .setup = { .timeouts.buffer_mb = 4 } },
+    { "overload.small_streams_cost_no_other_caller", small_streams_cost_no_other_caller,
       .where = ONLY_HERE,
       .setup = { .timeouts.buffer_mb = 8, .two_callers = true, .clients = HTTP2_CLIENTS } },
-    { "budget.inbound_requests_are_admitted_by_caller", inbound_requests_are_admitted_by_caller,
+    { "overload.inbound_requests_are_admitted_by_caller", inbound_requests_are_admitted_by_caller,
       .where = ONLY_THERE,
       .setup = { .two_callers = true,
                  .instances = 1,
                  .protocol = WORKLOAD_HTTP2,
                  .clients = HTTP2_CLIENTS } },
-    { "budget.large_transfers_share_it", large_transfers_share_the_budget,
-      .setup = { SMALL_BUDGET } },
+    { "overload.large_transfers_share_it", large_transfers_share_the_memory,
+      .setup = { SMALL_LIMIT } },
     { "limit.a_slow_head", a_slow_head, .setup = { LIMITED } },
     { "limit.a_trickle_does_not_stretch_the_head", a_trickle_does_not_stretch_the_head,
       .setup = { LIMITED } },

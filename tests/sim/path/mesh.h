@@ -297,8 +297,8 @@ void line_stops_reading(struct line *l);
 void line_close(struct line *l);
 
 enum flood { ON_NEW_LINES, AFTER_A_RESPONSE };
-/* Exceeds a budget of 8 MiB on the first node with incomplete heads, then closes their connections.
- * Each head is small and new, so it ranks below a transfer that has waited. */
+/* Exceeds a memory limit of 8 MiB on the first node with incomplete heads, then closes their
+ * connections. Each head is small and new, so it ranks below a transfer that has waited. */
 void lines_flood(struct mesh *m, enum flood when);
 
 /* ---- instances (instance.c) ---- */
@@ -321,7 +321,7 @@ void node_kill(struct node *n); /* SIGKILL; node_start() starts it again */
 void node_drain(struct node *n);
 void node_stop(struct node *n); /* drains it, checks that nothing is left, and frees it */
 struct proxy_counters node_counters(const struct node *n);
-/* Simulates another worker on each node. That worker fills the budget, or frees it again. */
+/* Simulates another worker on each node. That worker uses up the memory, or frees it again. */
 void nodes_set_full(struct mesh *m, bool is_full);
 /* Sets `overrun` on the last node. Its sockets are still read, unless machines.obeys_overrun. */
 void node_set_overrun(struct mesh *m, bool is_overrun);

@@ -514,9 +514,9 @@ nodes_set_full(struct mesh *m, bool is_full)
     for (uint32_t i = 0; i < m->node_count; i++) {
         struct worker *w = m->nodes[i].proxy->workers[0];
 
-        atomic_fetch_add(&w->proxy->held_bytes, is_full ? budget_limit(w) : -budget_limit(w));
+        atomic_fetch_add(&w->proxy->held_bytes, is_full ? overload_limit(w) : -overload_limit(w));
         loop_touch(w->loop);
-        budget_update(w);
+        overload_update(w);
         expect(m, (w->loop->blocks.pressure == GS_PRESSURE_FULL) == is_full);
     }
 }

@@ -206,9 +206,9 @@ a_refused_body_is_not_queued(struct mesh *m)
     }
 }
 
-/* The budget is 8 MiB, so three of these bodies are kept. None of them makes memory tight. */
+/* The memory limit is 8 MiB, so three of these bodies are kept. None of them makes memory tight. */
 static void
-kept_bodies_get_half_of_the_budget(struct mesh *m)
+kept_bodies_get_half_of_the_memory(struct mesh *m)
 {
     const struct gs_block_pool *memory = &m->nodes[0].loop->blocks;
     struct call *calls[5];
@@ -428,7 +428,7 @@ const struct scenario_of_path rule_scenarios[] = {
       .setup = { .retries = &hurried, NO_EJECTION } },
     { "rule.a_refused_body_is_not_queued", a_refused_body_is_not_queued,
       .setup = { .retries = &some, NO_EJECTION } },
-    { "rule.kept_bodies_get_half_of_the_budget", kept_bodies_get_half_of_the_budget,
+    { "rule.kept_bodies_get_half_of_the_memory", kept_bodies_get_half_of_the_memory,
       .setup = { .retries = &patient, .timeouts.buffer_mb = 8, NO_EJECTION } },
     { "rule.kept_bodies_make_room", kept_bodies_make_room, .where = ONLY_HERE,
       .setup = { .retries = &patient, .timeouts.buffer_mb = 3, NO_EJECTION } },

@@ -143,9 +143,9 @@ no_request_waits_behind_a_lower_limit(struct mesh *m)
     }
 }
 
-/* The budget fills while the instance works on the request. */
+/* The memory fills while the instance works on the request. */
 static struct call *
-ask_with_a_full_budget(struct mesh *m, struct ask a, bool is_overrun)
+ask_with_full_memory(struct mesh *m, struct ask a, bool is_overrun)
 {
     struct call *held = hold(m, a);
 
@@ -216,25 +216,25 @@ static void
 a_lack_of_memory_allows_a_retry(struct mesh *m)
 {
     m->response_headers = "x-pad: 5000\r\n";
-    expect(m, ask_with_a_full_budget(m, (struct ask){ .then = "ok" }, true)->arrived == 2);
-    expect(m, ask_with_a_full_budget(m, (struct ask){ .method = "POST" }, true)->arrived == 1);
+    expect(m, ask_with_full_memory(m, (struct ask){ .then = "ok" }, true)->arrived == 2);
+    expect(m, ask_with_full_memory(m, (struct ask){ .method = "POST" }, true)->arrived == 1);
 }
 
 static void
-large_heads_with_a_full_budget(struct mesh *m)
+large_heads_with_full_memory(struct mesh *m)
 {
     const struct ask plain = { 0 }, grpc = { .method = "POST", .fields = GRPC_FIELDS };
     const struct ask large = { .fields = "x-pad: 5000\r\n" };
 
     m->response_headers = "x-pad: 5000\r\n";
     node_set_overrun(m, true);
-    expect(m, get(m)->status == 200); /* the budget is not full */
+    expect(m, get(m)->status == 200); /* the memory is not full */
     node_set_overrun(m, false);
-    expect(m, ask_with_a_full_budget(m, plain, false)->status == 200);
-    expect(m, ask_with_a_full_budget(m, plain, true)->status == 503);
+    expect(m, ask_with_full_memory(m, plain, false)->status == 200);
+    expect(m, ask_with_full_memory(m, plain, true)->status == 503);
     m->response_headers = "x-pad-trailers: 5000\r\n";
-    expect(m, ask_with_a_full_budget(m, grpc, false)->grpc_status == 0);
-    expect(m, ask_with_a_full_budget(m, grpc, true)->grpc_status == 14);
+    expect(m, ask_with_full_memory(m, grpc, false)->grpc_status == 0);
+    expect(m, ask_with_full_memory(m, grpc, true)->grpc_status == 14);
     m->response_headers = NULL;
     /* For trailers, another node reports only the status of gRPC. */
     expect(m, node_stat(&m->nodes[0]).reasons[REASON_MEMORY] == (m->node_count > 1 ? 1 : 2));
@@ -303,7 +303,7 @@ const struct scenario_of_path shared_scenarios[] = {
       .where = ONLY_HERE, .setup = { ONE_INSTANCE } },
     { "shared.a_huge_response_head_fails_alone", a_huge_response_head_fails_alone,
       .where = ONLY_HERE, .setup = { ONE_INSTANCE } },
-    { "shared.large_heads_with_a_full_budget", large_heads_with_a_full_budget,
+    { "shared.large_heads_with_full_memory", large_heads_with_full_memory,
       .setup = { ONE_INSTANCE } },
     { "shared.a_lack_of_memory_ejects_nobody", a_lack_of_memory_ejects_nobody,
       .setup = { .protocol = WORKLOAD_HTTP2, .instances = 2 } },

@@ -85,7 +85,7 @@ bytes_arrive_before_the_reset(struct mesh *m)
 
 /* Such bytes have no caller any more, so others would be closed to make room. */
 static void
-bytes_before_a_reset_yield_to_the_budget(struct mesh *m)
+bytes_before_a_reset_yield_to_the_limit(struct mesh *m)
 {
     const struct gs_block_pool *pool = &m->nodes[0].loop->blocks;
     const struct flow_plan unread = { .client = { 5000000 }, .server = { .deaf_ms = 20000 } };
@@ -567,7 +567,7 @@ const struct scenario_of_path tunnel_scenarios[] = {
       .setup = { AUTO, .greets = true } },
     SCENARIO(resets_are_passed_on, TCP),
     SCENARIO(bytes_arrive_before_the_reset, TCP),
-    { "tcp.bytes_before_a_reset_yield_to_the_budget", bytes_before_a_reset_yield_to_the_budget,
+    { "tcp.bytes_before_a_reset_yield_to_the_limit", bytes_before_a_reset_yield_to_the_limit,
       .setup = { TCP, .instances = 1, .timeouts.buffer_mb = 4 }, .where = ONLY_THERE },
     { "tcp.last_bytes_outlast_a_flood_elsewhere", last_bytes_outlast_a_flood_elsewhere,
       .setup = { TCP, .timeouts.buffer_mb = 8 }, .where = ONLY_HERE },

@@ -1,6 +1,6 @@
-/* port_budget.c - limits the memory for policy at the ports that only limited nodes offer. A
+/* port_quota.c - limits the memory for policy at the ports that only limited nodes offer. A
  * limited node is one that has joined the mesh with an invite. capacity.c does not count these
- * ports. Start reading at port_budget_update().
+ * ports. Start reading at port_quota_update().
  *
  * Each port may need its own copy of the routes, limits and subsets of its host. The first
  * FEW_PORTS of a host are free. The bytes for each further port are charged, in the order of the
@@ -21,7 +21,7 @@ struct charging {
     size_t members; /* the bytes charged to members without an invite */
     /* `total` is the sum of all bytes charged, and `payers` is how many invites were charged. */
     size_t total, payers;
-    /* Only the final pass over the ports sets their is_over_budget. Earlier passes only try out a
+    /* Only the final pass over the ports sets their is_over_quota. Earlier passes only try out a
      * value for `share`. */
     bool is_final;
 };
@@ -89,7 +89,7 @@ subset_bytes(const struct model *m, const struct catalog_service *s)
 /* ---- all ports ---- */
 
 /* Charges the `bytes` that the policy of the port s needs to an invite. It uses the first invite
- * that has enough of its budget left, among those with which the port's nodes have joined. Returns
+ * that has enough of its quota left, among those with which the port's nodes have joined. Returns
  * false if none has enough left. */
 static bool
 charge_port(struct charging *z, const struct catalog_service *s, size_t bytes)
@@ -115,7 +115,7 @@ charge_port(struct charging *z, const struct catalog_service *s, size_t bytes)
 static void
 charge_host(struct charging *z, struct service_range ports)
 {
-    /* The first port that this call finds to be over the budget, and that was not over it
+    /* The first port that this call finds to be over the quota, and that was not over it
      * before. */
     const struct catalog_service *first = NULL;
     size_t uncounted = 0, bytes = 0, count = 0;
@@ -129,9 +129,9 @@ charge_host(struct charging *z, struct service_range ports)
                 bytes = route_bytes(z->m, s) + subset_bytes(z->m, s);
             is_over = !charge_port(z, s, bytes);
         }
-        if (!z->is_final || is_over == s->is_over_budget)
+        if (!z->is_final || is_over == s->is_over_quota)
             continue;
-        s->is_over_budget = is_over;
+        s->is_over_quota = is_over;
         catalog_touch(&z->m->catalog, s);
         catalog_mark(&z->m->catalog, s);
         if (is_over && count++ == 0)
@@ -162,13 +162,13 @@ charge_all(struct model *m, size_t share, bool is_final)
     return z;
 }
 
-/* Charges the ports to invites, and sets is_over_budget of the ports that do not fit. Each invite
+/* Charges the ports to invites, and sets is_over_quota of the ports that do not fit. Each invite
  * has a limit, `share`, and all invites together have another, `total`. If the total is exceeded,
  * this divides it equally among the invites that were charged, and tries again. That may take
  * several rounds: with a smaller share, a port can move to another invite that also offers it, so
  * the number of charged invites may grow. */
 void
-port_budget_update(struct model *m)
+port_quota_update(struct model *m)
 {
     const size_t total = (size_t)INVITES_POLICY_MB << 20;
     size_t share = (size_t)INVITE_POLICY_MB << 20;

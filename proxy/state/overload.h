@@ -1,6 +1,7 @@
-/* budget.h - one limit, proxy.buffer_mb, for the memory that traffic holds in all workers: queues,
- * incomplete and large heads, waiting bodies, the streams that peers have opened, what nghttp2 and
- * OpenSSL allocate, and the kernel's buffers of sockets (mesh/base/os/socket_memory.h).
+/* overload.h - the overload manager, named after Envoy's. It enforces one limit, proxy.buffer_mb,
+ * for the memory that traffic holds in all workers: queues, incomplete and large heads, waiting
+ * bodies, the streams that peers have opened, what nghttp2 and OpenSSL allocate, and the kernel's
+ * buffers of sockets (mesh/base/os/socket_memory.h).
  *
  * The node reacts at these levels of use, which are fractions of the limit:
  *
@@ -17,7 +18,7 @@
  * Besides its buffers, each connection and request has a fixed size, which dropping buffers does
  * not free. The sum of these sizes is capped before it is added to the use: at 1/2 of the limit for
  * the level that closes connections, and at 3/8 for "tight" and "full". It does not count for
- * "frugal". So many open connections never leave buffers without memory. budget_admits() limits
+ * "frugal". So many open connections never leave buffers without memory. overload_admits() limits
  * that sum instead, by refusing requests.
  *
  * Request bodies that are kept only for a retry do not count towards these levels. They may use up
@@ -26,7 +27,7 @@
  * the retries of other callers.
  *
  * Each worker counts its own use in the gs_block_pool of its loop. It adds the changes to the
- * totals of all workers in batches of about BUDGET_STEP_BYTES, so those totals lag a little. */
+ * totals of all workers in batches of about OVERLOAD_STEP_BYTES, so those totals lag a little. */
 #pragma once
 
 #include <gossamer/http.h>
@@ -36,14 +37,14 @@
 struct worker;
 
 struct replay {          /* the memory of one body that is kept for a retry; zeroed at first */
-    struct gs_list link; /* budget.replays, while bytes > 0 */
+    struct gs_list link; /* overload.replays, while bytes > 0 */
     uint32_t bytes;
 };
 
-struct budget {
+struct overload {
     /* The request bodies that are kept for retries (struct replay), oldest first. */
     struct gs_list replays;
-    /* The total bytes of the bodies in `replays`: now, and at the last budget_update(). */
+    /* The total bytes of the bodies in `replays`: now, and at the last overload_update(). */
     size_t replay_bytes, replay_reported;
     struct gs_defer shed;
     void (*on_excess)(struct gs_defer *d);
@@ -62,35 +63,35 @@ struct budget {
     uint32_t alike[1024]; /* requests in flight, by a hash of caller and subset */
 };
 
-/* Starts the budget with three callbacks. on_excess runs after a turn of the loop that has left too
- * much memory in use. on_timer runs when budget.timer fires. on_trim runs when budget.trim fires;
- * it must free what is kept for reuse, and call budget_trim(). */
-void budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
-                  void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t));
-void budget_trim(struct worker *w); /* returns free memory to the system */
-void budget_stop(struct worker *w);
+/* Starts the overload manager with three callbacks. on_excess runs after a turn of the loop that
+ * has left too much memory in use. on_timer runs when overload.timer fires. on_trim runs when
+ * overload.trim fires; it must free what is kept for reuse, and call overload_trim(). */
+void overload_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
+                    void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t));
+void overload_trim(struct worker *w); /* returns free memory to the system */
+void overload_stop(struct worker *w);
 /* Call when the limit, or the use by other workers, may have changed. Closes nothing at once. */
-void budget_update(struct worker *w);
+void overload_update(struct worker *w);
 /* Returns the memory limit in bytes, which applies to all workers together. */
-size_t budget_limit(const struct worker *w);
+size_t overload_limit(const struct worker *w);
 /* Returns the bytes that this worker has to free. That is 0 for a worker that holds no more than an
  * equal part of the memory that all workers may keep. */
-size_t budget_excess(struct worker *w);
+size_t overload_excess(struct worker *w);
 /* While a worker has at most this many requests in flight, it admits them without checking memory.
- * A caller with more than this many in flight to one subset counts as busy in budget_admits(). */
-#define BUDGET_FEW_REQUESTS 256
+ * A caller with more than this many in flight to one subset counts as busy in overload_admits(). */
+#define OVERLOAD_FEW_REQUESTS 256
 /* Returns true if there is memory for one more request. A caller that has many requests in flight
  * to one subset is refused earlier than other callers, or than its requests to other subsets.
  * `caller` is the caller's name, or NULL, and `stat` is the number of the subset's counters. *alike
  * is set to a counter that must be decremented when the request ends, even if it was refused. */
-bool budget_admits(struct worker *w, const char *caller, uint32_t stat, uint32_t **alike);
+bool overload_admits(struct worker *w, const char *caller, uint32_t stat, uint32_t **alike);
 /* May this worker keep more idle TLS or HTTP/2 connections? Their session state takes much memory,
  * so it may use only a part of the limit. */
-bool budget_keeps_idle(const struct worker *w);
+bool overload_keeps_idle(const struct worker *w);
 /* Raises the memory that is reserved for a body that is kept for a retry to `bytes`. If there is no
  * room, it changes nothing and returns false. */
-bool budget_keep(struct worker *w, struct replay *r, size_t bytes);
-void budget_release(struct worker *w, struct replay *r);
+bool overload_keep(struct worker *w, struct replay *r, size_t bytes);
+void overload_release(struct worker *w, struct replay *r);
 /* Returns a body that is kept for a retry and has to be dropped to make room for other traffic, or
  * NULL. */
-struct replay *budget_next_evicted(struct worker *w);
+struct replay *overload_next_evicted(struct worker *w);

@@ -1,7 +1,7 @@
-/* budget.c - tracks the memory that traffic holds in all workers, against proxy.buffer_mb. Each
+/* overload.c - tracks the memory that traffic holds in all workers, against proxy.buffer_mb. Each
  * worker adds the changes of its own use to shared sums, and derives the level of pressure from
- * them (see budget.h). shed.c frees memory when there is an excess. */
-#include "proxy/state/budget.h"
+ * them (see overload.h). shed.c frees memory when there is an excess. */
+#include "proxy/state/overload.h"
 
 #include <gossamer/base/trim.h>
 #include <gossamer/limits/requests.h>
@@ -21,16 +21,16 @@
 static void
 on_turn_ended(struct gs_defer *d)
 {
-    struct worker *w = GS_CONTAINER(d, struct worker, budget.shed);
+    struct worker *w = GS_CONTAINER(d, struct worker, overload.shed);
 
-    gs_defer_init(d, w->budget.on_excess);
+    gs_defer_init(d, w->overload.on_excess);
     gs_loop_defer(w->loop, d);
 }
 
 size_t
-budget_limit(const struct worker *w)
+overload_limit(const struct worker *w)
 {
-    return (size_t)(w->root->settings.buffer_mb > 0 ? w->root->settings.buffer_mb : BUDGET_MB)
+    return (size_t)(w->root->settings.buffer_mb > 0 ? w->root->settings.buffer_mb : MEMORY_LIMIT_MB)
            << 20;
 }
 
@@ -56,7 +56,7 @@ used_bytes(const struct worker *w, size_t fixed_max)
 static size_t
 overdraft(const struct worker *w, size_t more)
 {
-    size_t limit = budget_limit(w), used = used_bytes(w, limit / 2) + more;
+    size_t limit = overload_limit(w), used = used_bytes(w, limit / 2) + more;
 
     return used > limit / 4 * 3 ? used - limit / 4 * 3 : 0;
 }
@@ -65,34 +65,34 @@ overdraft(const struct worker *w, size_t more)
  * buffers. So when such a caller is admitted, the memory in all buffers counts only up to 1/32 of
  * the limit. */
 bool
-budget_admits(struct worker *w, const char *caller, uint32_t stat, uint32_t **alike)
+overload_admits(struct worker *w, const char *caller, uint32_t stat, uint32_t **alike)
 {
-    size_t limit = budget_limit(w), total = atomic_load(&w->proxy->held_bytes);
+    size_t limit = overload_limit(w), total = atomic_load(&w->proxy->held_bytes);
     uint64_t hash = caller ? gs_hash(caller, strlen(caller), w->opts->seed) : 0;
     bool is_busy;
 
-    *alike = &w->budget.alike[(hash + stat) % GS_COUNT(w->budget.alike)];
-    is_busy = ++**alike > BUDGET_FEW_REQUESTS;
+    *alike = &w->overload.alike[(hash + stat) % GS_COUNT(w->overload.alike)];
+    is_busy = ++**alike > OVERLOAD_FEW_REQUESTS;
     if (!is_busy && total > limit / 32)
         total = limit / 32;
-    if (fixed_bytes_of(w) > w->budget.fixed_bytes + BUDGET_STEP_BYTES)
-        budget_update(w);
+    if (fixed_bytes_of(w) > w->overload.fixed_bytes + OVERLOAD_STEP_BYTES)
+        overload_update(w);
     for (uint32_t i = 0; i < w->opts->workers; i++)
         total += fixed_bytes_of(w->proxy->workers[i]);
     return total < (is_busy ? limit : limit + limit / 16);
 }
 
 bool
-budget_keeps_idle(const struct worker *w)
+overload_keeps_idle(const struct worker *w)
 {
-    return w->loop->blocks.state_bytes < budget_limit(w) / 8 * 3 / w->opts->workers;
+    return w->loop->blocks.state_bytes < overload_limit(w) / 8 * 3 / w->opts->workers;
 }
 
 static struct worker *
 fullest_worker(struct worker *w)
 {
     for (uint32_t i = 0; i < w->opts->workers; i++) {
-        if (w->proxy->workers[i]->budget.held_bytes > w->budget.held_bytes)
+        if (w->proxy->workers[i]->overload.held_bytes > w->overload.held_bytes)
             w = w->proxy->workers[i];
     }
     return w;
@@ -102,16 +102,16 @@ fullest_worker(struct worker *w)
  * memory frees any, because it most likely has the connections that hold too much. The other
  * workers free memory too if the excess keeps growing. */
 size_t
-budget_excess(struct worker *w)
+overload_excess(struct worker *w)
 {
-    size_t over = overdraft(w, 0), excess = over + budget_limit(w) / 16;
+    size_t over = overdraft(w, 0), excess = over + overload_limit(w) / 16;
     size_t total = atomic_load(&w->proxy->held_bytes), own = w->loop->blocks.held_bytes;
     size_t share = (total - excess) / w->opts->workers;
 
     /* Other workers may have just freed their memory, so `total` can be less than `excess`. */
     if (over == 0 || total < excess || own <= share)
         return 0;
-    if (over < budget_limit(w) / 16 && fullest_worker(w) != w)
+    if (over < overload_limit(w) / 16 && fullest_worker(w) != w)
         return 0;
     return excess < own - share ? excess : own - share;
 }
@@ -127,23 +127,23 @@ is_crowded(const struct worker *w)
 static void
 set_replay(struct worker *w, struct replay *r, size_t bytes)
 {
-    struct budget *b = &w->budget;
+    struct overload *o = &w->overload;
 
-    b->replay_bytes += bytes - r->bytes; /* may wrap around, which subtracts */
+    o->replay_bytes += bytes - r->bytes; /* may wrap around, which subtracts */
     r->bytes = (uint32_t)bytes;
-    if ((b->replay_bytes >= b->replay_reported + BUDGET_STEP_BYTES ||
-         b->replay_bytes + BUDGET_STEP_BYTES <= b->replay_reported) &&
+    if ((o->replay_bytes >= o->replay_reported + OVERLOAD_STEP_BYTES ||
+         o->replay_bytes + OVERLOAD_STEP_BYTES <= o->replay_reported) &&
         w->loop->blocks.on_change)
-        budget_update(w);
+        overload_update(w);
 }
 
 /* Bodies that are kept for retries may use half of the limit. Large ones must leave 1/64 of the
  * limit free in that half, because any request may need room for a small one. A small body is kept
  * even if older ones must then be dropped, because most retries follow soon. */
 bool
-budget_keep(struct worker *w, struct replay *r, size_t bytes)
+overload_keep(struct worker *w, struct replay *r, size_t bytes)
 {
-    size_t limit = budget_limit(w), more = bytes - r->bytes;
+    size_t limit = overload_limit(w), more = bytes - r->bytes;
     size_t total = atomic_fetch_add(&w->proxy->replay_bytes, more) + more;
 
     GS_ASSERT(bytes > r->bytes);
@@ -153,13 +153,13 @@ budget_keep(struct worker *w, struct replay *r, size_t bytes)
         return false;
     }
     if (r->bytes == 0)
-        gs_list_push_back(&w->budget.replays, &r->link);
+        gs_list_push_back(&w->overload.replays, &r->link);
     set_replay(w, r, bytes);
     return true;
 }
 
 void
-budget_release(struct worker *w, struct replay *r)
+overload_release(struct worker *w, struct replay *r)
 {
     GS_ASSERT(r->bytes > 0);
     atomic_fetch_sub(&w->proxy->replay_bytes, r->bytes);
@@ -168,17 +168,17 @@ budget_release(struct worker *w, struct replay *r)
 }
 
 struct replay *
-budget_next_evicted(struct worker *w)
+overload_next_evicted(struct worker *w)
 {
-    if (w->budget.replay_bytes <= budget_limit(w) / 16 / w->opts->workers || !is_crowded(w))
+    if (w->overload.replay_bytes <= overload_limit(w) / 16 / w->opts->workers || !is_crowded(w))
         return NULL;
-    return GS_LIST_ENTRY(w->budget.replays.next, struct replay, link);
+    return GS_LIST_ENTRY(w->overload.replays.next, struct replay, link);
 }
 
 /* ---- the heap ----
  *
  * malloc() keeps what a worker frees, while sockets and other workers may use that part of the
- * budget again. So the heap is trimmed when its use has fallen by 1/32 of the limit.
+ * limit again. So the heap is trimmed when its use has fallen by 1/32 of the limit.
  *
  * But the process also grows while that use stays the same. New buffers touch the pages that a trim
  * has returned, while old ones leave theirs behind. And a large body gets a mapping of its own,
@@ -190,13 +190,13 @@ heap_bytes_of(const struct worker *w)
 {
     const struct gs_block_pool *p = &w->loop->blocks;
 
-    return p->held_bytes - p->kernel_bytes + fixed_bytes_of(w) + w->budget.replay_bytes;
+    return p->held_bytes - p->kernel_bytes + fixed_bytes_of(w) + w->overload.replay_bytes;
 }
 
 void
-budget_trim(struct worker *w)
+overload_trim(struct worker *w)
 {
-    w->budget.heap_peak_bytes = heap_bytes_of(w);
+    w->overload.heap_peak_bytes = heap_bytes_of(w);
     /* Empty the block pool first, because its cached blocks would keep pages of the heap in use. */
     gs_block_pool_trim(&w->loop->blocks);
     gs_trim_heap();
@@ -205,16 +205,16 @@ budget_trim(struct worker *w)
 static void
 watch_heap(struct worker *w)
 {
-    struct budget *b = &w->budget;
-    size_t bytes = heap_bytes_of(w), limit = budget_limit(w);
+    struct overload *o = &w->overload;
+    size_t bytes = heap_bytes_of(w), limit = overload_limit(w);
 
-    b->heap_peak_bytes = GS_MAX(b->heap_peak_bytes, bytes);
-    if (gs_timer_armed(&b->trim))
+    o->heap_peak_bytes = GS_MAX(o->heap_peak_bytes, bytes);
+    if (gs_timer_armed(&o->trim))
         return;
-    if (b->heap_peak_bytes - bytes > limit / 32 / w->opts->workers)
-        gs_loop_arm(w->loop, &b->trim, TRIM_DELAY_MS);
+    if (o->heap_peak_bytes - bytes > limit / 32 / w->opts->workers)
+        gs_loop_arm(w->loop, &o->trim, TRIM_DELAY_MS);
     else if (used_bytes(w, 0) + atomic_load(&w->proxy->replay_bytes) > limit / 2)
-        gs_loop_arm(w->loop, &b->trim, TRIM_BUSY_MS);
+        gs_loop_arm(w->loop, &o->trim, TRIM_BUSY_MS);
 }
 
 /* ---- levels ---- */
@@ -225,28 +225,28 @@ static bool
 report(struct worker *w, size_t held, size_t fixed)
 {
     struct gs_block_pool *p = &w->loop->blocks;
-    size_t before = p->reported_bytes + w->budget.fixed_bytes;
+    size_t before = p->reported_bytes + w->overload.fixed_bytes;
 
     /* May wrap around, which subtracts. */
     atomic_fetch_add(&w->proxy->held_bytes, held - p->reported_bytes);
-    atomic_fetch_add(&w->proxy->fixed_bytes, fixed - w->budget.fixed_bytes);
-    w->budget.held_bytes = p->reported_bytes = held;
-    w->budget.fixed_bytes = fixed;
+    atomic_fetch_add(&w->proxy->fixed_bytes, fixed - w->overload.fixed_bytes);
+    w->overload.held_bytes = p->reported_bytes = held;
+    w->overload.fixed_bytes = fixed;
     return held + fixed >= before;
 }
 
 void
-budget_update(struct worker *w)
+overload_update(struct worker *w)
 {
     struct gs_block_pool *p = &w->loop->blocks;
-    struct budget *b = &w->budget;
+    struct overload *o = &w->overload;
     bool was_crowded = is_crowded(w);
     bool grows = report(w, p->held_bytes, fixed_bytes_of(w));
-    size_t limit = budget_limit(w), total = used_bytes(w, limit / 8 * 3);
-    size_t own = p->held_bytes + b->fixed_bytes + b->replay_bytes;
+    size_t limit = overload_limit(w), total = used_bytes(w, limit / 8 * 3);
+    size_t own = p->held_bytes + o->fixed_bytes + o->replay_bytes;
 
     watch_heap(w);
-    b->replay_reported = b->replay_bytes;
+    o->replay_reported = o->replay_bytes;
     p->promised_max = limit / 4 / w->opts->workers;
     p->pressure = total >= limit      ? GS_PRESSURE_FULL
                   : total > limit / 2 ? GS_PRESSURE_TIGHT
@@ -255,14 +255,14 @@ budget_update(struct worker *w)
     if (!p->frugal && w->exchanges.has_paused_uploads)
         worker_wake(w);
     atomic_store_explicit(&w->counters.held_bytes, own, memory_order_relaxed);
-    b->recent_bytes = GS_MAX(b->recent_bytes, own);
-    b->peak_bytes = GS_MAX(b->peak_bytes, b->recent_bytes);
-    if ((p->pressure != GS_PRESSURE_NONE || b->peak_bytes > BUDGET_BURST_BYTES) &&
-        !gs_timer_armed(&b->timer))
-        gs_loop_arm(w->loop, &b->timer, BUDGET_CHECK_MS);
-    if (grows && !p->overrun && (budget_excess(w) > 0 || budget_next_evicted(w))) {
+    o->recent_bytes = GS_MAX(o->recent_bytes, own);
+    o->peak_bytes = GS_MAX(o->peak_bytes, o->recent_bytes);
+    if ((p->pressure != GS_PRESSURE_NONE || o->peak_bytes > OVERLOAD_BURST_BYTES) &&
+        !gs_timer_armed(&o->timer))
+        gs_loop_arm(w->loop, &o->timer, OVERLOAD_CHECK_MS);
+    if (grows && !p->overrun && (overload_excess(w) > 0 || overload_next_evicted(w))) {
         p->overrun = true;
-        gs_loop_free_later(w->loop, &b->shed, on_turn_ended);
+        gs_loop_free_later(w->loop, &o->shed, on_turn_ended);
     }
     /* Wake the worker that has to free memory, because it may have no events of its own. */
     if (overdraft(w, 0) > 0 && fullest_worker(w) != w)
@@ -276,33 +276,33 @@ budget_update(struct worker *w)
 static void
 on_change(void *worker)
 {
-    budget_update(worker);
+    overload_update(worker);
 }
 
 void
-budget_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
-             void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t))
+overload_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
+               void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t))
 {
-    w->budget.on_excess = on_excess;
-    gs_list_init(&w->budget.replays);
-    gs_defer_init(&w->budget.shed, on_excess);
-    gs_timer_init(&w->budget.timer, on_timer);
-    gs_timer_init(&w->budget.trim, on_trim);
-    w->loop->trim_timer = &w->budget.trim;
+    w->overload.on_excess = on_excess;
+    gs_list_init(&w->overload.replays);
+    gs_defer_init(&w->overload.shed, on_excess);
+    gs_timer_init(&w->overload.timer, on_timer);
+    gs_timer_init(&w->overload.trim, on_trim);
+    w->loop->trim_timer = &w->overload.trim;
     h1_pool_charge_to(w->h1, &w->loop->blocks);
     w->loop->blocks.on_change = on_change;
     w->loop->blocks.arg = w;
-    budget_update(w);
+    overload_update(w);
 }
 
 void
-budget_stop(struct worker *w)
+overload_stop(struct worker *w)
 {
     struct gs_block_pool *p = &w->loop->blocks;
 
-    gs_defer_cancel(&w->budget.shed);
-    gs_loop_disarm(w->loop, &w->budget.timer);
-    gs_loop_disarm(w->loop, &w->budget.trim);
+    gs_defer_cancel(&w->overload.shed);
+    gs_loop_disarm(w->loop, &w->overload.timer);
+    gs_loop_disarm(w->loop, &w->overload.trim);
     w->loop->trim_timer = NULL;
     (void)report(w, 0, 0);
     p->on_change = NULL;
