@@ -24,7 +24,7 @@ enum kind {
     RATE_BUCKET = 2,
     COOLING = 3,
     STICKY = 4,
-    FAULTS = 5, /* for this kind and the next three, the key is slot_evidence.id */
+    FAULTS = 5, /* for this kind and the next three, the key is tracker_evidence.id */
     OUTSIDE = 6,
     BALANCE = 7,
     RATES = 8, /* An endpoint's error rates, in units of 1 / RATE_UNITS. */
@@ -61,25 +61,26 @@ warms_up(const struct service *s)
 }
 
 static void
-export_service(struct proxy *p, const struct slots *slots, const struct service *s, uint64_t now_ms,
-               struct gs_buf *out)
+export_service(struct proxy *p, const struct trackers *trackers, const struct service *s,
+               uint64_t now_ms, struct gs_buf *out)
 {
     bool has_age = warms_up(s);
 
     for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
-        const struct slot *slot = slots_at(slots, e->slot);
-        const struct slot_evidence *more = slots_evidence(slots, e->slot);
-        struct balance_rates rates = balance_rates(p, slot, e, now_ms);
+        const struct tracker *tracker = trackers_at(trackers, e->tracker);
+        const struct tracker_evidence *more = trackers_evidence(trackers, e->tracker);
+        struct balance_rates rates = balance_rates(p, tracker, e, now_ms);
 
-        put(out, (struct item){
-                     FAULTS, more->id, { slot->faults, slot->ejections, slot->readmitted_ms } });
+        put(out, (struct item){ FAULTS,
+                                more->id,
+                                { tracker->faults, tracker->ejections, tracker->readmitted_ms } });
         put(out, (struct item){
                      OUTSIDE,
                      more->id,
                      { more->cooling_until_ms, more->connect_failure, more->hidden_failure } });
         put(out, (struct item){ BALANCE,
                                 more->id,
-                                { proxy_ewma_us(p, e->slot), slot->succeeded_ms,
+                                { proxy_ewma_us(p, e->tracker), tracker->succeeded_ms,
                                   has_age ? balance_healthy_since_ms(p, e) : 0 } });
         put(out, (struct item){ RATES,
                                 more->id,
@@ -136,7 +137,7 @@ proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
         put(out, (struct item){ STICKY, i, { p->sticky[i] } });
     for (uint32_t i = 0; i < root->service_count; i++) {
         if (root->services[i])
-            export_service(p, root->slots, root->services[i], now_ms, out);
+            export_service(p, root->trackers, root->services[i], now_ms, out);
         put(out, (struct item){ TRAITS, 0, { p->traits[i] } });
     }
     handles_export(p->handles, HANDLES_ALL, put_handle, out);
@@ -214,28 +215,28 @@ import_balance(struct proxy *p, const struct endpoint *e, const struct item *i)
     if (i->values[2] == 0)
         return;
     if (!p->ages)
-        p->ages = gs_calloc(SLOTS_MAX, sizeof(*p->ages));
-    p->ages[e->slot] = (struct inherited_age){ e->healthy_since_ms, i->values[2] };
+        p->ages = gs_calloc(TRACKERS_MAX, sizeof(*p->ages));
+    p->ages[e->tracker] = (struct inherited_age){ e->healthy_since_ms, i->values[2] };
 }
 
 static void
-import_endpoint(struct proxy *p, const struct slots *slots, const struct endpoint *e,
+import_endpoint(struct proxy *p, const struct trackers *trackers, const struct endpoint *e,
                 const struct item *i)
 {
-    struct slot *slot = slots_at(slots, e->slot);
-    struct slot_evidence *more = slots_evidence(slots, e->slot);
+    struct tracker *tracker = trackers_at(trackers, e->tracker);
+    struct tracker_evidence *more = trackers_evidence(trackers, e->tracker);
 
     if (i->kind == FAULTS) {
-        slot->faults = i->values[0];
-        slot->ejections = (uint32_t)i->values[1];
-        slot->readmitted_ms = i->values[2];
+        tracker->faults = i->values[0];
+        tracker->ejections = (uint32_t)i->values[1];
+        tracker->readmitted_ms = i->values[2];
     } else if (i->kind == OUTSIDE) {
         more->cooling_until_ms = i->values[0];
-        slot->cooling = i->values[0] > 0;
+        tracker->cooling = i->values[0] > 0;
         more->connect_failure = i->values[1] < REASON_COUNT ? (uint8_t)i->values[1] : 0;
         more->hidden_failure = i->values[2] < REASON_COUNT ? (uint8_t)i->values[2] : 0;
     } else if (i->kind == BALANCE) {
-        slot->succeeded_ms = i->values[1];
+        tracker->succeeded_ms = i->values[1];
         import_balance(p, e, i);
     } else if (i->kind == RATES) {
         struct balance_rates rates = { (double)i->values[0] / RATE_UNITS,
@@ -287,7 +288,7 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
         else if (i.kind == NAME_ADDRESS)
             import_address(p, &i);
         else if (at < all.count && all.items[at]->hash == i.key)
-            import_endpoint(p, root->slots, all.items[at], &i);
+            import_endpoint(p, root->trackers, all.items[at], &i);
     }
     gs_free(all.items);
 }

@@ -411,12 +411,12 @@ proxy_counters(const struct proxy *p, struct proxy_counters *out)
 }
 
 uint64_t
-proxy_ewma_us(const struct proxy *p, uint32_t slot)
+proxy_ewma_us(const struct proxy *p, uint32_t tracker)
 {
     uint64_t max_us = 0;
 
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = proxy_endpoint(p, i, slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, tracker);
         uint64_t us = at ? read_counter(&at->ewma_us) : 0;
 
         max_us = GS_MAX(max_us, us);
@@ -425,18 +425,18 @@ proxy_ewma_us(const struct proxy *p, uint32_t slot)
 }
 
 struct proxy_outcomes
-proxy_outcomes(const struct proxy *p, uint32_t slot)
+proxy_outcomes(const struct proxy *p, uint32_t tracker)
 {
     struct proxy_outcomes o = { 0 };
 
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = proxy_endpoint(p, i, slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, tracker);
 
         if (at && at->good_ms > o.good_ms)
             o.good_ms = at->good_ms;
     }
     for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = proxy_endpoint(p, i, slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, tracker);
 
         if (!at || at->fruitless_ms < o.good_ms)
             continue;

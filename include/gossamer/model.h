@@ -8,7 +8,7 @@
  *     model_on_record, model_on_transaction ┘      └──model_next_own──▶ records to publish
  *
  * The data path sees changes only after model_flush(), so changes made together take effect
- * together. Times are monotonic milliseconds of the clock that workers use in struct slot. */
+ * together. Times are monotonic milliseconds of the clock that workers use in struct tracker. */
 #pragma once
 
 #include <gossamer/grant.h>
@@ -27,7 +27,7 @@ struct model_options {
     /* The root namespace. Its DestinationRules apply to a service for which no other namespace has
      * one. */
     struct gs_slice root_ns;
-    struct slots *slots; /* this and the next two must outlive the model */
+    struct trackers *trackers; /* this and the next two must outlive the model */
     struct snapshot_hub *hub;
     struct stat_names *stat_names;
     /* kubernetes.api_policy_only: routes come only from Kubernetes. A WeightOverride may then
@@ -450,7 +450,7 @@ struct model_counters {
     /* Ports of limited nodes that get no endpoints, because their policy does not fit into
      * INVITE_POLICY_MB. */
     uint64_t ports_left_out;
-    uint64_t left_out; /* endpoints beyond SERVICE_ENDPOINTS_MAX or SLOTS_MAX */
+    uint64_t left_out; /* endpoints beyond SERVICE_ENDPOINTS_MAX or TRACKERS_MAX */
 };
 void model_counters(const struct model *m, struct model_counters *out);
 
@@ -523,7 +523,7 @@ const char *endpoint_tier_text(enum endpoint_tier t); /* "healthy", "unhealthy",
 struct model_runtime {
     uint64_t now_ms, wall_ms; /* the same moment on both clocks */
     /* Returns the average latency of an endpoint. The function pointer may be NULL. */
-    uint64_t (*ewma_us)(const void *arg, uint32_t slot);
+    uint64_t (*ewma_us)(const void *arg, uint32_t tracker);
     /* Returns how the last health check of one of this node's instances failed, or NULL if none
      * has. The function pointer may be NULL. */
     const char *(*failure)(const void *arg, struct gs_slice service, const struct gs_addr *addr);
@@ -541,7 +541,7 @@ struct model_runtime {
 const char *endpoint_why(const struct endpoint *e, const struct model_runtime *r);
 /* Why this node's last connection to an endpoint outside the mesh failed, as a static text. NULL if
  * it succeeded, or if there was none yet. */
-const char *endpoint_connect_failure(const struct slots *slots, uint32_t slot);
+const char *endpoint_connect_failure(const struct trackers *trackers, uint32_t tracker);
 
 /* Each of these writes one JSON object: {"services": [...]}, {"endpoints": [...]}, {"objects":
  * [...]}. ns, name: empty means all. */

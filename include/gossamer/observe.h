@@ -18,15 +18,15 @@ struct observation {
     enum observation_kind kind;
     /* Failures in a row, by cause. Each count stops at EVIDENCE_FAILURES. */
     uint8_t failures[PROXY_EJECTION_CAUSES];
-    uint64_t endpoint; /* the endpoint's slot_evidence.id, which is the same on all nodes */
+    uint64_t endpoint; /* the endpoint's tracker_evidence.id, which is the same on all nodes */
     /* For a cool-down, a keyed hash of the request's credential, or 0 if it had none. */
     uint64_t credential;
     /* When the observation was made, and when it expires. Both are on this node's monotonic clock,
      * and are signed because a report of another node may date from before that clock's start. */
     int64_t at_ms, until_ms;
-    /* The endpoint's slot, and its subset, which is identified by the number of its counters
+    /* The endpoint's tracker, and its subset, which is identified by the number of its counters
      * (subset.stat_out). Both are valid only on the node that made the observation. */
-    uint32_t slot, subset;
+    uint32_t tracker, subset;
 };
 
 /* What other nodes have reported about one endpoint: for each cause, the number of failures and of
@@ -50,4 +50,4 @@ bool observe_failures(struct proxy *p, const struct service *s, const struct end
                       uint32_t subset, const struct reported *r, uint64_t now_ms);
 /* Starts a cool-down: until until_ms, requests with this credential avoid the endpoint. A longer
  * cool-down that is running stays as it is. */
-void observe_cooling(struct proxy *p, uint32_t slot, uint64_t credential, uint64_t until_ms);
+void observe_cooling(struct proxy *p, uint32_t tracker, uint64_t credential, uint64_t until_ms);

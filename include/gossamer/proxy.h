@@ -187,7 +187,7 @@ struct proxy_counters { /* sums over all workers */
 };
 void proxy_counters(const struct proxy *p, struct proxy_counters *out);
 /* Average latency (EWMA) of an endpoint over the workers that use it, in us; 0 if none does. */
-uint64_t proxy_ewma_us(const struct proxy *p, uint32_t slot);
+uint64_t proxy_ewma_us(const struct proxy *p, uint32_t tracker);
 
 struct instance_load { /* of an instance on this node, from all callers together */
     uint32_t in_flight, waiting;
@@ -209,7 +209,7 @@ struct proxy_outcomes {
     uint64_t last_ms;     /* the time of the last such request */
     unsigned last_status; /* the status of that request; 0: it was cancelled */
 };
-struct proxy_outcomes proxy_outcomes(const struct proxy *p, uint32_t slot);
+struct proxy_outcomes proxy_outcomes(const struct proxy *p, uint32_t tracker);
 
 struct json_out;
 /* Calls each() for the example requests (struct proxy_request) that the workers have noted since

@@ -20,7 +20,7 @@
 struct serving {
     const char *models; /* NULL: the instance gets the calls for all models */
     /* The most requests in flight at the instance, from all callers together; 0: no limit. This is
-     * the setting `slots`, and has nothing to do with struct slot. */
+     * the setting `slots`. */
     uint32_t slots;
 };
 

@@ -5,9 +5,9 @@
  *
  *     snapshot (root, seq 41) ──▶ names         host and port -> ids       (rarely rebuilt)
  *        │ pins per worker    ├─▶ vhosts[id] ───▶ rules ──▶ backends {service id, subset}
- *        │                    └─▶ services[id] ─▶ subsets ──▶ endpoints ──▶ slot number
+ *        │                    └─▶ services[id] ─▶ subsets ──▶ endpoints ──▶ tracker number
  *        ├─▶ workloads: the applications on this node (workload.h)
- *        └─▶ slots: node-wide counters per endpoint, in an array that never moves
+ *        └─▶ trackers: node-wide counters per endpoint, in an array that never moves
  *
  * Lifetime: between two turns of its loop, each worker switches to (adopts) the newest root, and
  * publishes that root's seq. A request pins the root that it was routed by until no retry is
@@ -23,7 +23,7 @@
 #include <gossamer/serving.h>
 #include <gossamer/base/regex.h>
 #include <gossamer/base/slice.h>
-#include <gossamer/slots.h>
+#include <gossamer/trackers.h>
 #include <gossamer/stats.h>
 #include <gossamer/tls.h>
 #include <gossamer/base/version.h>
@@ -117,8 +117,8 @@ struct origin {
 
 struct endpoint {
     struct gs_addr addr;
-    uint32_t slot;
-    /* The generation of the slot when this endpoint was compiled. It changes when the slot is
+    uint32_t tracker;
+    /* The generation of the tracker when this endpoint was compiled. It changes when the tracker is
      * released or reused. */
     uint32_t generation;
     enum endpoint_tier tier;
@@ -144,7 +144,7 @@ struct endpoint {
     bool is_far;
     bool is_exported; /* only if `local`: nodes of other sites may call it */
     /* A hash that identifies the endpoint. It is the same on all nodes, and equals
-     * slot_evidence.id. */
+     * tracker_evidence.id. */
     uint64_t hash;
     uint64_t healthy_since_ms;
     struct serving serving; /* its models and slots; all zero for a server outside the mesh */
@@ -156,7 +156,7 @@ struct endpoint {
      * not. */
     const struct endpoint_maintenance *maintenance;
     /* The next members describe how to reach an endpoint on another node. Two nodes may publish the
-     * same `addr`, so the key that identifies the endpoint's slot (slots.h) must include
+     * same `addr`, so the key that identifies the endpoint's tracker (trackers.h) must include
      * `owner`. */
     struct gs_id owner;      /* the node that runs it */
     struct gs_addr mesh;     /* where that node accepts mesh connections; family 0: unknown */
@@ -778,7 +778,7 @@ struct snapshot {
     uint32_t service_count;
     const struct virtual_host *const *vhosts; /* by id; NULL: unused */
     uint32_t vhost_count;
-    struct slots *slots;
+    struct trackers *trackers;
     /* The names of services that no longer exist. All snapshots point to the same struct. */
     struct former_names *former;
     const struct workload_table *workloads; /* NULL before snapshot_set_workloads() */
@@ -868,14 +868,14 @@ struct service_blob {
     struct service service;
     struct gs_arena arena;
     uint32_t roots; /* how many snapshots that are still in use contain this blob */
-    struct slots *slots;
+    struct trackers *trackers;
     struct stat_names *stat_names;
 };
 
 /* Creates an empty service under construction. `names` assigns the ids of the request counters, and
  * is NULL if the service has no counters. */
-struct service_blob *service_blob_new(struct slots *slots, struct stat_names *names);
-/* Call once when the blob is complete. Takes references to the slots of its endpoints and the
+struct service_blob *service_blob_new(struct trackers *trackers, struct stat_names *names);
+/* Call once when the blob is complete. Takes references to the trackers of its endpoints and the
  * counter cells of its subsets. */
 void service_blob_seal(struct service_blob *b);
 void service_blob_free(struct service_blob *b); /* Only for a blob that no snapshot contains. */
@@ -930,7 +930,7 @@ void names_free(struct names *n); /* only for a table that was never published *
  * root), the older snapshots that are still in use, and a note of which snapshot each worker
  * uses. */
 struct snapshot_hub;
-struct snapshot_hub *snapshot_hub_new(struct slots *slots, uint32_t workers);
+struct snapshot_hub *snapshot_hub_new(struct trackers *trackers, uint32_t workers);
 void snapshot_hub_free(struct snapshot_hub *h); /* call after all workers have stopped */
 
 struct shared_table {         /* rules that several virtual hosts may use */
@@ -993,13 +993,13 @@ size_t snapshot_drain_active(const struct snapshot_hub *h, const struct gs_id *s
 
 /* Calls the callback that was set with snapshot_hub_on_adopt(). */
 void snapshot_hub_wake(void *hub);
-void snapshot_report_ended(struct snapshot_hub *h, struct slot *s);
-/* Call this when a request to the slot's endpoint has ended. snapshot_drain_active() may be setting
- * `watched` at the same time. Both functions use sequentially consistent operations, so the end
- * cannot be missed: either this function sees the flag, or snapshot_drain_active() sees the lower
- * count of requests. */
+void snapshot_report_ended(struct snapshot_hub *h, struct tracker *s);
+/* Call this when a request to the tracker's endpoint has ended. snapshot_drain_active() may be
+ * setting `watched` at the same time. Both functions use sequentially consistent operations, so the
+ * end cannot be missed: either this function sees the flag, or snapshot_drain_active() sees the
+ * lower count of requests. */
 static inline void
-snapshot_request_ended(struct snapshot_hub *h, struct slot *s)
+snapshot_request_ended(struct snapshot_hub *h, struct tracker *s)
 {
     atomic_fetch_sub(&s->active, 1);
     if (__builtin_expect(atomic_load(&s->watched), 0))

@@ -298,7 +298,7 @@ count_ejected(const struct node *n)
     uint64_t count = 0;
 
     SNAPSHOT_EACH_ENDPOINT(s, e, root)
-        count += atomic_load_explicit(&slots_at(root->slots, e->slot)->ejection,
+        count += atomic_load_explicit(&trackers_at(root->trackers, e->tracker)->ejection,
                                       memory_order_relaxed) != 0;
     return count;
 }
@@ -319,12 +319,12 @@ put_usable(const struct node *n, struct gs_buf *o)
         if (!s || effect_only_calls(n->model, i))
             continue;
         GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
-            const struct slot *slot = slots_at(root->slots, e->slot);
+            const struct tracker *tracker = trackers_at(root->trackers, e->tracker);
 
-            if (e->tier == TIER_HEALTHY && slot_is_unreachable(slot))
+            if (e->tier == TIER_HEALTHY && tracker_is_unreachable(tracker))
                 unreachable++;
             else if (e->tier == TIER_HEALTHY && e->weight > 0)
-                usable += ejection_until_ms(atomic_load(&slot->ejection)) <= n->loop->now_ms;
+                usable += ejection_until_ms(atomic_load(&tracker->ejection)) <= n->loop->now_ms;
         }
         metrics_label(o, "gossamer_service_endpoints_usable{service", s->name);
         metrics_label(o, ",namespace", s->ns);
@@ -508,7 +508,7 @@ put_node(struct node *n, struct gs_buf *o)
     metrics_value(o, "gossamer_snapshots_live", "gauge", "Snapshots that are still in use.",
                   (double)snapshot_live_roots(n->hub));
     metrics_value(o, "gossamer_endpoint_slots", "gauge", "Endpoint slots in use.",
-                  (double)slots_used(n->slots));
+                  (double)trackers_used(n->trackers));
     metrics_value(o, "gossamer_state_save_failures_total", "counter",
                   "Times mesh.state could not be saved.", (double)persist_failures(n->persist));
     metrics_value(o, "gossamer_log_lost_total", "counter",

@@ -34,7 +34,7 @@ base_sources = files(
     'scalar.c',
     'site.c',
     'slice.c',
-    'snapshot/slots.c',
+    'snapshot/trackers.c',
     'snapshot/snapshot.c',
     'snapshot/prices.c',
     'snapshot/serving.c',

@@ -44,4 +44,4 @@ bool node_instances_in_use_here(struct node *n, struct gs_buf *out);
 /* Like node_instances_in_use_here(), but includes the processes that this one has replaced. Also
  * returns false until all of them have reported. */
 bool node_instances_in_use(struct node *n, struct gs_buf *out);
-#define IN_USE_BYTES_MAX (32u << 20) /* enough for SLOTS_MAX instances */
+#define IN_USE_BYTES_MAX (32u << 20) /* enough for TRACKERS_MAX instances */

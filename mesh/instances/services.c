@@ -265,11 +265,11 @@ node_services_watch(struct node *n, struct h1_pool *pool)
 }
 
 static uint64_t
-ewma_us(const void *arg, uint32_t slot)
+ewma_us(const void *arg, uint32_t tracker)
 {
     const struct node *n = arg;
 
-    return proxy_ewma_us(n->proxy, slot);
+    return proxy_ewma_us(n->proxy, tracker);
 }
 
 static const char *

@@ -1,6 +1,6 @@
-/* ejections.c - logs ejections and re-admissions. A worker only changes the endpoint's slot and
- * wakes the control thread. scan() then compares the slots of all endpoints with the list of those
- * that it has already logged as ejected. */
+/* ejections.c - logs ejections and re-admissions. A worker only changes the endpoint's tracker and
+ * wakes the control thread. scan() then compares the trackers of all endpoints with the list of
+ * those that it has already logged as ejected. */
 #include "mesh/node/ejections.h"
 
 #include <gossamer/base/alloc.h>
@@ -11,7 +11,7 @@
 #include "mesh/identity/identity.h"
 
 struct ejected { /* an endpoint that was reported as ejected */
-    uint32_t slot, generation;
+    uint32_t tracker, generation;
     uint32_t times; /* consecutive ejections, as reported */
     bool seen;      /* found by the current scan */
 };
@@ -27,7 +27,7 @@ static struct ejected *
 find(struct ejections *e, const struct endpoint *of)
 {
     for (size_t i = 0; i < e->count; i++) {
-        if (e->items[i].slot == of->slot && e->items[i].generation == of->generation)
+        if (e->items[i].tracker == of->tracker && e->items[i].generation == of->generation)
             return &e->items[i];
     }
     return NULL;
@@ -38,7 +38,7 @@ add(struct ejections *e, const struct endpoint *of)
 {
     struct ejected *new = GS_VEC_PUSH(e);
 
-    *new = (struct ejected){ .slot = of->slot, .generation = of->generation };
+    *new = (struct ejected){ .tracker = of->tracker, .generation = of->generation };
     return new;
 }
 
@@ -75,9 +75,9 @@ log_event(struct ejections *e, const struct service *s, const struct endpoint *o
 static void
 scan_endpoint(struct ejections *e, const struct service *s, const struct endpoint *of)
 {
-    const struct slot *slot = slots_at(e->o.slots, of->slot);
-    uint64_t word = atomic_load_explicit(&slot->ejection, memory_order_acquire);
-    uint32_t times = atomic_load_explicit(&slot->ejections, memory_order_relaxed);
+    const struct tracker *tracker = trackers_at(e->o.trackers, of->tracker);
+    uint64_t word = atomic_load_explicit(&tracker->ejection, memory_order_acquire);
+    uint32_t times = atomic_load_explicit(&tracker->ejections, memory_order_relaxed);
     struct ejected *known = word != 0 || e->count > 0 ? find(e, of) : NULL;
 
     if (word != 0 && !known)

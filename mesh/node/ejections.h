@@ -1,6 +1,6 @@
 /* ejections.h - writes ejections and re-admissions of endpoints to the journal.
  *
- *     a worker ejects, re-admits ──wake──▶ scan the slots ──changes──▶ journal_add
+ *     a worker ejects, re-admits ──wake──▶ scan the trackers ──changes──▶ journal_add
  *
  * Each wake starts a scan, which reports the differences to the last one. Endpoints that were
  * withdrawn in the meantime are not reported. Control thread. */
@@ -15,7 +15,7 @@ struct journal;
 
 struct ejections_options {
     struct gs_loop *loop;
-    struct slots *slots;
+    struct trackers *trackers;
     struct snapshot_hub *hub;
     struct journal *journal;
     const struct identity *identity;

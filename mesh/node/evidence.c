@@ -46,16 +46,16 @@ now_ms(const struct evidence *e)
     return (int64_t)e->o.loop->now_ms;
 }
 
-static struct slots *
-slots_of(const struct evidence *e)
+static struct trackers *
+trackers_of(const struct evidence *e)
 {
-    return snapshot_current(e->o.hub)->slots;
+    return snapshot_current(e->o.hub)->trackers;
 }
 
 static bool
-succeeded_since(const struct evidence *e, uint32_t slot, int64_t at_ms)
+succeeded_since(const struct evidence *e, uint32_t tracker, int64_t at_ms)
 {
-    int64_t ms = (int64_t)atomic_load(&slots_at(slots_of(e), slot)->succeeded_ms);
+    int64_t ms = (int64_t)atomic_load(&trackers_at(trackers_of(e), tracker)->succeeded_ms);
 
     return ms > 0 && ms > at_ms;
 }
@@ -98,7 +98,7 @@ add_own(struct evidence *e, struct observation o)
         return;
     case OBSERVED_RECOVERY:
         remove_own(e, find_own(e, OBSERVED_FAILURE, o.endpoint, 0));
-        slots_evidence(slots_of(e), o.slot)->next_trial_ms = 0;
+        trackers_evidence(trackers_of(e), o.tracker)->next_trial_ms = 0;
         o.until_ms = o.at_ms + EVIDENCE_REFRESH_MS;
         break;
     case OBSERVED_FAILURE:
@@ -140,7 +140,7 @@ take_observations(struct evidence *e)
     for (size_t i = e->own.count; i > 0; i--) {
         o = e->own.items[i - 1].seen;
         if (o.until_ms <= now_ms(e) ||
-            (o.kind == OBSERVED_FAILURE && succeeded_since(e, o.slot, o.at_ms)))
+            (o.kind == OBSERVED_FAILURE && succeeded_since(e, o.tracker, o.at_ms)))
             remove_own(e, &e->own.items[i - 1]);
     }
     return any;
@@ -155,7 +155,7 @@ is_public(const struct evidence *e, const struct observation *o)
 {
     return o->kind != OBSERVED_FAILURE ||
            memchr(o->failures, EVIDENCE_FAILURES, sizeof(o->failures)) ||
-           atomic_load(&slots_at(slots_of(e), o->slot)->ejection) != 0;
+           atomic_load(&trackers_at(trackers_of(e), o->tracker)->ejection) != 0;
 }
 
 static int64_t
@@ -227,21 +227,21 @@ remove_reports(struct evidence *e, const struct gs_id *observer)
  * trial request. That happens only once per ejection time, so that false reports cannot send more
  * requests to a failing endpoint. */
 static void
-allow_trial(struct evidence *e, uint32_t slot)
+allow_trial(struct evidence *e, uint32_t tracker)
 {
-    struct slot_evidence *s = slots_evidence(slots_of(e), slot);
-    uint64_t ejection = atomic_load(&slots_at(slots_of(e), slot)->ejection);
+    struct tracker_evidence *s = trackers_evidence(trackers_of(e), tracker);
+    uint64_t ejection = atomic_load(&trackers_at(trackers_of(e), tracker)->ejection);
 
     if (ejection == 0 || e->o.loop->now_ms < s->next_trial_ms)
         return;
     s->next_trial_ms = ejection_until_ms(ejection);
-    slots_allow_trial(slots_of(e), slot, e->o.loop->now_ms);
+    trackers_allow_trial(trackers_of(e), tracker, e->o.loop->now_ms);
 }
 
 static void
 apply_reports(struct evidence *e, const struct service *s, const struct endpoint *to)
 {
-    uint64_t id = slots_evidence(slots_of(e), to->slot)->id;
+    uint64_t id = trackers_evidence(trackers_of(e), to->tracker)->id;
     const struct gs_id *counted = NULL;
     const struct own_item *own;
     struct reported sum = { 0 };
@@ -251,10 +251,11 @@ apply_reports(struct evidence *e, const struct service *s, const struct endpoint
         struct report *r = &e->reports.items[i];
 
         if (r->seen.kind == OBSERVED_COOLING)
-            observe_cooling(*e->o.proxy, to->slot, r->seen.credential, (uint64_t)r->seen.until_ms);
+            observe_cooling(*e->o.proxy, to->tracker, r->seen.credential,
+                            (uint64_t)r->seen.until_ms);
         if (r->seen.kind == OBSERVED_RECOVERY)
-            allow_trial(e, to->slot);
-        if (r->seen.kind != OBSERVED_FAILURE || succeeded_since(e, to->slot, r->seen.at_ms)) {
+            allow_trial(e, to->tracker);
+        if (r->seen.kind != OBSERVED_FAILURE || succeeded_since(e, to->tracker, r->seen.at_ms)) {
             r->seen.until_ms = 0; /* expire the report, so that it is not applied again */
         } else if (!counted || !gs_id_eq(counted, &r->observer)) {
             counted = &r->observer;

@@ -235,9 +235,9 @@ on_sample(struct gs_timer *t)
     struct running *r = GS_CONTAINER(t, struct running, sample);
 
     stat_window_sample(r->node.window);
-    /* Release the per-endpoint state (slots) that nothing uses any more, for example because its
+    /* Release the per-endpoint state (trackers) that nothing uses any more, for example because its
      * last connection was closed. */
-    slots_reap(r->node.slots);
+    trackers_reap(r->node.trackers);
     crashes_update();
     gs_loop_arm(r->node.loop, &r->sample, STAT_SAMPLE_MS);
 }
@@ -256,7 +256,7 @@ start_proxy(struct running *r, const struct handed_state *handed, struct gs_why 
                                     .one_thread = r->options->one_thread };
 
     r->ejections = ejections_new(&(struct ejections_options){ .loop = r->node.loop,
-                                                              .slots = r->node.slots,
+                                                              .trackers = r->node.trackers,
                                                               .hub = r->node.hub,
                                                               .journal = r->node.journal,
                                                               .identity = r->node.identity });
@@ -312,12 +312,12 @@ start_model(struct running *r, uint32_t workers)
                                .site = gs_slice_str(c->site) };
 
     host_set_domain(c->kubernetes.domain);
-    n->slots = slots_new();
-    n->hub = snapshot_hub_new(n->slots, workers);
+    n->trackers = trackers_new();
+    n->hub = snapshot_hub_new(n->trackers, workers);
     snapshot_hub_on_adopt(n->hub, node_records_adopted, n->records);
     node_proxy_configure(n);
     n->stat_names = stat_names_new();
-    o.slots = n->slots;
+    o.trackers = n->trackers;
     o.hub = n->hub;
     o.stat_names = n->stat_names;
     n->model = model_new(&o);
@@ -557,7 +557,7 @@ running_free(struct running *r)
     node_instances_free(n->instances);
     node_workloads_free(n->workloads);
     snapshot_hub_free(n->hub);
-    slots_free(n->slots);
+    trackers_free(n->trackers);
     stat_names_free(n->stat_names);
     stat_window_free(n->window);
     identity_free(n->identity);

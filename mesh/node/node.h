@@ -64,7 +64,7 @@ struct node {
      * threads may read only those settings, because all others can change. */
     const struct config *config;
     struct gs_loop *loop;
-    struct slots *slots;
+    struct trackers *trackers;
     struct snapshot_hub *hub;
     struct stat_names *stat_names;
     struct model *model;

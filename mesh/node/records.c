@@ -78,7 +78,7 @@ on_reap(struct gs_timer *t)
     struct node_records *r = GS_CONTAINER(t, struct node_records, reap);
 
     snapshot_reap(r->node->hub);
-    slots_reap(r->node->slots);
+    trackers_reap(r->node->trackers);
     if (snapshot_live_roots(r->node->hub) > 1)
         reap_later(r);
 }

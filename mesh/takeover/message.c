@@ -270,7 +270,7 @@ code_state(struct coder *c, struct handed_state *s)
     for (size_t i = 0; i < services->count && !c->in.failed; i++)
         code_service(c, writable(&services->items[i]));
     code_slice(c, &s->former.verdicts, SIZE_MAX);
-    CODE_COUNT(c, s->ejections.items, s->ejections.count, SLOTS_MAX);
+    CODE_COUNT(c, s->ejections.items, s->ejections.count, TRACKERS_MAX);
     for (size_t i = 0; i < s->ejections.count && !c->in.failed; i++) {
         CODE_NUMBER(c, s->ejections.items[i].endpoint, UINT64_MAX);
         CODE_NUMBER(c, s->ejections.items[i].until_ms, UINT64_MAX);
@@ -284,7 +284,7 @@ code_state(struct coder *c, struct handed_state *s)
         CODE_NUMBER(c, s->owners.items[i].uid, UINT32_MAX);
     }
     code_slice(c, &s->learned, SIZE_MAX);
-    CODE_COUNT(c, s->names.items, s->names.count, SLOTS_MAX);
+    CODE_COUNT(c, s->names.items, s->names.count, TRACKERS_MAX);
     for (size_t i = 0; i < s->names.count && !c->in.failed; i++)
         code_name(c, &s->names.items[i]);
     if (!c->in.failed)

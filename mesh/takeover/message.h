@@ -53,7 +53,7 @@ enum message_type {
 };
 
 struct handed_ejection {
-    uint64_t endpoint; /* The hash of the endpoint's key (slot_evidence.id). */
+    uint64_t endpoint; /* The hash of the endpoint's key (tracker_evidence.id). */
     /* When the ejection ends, by the monotonic clock, which is the same for both processes. */
     uint64_t until_ms;
     uint32_t times;

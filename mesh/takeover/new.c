@@ -151,14 +151,14 @@ takeover_restore_ejections(struct node *n, const struct handed_state *s)
     const struct snapshot *root = snapshot_current(n->hub);
 
     SNAPSHOT_EACH_ENDPOINT(service, endpoint, root) {
-        uint32_t slot = endpoint->slot;
-        uint64_t id = slots_evidence(n->slots, slot)->id;
+        uint32_t tracker = endpoint->tracker;
+        uint64_t id = trackers_evidence(n->trackers, tracker)->id;
         size_t at = GS_VEC_LOWER_BOUND(&s->ejections, e, e->endpoint < id);
 
         if (at == s->ejections.count || s->ejections.items[at].endpoint != id)
             continue;
-        slots_at(n->slots, slot)->ejections = s->ejections.items[at].times;
-        slots_at(n->slots, slot)->ejection =
+        trackers_at(n->trackers, tracker)->ejections = s->ejections.items[at].times;
+        trackers_at(n->trackers, tracker)->ejection =
             ejection_word(s->ejections.items[at].until_ms, EJECTION_OUT);
     }
 }

@@ -140,16 +140,16 @@ list_ejections(const struct node *n, struct gs_arena *arena, struct handed_state
 {
     const struct snapshot *root = snapshot_current(n->hub);
 
-    s->ejections.items = gs_arena_alloc(arena, SLOTS_MAX * sizeof(struct handed_ejection));
+    s->ejections.items = gs_arena_alloc(arena, TRACKERS_MAX * sizeof(struct handed_ejection));
     SNAPSHOT_EACH_ENDPOINT(service, endpoint, root) {
-        uint32_t slot = endpoint->slot;
-        uint64_t ejection = slots_at(n->slots, slot)->ejection;
+        uint32_t tracker = endpoint->tracker;
+        uint64_t ejection = trackers_at(n->trackers, tracker)->ejection;
 
-        if (ejection != 0 && s->ejections.count < SLOTS_MAX)
+        if (ejection != 0 && s->ejections.count < TRACKERS_MAX)
             s->ejections.items[s->ejections.count++] =
-                (struct handed_ejection){ slots_evidence(n->slots, slot)->id,
+                (struct handed_ejection){ trackers_evidence(n->trackers, tracker)->id,
                                           ejection_until_ms(ejection),
-                                          slots_at(n->slots, slot)->ejections };
+                                          trackers_at(n->trackers, tracker)->ejections };
     }
     qsort(s->ejections.items, s->ejections.count, sizeof(struct handed_ejection),
           compare_ejections);

@@ -168,14 +168,14 @@ enforce_current_endpoint(const struct exchange *x)
     const struct unlisted *t = x->worker->root->unlisted;
 
     for (uint32_t i = 0; s && i < s->endpoint_count; i++) {
-        if (worker_slot(x->worker, &s->endpoints[i]) == x->attempt.slot)
+        if (worker_tracker(x->worker, &s->endpoints[i]) == x->attempt.tracker)
             return &s->endpoints[i];
     }
     for (uint32_t i = 0; t && i < t->count; i++) {
         const struct endpoint *e = &t->items[i].endpoint;
 
-        if (slots_at(x->worker->root->slots, e->slot) == x->attempt.slot &&
-            e->generation == x->attempt.slot->generation)
+        if (trackers_at(x->worker->root->trackers, e->tracker) == x->attempt.tracker &&
+            e->generation == x->attempt.tracker->generation)
             return e;
     }
     return NULL;
@@ -579,7 +579,7 @@ void
 enforce_on_trailers(struct exchange *x, struct head *t)
 {
     const struct endpoint *e =
-        x->attempt.slot ? (current_pod_endpoint(x) ?: enforce_current_endpoint(x)) : NULL;
+        x->attempt.tracker ? (current_pod_endpoint(x) ?: enforce_current_endpoint(x)) : NULL;
 
     for (struct field *f = t->fields; f < t->fields + t->count; f++)
         f->dropped = f->dropped || !e || (e->ruleset && authn_uses_header(e->ruleset, f->name));

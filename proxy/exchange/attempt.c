@@ -58,13 +58,13 @@ attempt_cancel(struct exchange *x, enum reason r)
     if (a->record)
         record_end(x);
     gs_list_remove(&a->knock.link);
-    if (a->slot) {
+    if (a->tracker) {
         if (a->trial.token != 0)
-            outlier_trial_cancelled(a->slot, &a->trial);
+            outlier_trial_cancelled(a->tracker, &a->trial);
         if (x->route.inbound)
-            atomic_fetch_sub_explicit(&a->slot->inbound, 1, memory_order_relaxed);
-        snapshot_request_ended(x->worker->opts->hub, a->slot);
-        a->slot = NULL;
+            atomic_fetch_sub_explicit(&a->tracker->inbound, 1, memory_order_relaxed);
+        snapshot_request_ended(x->worker->opts->hub, a->tracker);
+        a->tracker = NULL;
     }
     if (upstream)
         side_reset(upstream, r);
@@ -254,7 +254,8 @@ attempt_connect(struct exchange *x)
     if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && !x->head.is_connect &&
         (found = inner_find(x)) != INNER_NONE)
         return use_service(x, found);
-    if (slot_is_unreachable(a->slot) && reach_is_lost(x->worker->upstream.reach, a->endpoint)) {
+    if (tracker_is_unreachable(a->tracker) &&
+        reach_is_lost(x->worker->upstream.reach, a->endpoint)) {
         x->worker->upstream.failure = "its node has not responded for several seconds";
         return fail_attempt(x, REASON_CONNECT_REFUSED);
     }
@@ -335,8 +336,8 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
 {
     struct attempt *a = &x->attempt;
 
-    GS_ASSERT(!a->slot);
-    x->retries.tried.slots[x->retries.attempts++ % TRIED_MAX] = e->slot;
+    GS_ASSERT(!a->tracker);
+    x->retries.tried.trackers[x->retries.attempts++ % TRIED_MAX] = e->tracker;
     x->retries.tried.count = x->retries.attempts < TRIED_MAX ? x->retries.attempts : TRIED_MAX;
     a->endpoint = e;
     x->retries.tried.limited = x->retries.tried.may_return = false;
@@ -351,10 +352,10 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->to.target =
         e->origin && e->origin->is_target ? copy_text(x, HOST_BYTES_MAX, e->origin->name) : NULL;
     x->to.name = x->to.target && x->to.target[0] ? x->to.target : x->to.origin;
-    a->slot = slots_at(x->root->slots, e->slot);
-    atomic_fetch_add_explicit(&a->slot->active, 1, memory_order_relaxed);
+    a->tracker = trackers_at(x->root->trackers, e->tracker);
+    atomic_fetch_add_explicit(&a->tracker->active, 1, memory_order_relaxed);
     if (x->route.inbound)
-        atomic_fetch_add_explicit(&a->slot->inbound, 1, memory_order_relaxed);
+        atomic_fetch_add_explicit(&a->tracker->inbound, 1, memory_order_relaxed);
     await_response(x);
 }
 
@@ -575,7 +576,7 @@ may_reconnect(struct exchange *x)
     if (x->retries.reconnects == RECONNECTS_MAX ||
         (s->connections && s->connections->connect_ms > 0))
         return false;
-    return a->endpoint->tier == TIER_HEALTHY && !outlier_is_ejected(a->slot) &&
+    return a->endpoint->tier == TIER_HEALTHY && !outlier_is_ejected(a->tracker) &&
            !retries_have_usable(x);
 }
 
@@ -654,7 +655,7 @@ attempt_timed_out(struct exchange *x)
     /* Blame the endpoint for the timeout only if it has had at least half of the request's total
      * time to respond. It may have had much less, because the last attempt may have just started,
      * or may have just finished sending the request's body. */
-    if (a->slot && !x->hold && !hold_may_cause(x, REASON_RESPONSE_TIMEOUT) &&
+    if (a->tracker && !x->hold && !hold_may_cause(x, REASON_RESPONSE_TIMEOUT) &&
         2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
         result_failure(x, REASON_RESPONSE_TIMEOUT);
     fail_exchange(x, REASON_RESPONSE_TIMEOUT);
@@ -870,7 +871,7 @@ attempt_response(struct exchange *x, const struct head *h)
         gs_loop_arm(x->worker->loop, &x->attempt.timer, result_trial_limit_ms(x));
     else if (x->attempt.trial.token != 0)
         /* The response was neither a success nor a failure, so the trial proves nothing. */
-        outlier_trial_cancelled(x->attempt.slot, &x->attempt.trial);
+        outlier_trial_cancelled(x->attempt.tracker, &x->attempt.trial);
     retries_end(x);
     gs_list_remove(&x->attempt.link);
     return false;

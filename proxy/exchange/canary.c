@@ -206,7 +206,7 @@ is_usable(struct worker *w, const struct route_backend *b, uint64_t key)
     const struct subset *s = to && b->subset < to->subset_count ? &to->subsets[b->subset] : NULL;
 
     for (uint32_t i = 0; s && i < s->count && s->endpoints[i]->tier == TIER_HEALTHY; i++) {
-        if (!slot_is_out_of_reach(worker_slot(w, s->endpoints[i]), key != 0))
+        if (!tracker_is_out_of_reach(worker_tracker(w, s->endpoints[i]), key != 0))
             return true;
     }
     return false;
@@ -244,7 +244,8 @@ canary_replacement(const struct exchange *x)
         stable->edits[EDIT_REQUEST] || canary->edits[EDIT_REQUEST])
         return GS_SLICE_NONE;
     for (uint32_t i = 0; i < s->count; i++) {
-        if (!slot_is_out_of_reach(worker_slot(x->worker, s->endpoints[i]), x->affinity.key != 0))
+        if (!tracker_is_out_of_reach(worker_tracker(x->worker, s->endpoints[i]),
+                                     x->affinity.key != 0))
             return GS_SLICE_NONE;
     }
     return stable->subset_name;
@@ -294,7 +295,7 @@ is_node_missing(const struct canary_watch *c)
 
     if (!c->is_remote)
         return false;
-    if (slot_is_unreachable(c->exchange->attempt.slot))
+    if (tracker_is_unreachable(c->exchange->attempt.tracker))
         return true;
     if (c->has_response)
         return false;
@@ -347,8 +348,9 @@ is_failover(const struct exchange *x, const struct endpoint *e)
 
     for (uint32_t i = 0; e->is_far && i < s->count + s->other_count; i++) {
         const struct endpoint *at = i < s->count ? s->endpoints[i] : s->others[i - s->count];
-        const struct slot *slot = worker_slot(x->worker, at);
-        bool is_open = i < s->count && !outlier_is_ejected(slot) && !slot_is_unreachable(slot);
+        const struct tracker *tracker = worker_tracker(x->worker, at);
+        bool is_open =
+            i < s->count && !outlier_is_ejected(tracker) && !tracker_is_unreachable(tracker);
 
         if (at->is_far)
             continue;

@@ -35,7 +35,7 @@ choose_for_pod(struct exchange *x, struct tried tried)
 
     while ((e = choose_endpoint(x, &tried)) && e->origin && x->attempt.trial.token == 0 &&
            tried.count < TRIED_MAX && !tried_has(&tried, e) && pod_path_is_denied(x, e))
-        tried.slots[tried.count++] = e->slot;
+        tried.trackers[tried.count++] = e->tracker;
     return e;
 }
 

@@ -12,7 +12,7 @@
 #include "proxy/exchange/exchange.h"
 
 static const struct origin anywhere = { .text = { "outside the mesh", 16 }, .stat = NO_ID };
-static const struct endpoint endpoint = { .slot = SLOT_EGRESS,
+static const struct endpoint endpoint = { .tracker = TRACKER_EGRESS,
                                           .generation = 1,
                                           .origin = &anywhere };
 static const struct endpoint *const endpoints[] = { &endpoint };

@@ -64,7 +64,7 @@ exchange_check(const struct exchange *x)
     GS_ASSERT(paused == (x->hold != NULL));
     GS_ASSERT(sent || (waiting || paused) == (x->wait != WAIT_NONE)); /* each wait has a name */
     GS_ASSERT(!(waiting || sent || paused) || x->root); /* a retry needs the snapshot */
-    GS_ASSERT(!(waiting || sent) || x->attempt.slot);
+    GS_ASSERT(!(waiting || sent) || x->attempt.tracker);
     GS_ASSERT(!gs_fsm_is(&x->fsm, X_RESPONDING) || !x->root);
     GS_ASSERT(gs_list_linked(&x->attempt.link) == ((waiting || sent) && exchange_is_balanced(x)));
     GS_ASSERT(x->body.state != BODY_KEPT || x->root || gs_fsm_is(&x->fsm, X_FAILED) ||
@@ -509,7 +509,7 @@ request_endpoint(struct side *to)
 {
     const struct exchange *x = of_request(to);
 
-    return x->attempt.slot ? (uintptr_t)x->attempt.slot : (uintptr_t)x->route.service;
+    return x->attempt.tracker ? (uintptr_t)x->attempt.tracker : (uintptr_t)x->route.service;
 }
 
 static void

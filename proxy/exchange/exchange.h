@@ -26,8 +26,8 @@ struct attempt {
     const struct endpoint *endpoint;          /* valid only while exchange.root is pinned */
     const struct endpoint *picked;            /* what STEP_PICK and STEP_BIDS pass on to STEP_USE */
     struct upstream *connection;              /* what STEP_CONNECT passes on to STEP_SEND */
-    /* The endpoint's slot, which counts this attempt as active, or NULL if none counts it. */
-    struct slot *slot;
+    /* The endpoint's tracker, which counts this attempt as active, or NULL if none counts it. */
+    struct tracker *tracker;
     struct gs_list link; /* in endpoint_state.awaiting until the response headers arrive */
     /* The link in worker.exchanges.admitted, the list of attempts that are checked again when the
      * policy changes. An attempt whose endpoint is on another node is not in that list. */

@@ -14,17 +14,17 @@
 #define EXTREME_RATIO 20
 #define WITNESSES_MAX 64 /* other endpoints among which has_witness() looks */
 
-static struct slot_evidence *
+static struct tracker_evidence *
 evidence_of(const struct exchange *x, const struct endpoint *e)
 {
-    return slots_evidence(x->worker->root->slots, e->slot);
+    return trackers_evidence(x->worker->root->trackers, e->tracker);
 }
 
 /* Applications without an identity share one name, although one may wait much longer than another.
  * So the key includes the User-Agent, and the magnitude of the timeout that the SDKs of OpenAI and
  * Anthropic send in a header. */
 uint64_t
-hang_key(const struct exchange *x, const struct slot_evidence *endpoint)
+hang_key(const struct exchange *x, const struct tracker_evidence *endpoint)
 {
     const struct field *agent = head_find(&x->head, GS_SLICE("user-agent"));
     const struct field *timeout = head_find(&x->head, GS_SLICE("x-stainless-read-timeout"));
@@ -45,7 +45,7 @@ hang_key(const struct exchange *x, const struct slot_evidence *endpoint)
 uint32_t
 hang_load(const struct exchange *x, const struct endpoint *e)
 {
-    const struct slot_evidence *evidence = evidence_of(x, e);
+    const struct tracker_evidence *evidence = evidence_of(x, e);
     uint64_t now_ms = x->worker->loop->now_ms;
 
     if (!hang_is_possible(evidence, now_ms))
@@ -78,7 +78,7 @@ pick_other(struct exchange *x, const struct tried *tried)
     e = s->balance ? pick_endpoint(x->worker, s, tried, &(struct pick_hints){ 0 }, &trial)
                    : balance_pick(x->worker, s, tried, &trial);
     if (trial.token != 0)
-        outlier_trial_cancelled(worker_slot(x->worker, e), &trial);
+        outlier_trial_cancelled(worker_tracker(x->worker, e), &trial);
     return balance_may_use(x->worker, e, tried) ? e : NULL;
 }
 
@@ -99,7 +99,7 @@ hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried
     struct tried seen = *tried;
 
     while (load > 0 && seen.count < TRIED_MAX) {
-        seen.slots[seen.count++] = e->slot;
+        seen.trackers[seen.count++] = e->tracker;
         e = pick_other(x, &seen);
         if (!e || (best_load != SILENCE_PASSED_OVER && !is_in_same_group(x->route.subset, best, e)))
             break;
@@ -111,7 +111,7 @@ hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried
         }
     }
     if (best != picked && x->attempt.trial.token != 0)
-        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+        outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
     return best;
 }
 
@@ -123,7 +123,8 @@ static uint64_t
 answered_ms(const struct exchange *x, const struct endpoint *e)
 {
     uint64_t answer_ms = evidence_of(x, e)->answered_ms;
-    uint64_t headers_ms = x->time.responded_ns == 0 ? worker_slot(x->worker, e)->succeeded_ms : 0;
+    uint64_t headers_ms =
+        x->time.responded_ns == 0 ? worker_tracker(x->worker, e)->succeeded_ms : 0;
 
     return GS_MAX(answer_ms, headers_ms);
 }
@@ -148,7 +149,7 @@ has_witness(const struct exchange *x, const struct subset *s, uint64_t since_ms)
  * keeps the endpoint busy, so the balancer may send nobody else whom it could answer. A real hang
  * also meets the calls that begin sessions, or those with other hash keys, and these count. */
 static bool
-may_be_same_client(const struct exchange *x, const struct slot_evidence *endpoint)
+may_be_same_client(const struct exchange *x, const struct tracker_evidence *endpoint)
 {
     return x->affinity.key != 0 ? x->affinity.key == endpoint->hung_key
                                 : affinity_binds(&x->affinity);
@@ -158,7 +159,7 @@ enum hang_verdict
 hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
                 uint64_t waited_ns)
 {
-    struct slot_evidence *evidence = evidence_of(x, e);
+    struct tracker_evidence *evidence = evidence_of(x, e);
     uint64_t now_ms = x->worker->loop->now_ms, waited_ms = waited_ns / 1000000;
     uint64_t began_ms = now_ms - waited_ms;
     double usual_ns = latency_usual_ns(&evidence->latency);

@@ -12,11 +12,11 @@
 #include "proxy/exchange/exchange.h"
 
 /* Returns the key under which silence.h records this caller's calls to the endpoint. */
-uint64_t hang_key(const struct exchange *x, const struct slot_evidence *endpoint);
+uint64_t hang_key(const struct exchange *x, const struct tracker_evidence *endpoint);
 
 /* Has any caller recently timed out at the endpoint? If not, no caller has a reason to avoid it. */
 static inline bool
-hang_is_possible(const struct slot_evidence *endpoint, uint64_t now_ms)
+hang_is_possible(const struct tracker_evidence *endpoint, uint64_t now_ms)
 {
     uint64_t at_ms = atomic_load_explicit(&endpoint->timed_out_ms, memory_order_relaxed);
 

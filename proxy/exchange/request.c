@@ -115,7 +115,7 @@ is_only_target(const struct exchange *x)
     return x->model && x->model->name.ptr &&
            GS_ALL(i, s->endpoint_count,
                   endpoint_serves(&s->endpoints[i], x->model) ==
-                      (s->endpoints[i].slot == x->attempt.endpoint->slot));
+                      (s->endpoints[i].tracker == x->attempt.endpoint->tracker));
 }
 
 /* Providers find the cache of a conversation by these headers. They are removed with the

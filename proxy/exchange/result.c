@@ -57,7 +57,7 @@ find_subject(const struct exchange *x, struct subject *out)
             out->subset = &s->subsets[i];
     }
     for (uint32_t i = 0; out->subset && i < out->subset->count; i++) {
-        if (worker_slot(x->worker, out->subset->endpoints[i]) == x->attempt.slot)
+        if (worker_tracker(x->worker, out->subset->endpoints[i]) == x->attempt.tracker)
             out->endpoint = out->subset->endpoints[i];
     }
     return out->endpoint != NULL;
@@ -148,9 +148,9 @@ count_fault(struct exchange *x, const struct subject *to, enum outlier_fault f)
     struct outlier_context pool = worker_outlier_context(x->worker, to->subset);
 
     if (a->trial.token != 0) {
-        if (outlier_trial_failed(&pool, a->slot, &a->trial, f))
+        if (outlier_trial_failed(&pool, a->tracker, &a->trial, f))
             count_ejection(x, f);
-        else if (!outlier_is_ejected(a->slot))
+        else if (!outlier_is_ejected(a->tracker))
             count_readmission(x);
         return;
     }
@@ -186,7 +186,7 @@ blame_endpoint(struct exchange *x, enum outlier_fault f, uint64_t since_ms)
 
     if (!exchange_is_balanced(x) || !find_subject(x, &to))
         return;
-    outlier_counts(to.subset, x->attempt.slot, f, o.failures);
+    outlier_counts(to.subset, x->attempt.tracker, f, o.failures);
     count_fault(x, &to, f);
     observe_put(x->worker, to.endpoint, o);
 }
@@ -207,10 +207,10 @@ record_success(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
 
-    if (a->trial.token == 0 && outlier_success(a->slot))
+    if (a->trial.token == 0 && outlier_success(a->tracker))
         observe(x, (struct observation){ .kind = OBSERVED_SUCCESS });
     else if (a->trial.token != 0 &&
-             outlier_trial_succeeded(a->slot, &a->trial, x->worker->loop->now_ms))
+             outlier_trial_succeeded(a->tracker, &a->trial, x->worker->loop->now_ms))
         count_readmission(x);
 }
 
@@ -243,7 +243,7 @@ result_trial_lasts(struct exchange *x)
     if (!a->undecided || a->trial.token == 0)
         return;
     if (x->tunnel) /* no bytes have passed yet, so the trial proves nothing */
-        outlier_trial_cancelled(a->slot, &a->trial);
+        outlier_trial_cancelled(a->tracker, &a->trial);
     else if (x->result.reason != REASON_NONE || agents_is_work(x))
         return; /* for a task or a tool call, only the result of that work can end the trial */
     else if (awaits_answer(x))
@@ -263,8 +263,8 @@ record_connection(struct exchange *x, enum reason r)
     const struct endpoint *e = x->attempt.endpoint;
 
     if (e->origin && (e->origin->host.len > 0 || e->addr.family != 0))
-        atomic_store_explicit(&slots_evidence(x->root->slots, e->slot)->connect_failure, (uint8_t)r,
-                              memory_order_relaxed);
+        atomic_store_explicit(&trackers_evidence(x->root->trackers, e->tracker)->connect_failure,
+                              (uint8_t)r, memory_order_relaxed);
 }
 
 static void
@@ -339,7 +339,7 @@ shows_success(struct exchange *x, const struct endpoint_state *at, enum call_ver
 
     if (is_unrelated || v == VERDICT_SUCCESS || (v == VERDICT_STARTED && a->trial.token != 0))
         return true;
-    if (at->error_rate == 0 && a->slot->faults == 0 && a->trial.token == 0)
+    if (at->error_rate == 0 && a->tracker->faults == 0 && a->trial.token == 0)
         return true; /* the instance has no errors that a success would clear */
     failed_ms = at->evidence->work_failed_ms;
     return failed_ms == 0 || failed_ms + WORK_FAILED_MS < x->worker->loop->now_ms;
@@ -710,7 +710,7 @@ decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned statu
 
 /* Records that the endpoint has answered after took_ns, so that it does not hang. */
 static inline void
-record_answer(struct exchange *x, struct slot_evidence *evidence, uint64_t took_ns)
+record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t took_ns)
 {
     uint64_t now_ms = x->worker->loop->now_ms;
     bool is_good = x->result.status < 400 && x->result.reason == REASON_NONE &&
@@ -749,7 +749,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         (grpc > 0 && decide_by_trailers(x, at, grpc)))
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
-        if (!exchange_is_balanced(x) || slot_is_unreachable(x->attempt.slot) ||
+        if (!exchange_is_balanced(x) || tracker_is_unreachable(x->attempt.tracker) ||
             x->attempt.caller_erred || (is_broken && caller_was_slow(x)))
             return;
         if (r == REASON_UPSTREAM_CUT && agents_is_work(x) &&
@@ -818,7 +818,7 @@ record_timeout(struct exchange *x, const struct subject *to)
         blame_endpoint(x, OUTLIER_LOCAL, w->loop->now_ms - took_ns / 1000000);
     } else if (verdict == HANG_UNCLEAR && a->trial.token != 0) {
         /* Otherwise the very next call would test the endpoint again. */
-        outlier_trial_postponed(a->slot, &a->trial,
+        outlier_trial_postponed(a->tracker, &a->trial,
                                 w->loop->now_ms + outlier_policy_of(to->subset)->base_ms);
     }
 }
@@ -832,7 +832,7 @@ result_abandoned(struct exchange *x)
 
     if (!awaits_headers && !(a->undecided && exchange_is_balanced(x) && awaits_answer(x)))
         return;
-    if (result_waits_for_caller(x) || agents_await_slot(x) || slot_is_unreachable(a->slot))
+    if (result_waits_for_caller(x) || agents_await_slot(x) || tracker_is_unreachable(a->tracker))
         return;
     if (awaits_headers)
         record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
@@ -861,7 +861,7 @@ result_failure(struct exchange *x, enum reason r)
     if (x->canary)
         judge(x, 0, r);
     /* An unreachable endpoint is a failure of its node or of the network, which reach.c handles. */
-    if (x->route.egress || slot_is_unreachable(a->slot))
+    if (x->route.egress || tracker_is_unreachable(a->tracker))
         return;
     switch (r) {
     case REASON_LIMIT: /* a limit of this node, so the endpoint is not to blame */
@@ -874,7 +874,8 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_PEER_REFUSED: /* the other node is starting, stopping or short of memory */
     case REASON_MISDIRECTED:
         if (a->trial.token != 0)
-            outlier_trial_postponed(a->slot, &a->trial, x->worker->loop->now_ms + OUTLIER_RETRY_MS);
+            outlier_trial_postponed(a->tracker, &a->trial,
+                                    x->worker->loop->now_ms + OUTLIER_RETRY_MS);
         break;
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:

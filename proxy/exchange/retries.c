@@ -179,10 +179,11 @@ shortest_delay_ms(const struct exchange *x, uint64_t delay_ms)
         return delay_ms;
     for (uint32_t i = 0; i < s->count && delay_ms > 0; i++) {
         const struct endpoint *e = s->endpoints[i];
-        const struct slot *slot = worker_slot(x->worker, e);
+        const struct tracker *tracker = worker_tracker(x->worker, e);
         uint64_t until_ms = cooling_until_ms(x->worker, e, &x->head);
 
-        if (slot == x->attempt.slot || outlier_is_ejected(slot) || slot_is_unreachable(slot))
+        if (tracker == x->attempt.tracker || outlier_is_ejected(tracker) ||
+            tracker_is_unreachable(tracker))
             continue;
         if (until_ms > 0 && (!tried->model || endpoint_serves(e, tried->model)))
             delay_ms = GS_MIN(delay_ms, until_ms - now_ms);

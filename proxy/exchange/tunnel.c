@@ -54,7 +54,7 @@ needs_http(const struct subset *s)
 bool
 tunnel_may_be_tls(const struct exchange *x)
 {
-    if (slots_evidence(x->root->slots, x->attempt.endpoint->slot)->speaks_http)
+    if (trackers_evidence(x->root->trackers, x->attempt.endpoint->tracker)->speaks_http)
         x->worker->upstream.failure =
             "it has responded to plain HTTP; for TLS, set appProtocol: https";
     else if (x->route.subset->tls || (!x->route.inbound && needs_http(x->route.subset)))

@@ -30,7 +30,7 @@ static void
 leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint *e)
 {
     struct endpoint_state *at =
-        atomic_load_explicit(&w->tables.endpoints[e->slot], memory_order_relaxed);
+        atomic_load_explicit(&w->tables.endpoints[e->tracker], memory_order_relaxed);
     struct gs_list waiting;
     struct exchange *x;
 
@@ -39,7 +39,7 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
     gs_list_init(&waiting);
     gs_list_splice(&waiting, &at->awaiting);
     while ((x = next_waiting(&waiting, at))) {
-        GS_ASSERT(x->attempt.slot == worker_slot(w, e));
+        GS_ASSERT(x->attempt.tracker == worker_tracker(w, e));
         /* An unhealthy endpoint stays in its subset only if all others are unhealthy too, and then
          * a retry would not help. */
         if (same_service(s, x->route.service) && !subset_has(s, x, e))
@@ -94,8 +94,8 @@ attempt_may_be_false_alarm(const struct exchange *x)
     const struct attempt *a = &x->attempt;
     bool is_remote = !a->endpoint->local && !a->endpoint->origin;
 
-    if (slot_is_unreachable(a->slot))
-        return slot_reach(a->slot) == SLOT_SUSPECT;
+    if (tracker_is_unreachable(a->tracker))
+        return tracker_reach(a->tracker) == TRACKER_SUSPECT;
     if (x->worker->loop->now_ns - a->started_ns >= REACH_CERTAIN_MS * UINT64_C(1000000))
         return false;
     return is_remote && gs_fsm_is(&x->fsm, X_WAITING) && !x->head.is_connect;

@@ -138,7 +138,7 @@ find_other(struct exchange *x)
         if (pod_path_is_denied(x, e) || (model && !endpoint_serves(e, model)))
             continue;
         found = e;
-        if (!tried_has(&x->retries.tried, e) && !outlier_is_ejected(worker_slot(x->worker, e)))
+        if (!tried_has(&x->retries.tried, e) && !outlier_is_ejected(worker_tracker(x->worker, e)))
             break;
     }
     return found;
@@ -150,7 +150,7 @@ pod_path_avoid_denied(struct exchange *x, const struct endpoint *e)
     const struct endpoint *other = pod_path_is_denied(x, e) ? find_other(x) : NULL;
 
     if (other && x->attempt.trial.token != 0)
-        outlier_trial_cancelled(worker_slot(x->worker, e), &x->attempt.trial);
+        outlier_trial_cancelled(worker_tracker(x->worker, e), &x->attempt.trial);
     return other ? other : e;
 }
 

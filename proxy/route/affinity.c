@@ -343,10 +343,10 @@ affinity_recall(const struct exchange *x)
 
     for (uint32_t i = 0; word >> 32 == client >> 32 && i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
-        const struct slot *slot = worker_slot(x->worker, e);
+        const struct tracker *tracker = worker_tracker(x->worker, e);
 
         if ((uint32_t)e->hash == (uint32_t)word && !tried_has(&x->retries.tried, e) &&
-            !outlier_is_ejected(slot) && slot_reach(slot) != SLOT_GONE)
+            !outlier_is_ejected(tracker) && tracker_reach(tracker) != TRACKER_GONE)
             return e;
     }
     return NULL;

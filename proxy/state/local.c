@@ -18,7 +18,7 @@ pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller
 static void
 check_unused(const struct pool_queue *q)
 {
-    /* slots_reap() gives a slot to another endpoint only when its connections are closed. */
+    /* trackers_reap() gives a tracker to another endpoint only when its connections are closed. */
     GS_ASSERT(q->idle_count == 0);
     GS_ASSERT(q->waiting == 0);
 }
@@ -27,9 +27,9 @@ struct endpoint_state *
 worker_endpoint(struct worker *w, const struct endpoint *e)
 {
     struct endpoint_state *at =
-        atomic_load_explicit(&w->tables.endpoints[e->slot], memory_order_relaxed);
+        atomic_load_explicit(&w->tables.endpoints[e->tracker], memory_order_relaxed);
 
-    GS_ASSERT(e->generation % 2 == 1); /* an odd generation means that the slot is in use */
+    GS_ASSERT(e->generation % 2 == 1); /* an odd generation means that the tracker is in use */
     if (at && atomic_load_explicit(&at->generation, memory_order_relaxed) == e->generation)
         return at;
     if (!at) {
@@ -37,23 +37,23 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         pool_queue_init(&at->queue, at, 0);
         gs_list_init(&at->awaiting);
         gs_list_init(&at->watched);
-        atomic_store_explicit(&w->tables.endpoints[e->slot], at, memory_order_release);
-        if (e->slot != SLOT_EGRESS && e->slot >= w->tables.endpoints_end)
-            w->tables.endpoints_end = e->slot + 1;
+        atomic_store_explicit(&w->tables.endpoints[e->tracker], at, memory_order_release);
+        if (e->tracker != TRACKER_EGRESS && e->tracker >= w->tables.endpoints_end)
+            w->tables.endpoints_end = e->tracker + 1;
     }
     check_unused(&at->queue);
     GS_LIST_EACH(n, &at->queue.more)
         check_unused(GS_LIST_ENTRY(n, struct pool_queue, more));
     GS_ASSERT(gs_list_empty(&at->awaiting));
     gs_free(at->service);
-    memset((char *)at + offsetof(struct endpoint_state, slot), 0,
-           sizeof(*at) - offsetof(struct endpoint_state, slot));
+    memset((char *)at + offsetof(struct endpoint_state, tracker), 0,
+           sizeof(*at) - offsetof(struct endpoint_state, tracker));
     at->ewma_us = at->good_ms = at->fruitless_ms = at->counted_ms = 0;
     at->error_rate = at->failure_rate = at->lasting_rate = 0;
     at->client_errors = at->cancelled = 0;
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
-    at->slot = e->slot;
-    at->evidence = slots_evidence(w->root->slots, e->slot);
+    at->tracker = e->tracker;
+    at->evidence = trackers_evidence(w->root->trackers, e->tracker);
     at->addr = e->addr;
     at->remote = !e->local && !e->origin;
     at->owner = e->owner;
@@ -67,11 +67,11 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
 }
 
 const struct endpoint_state *
-proxy_endpoint(const struct proxy *p, uint32_t worker, uint32_t slot)
+proxy_endpoint(const struct proxy *p, uint32_t worker, uint32_t tracker)
 {
     const struct endpoint_state *at =
-        atomic_load_explicit(&p->workers[worker]->tables.endpoints[slot], memory_order_acquire);
-    const struct slot *s = slots_at(snapshot_current(p->opts.hub)->slots, slot);
+        atomic_load_explicit(&p->workers[worker]->tables.endpoints[tracker], memory_order_acquire);
+    const struct tracker *s = trackers_at(snapshot_current(p->opts.hub)->trackers, tracker);
 
     return at && atomic_load(&at->generation) == atomic_load(&s->generation) ? at : NULL;
 }
@@ -118,7 +118,7 @@ worker_wake(struct worker *w)
 void
 worker_tables_init(struct worker *w)
 {
-    w->tables.endpoints = gs_calloc(SLOT_EGRESS + 1, sizeof(*w->tables.endpoints));
+    w->tables.endpoints = gs_calloc(TRACKER_EGRESS + 1, sizeof(*w->tables.endpoints));
     w->tables.services = gs_calloc(SERVICES_MAX, sizeof(struct service_state *));
     w->tables.hosts = gs_calloc(VIRTUAL_HOSTS_MAX, sizeof(struct host_state *));
 }
@@ -128,7 +128,7 @@ worker_tables_fini(struct worker *w)
 {
     for (uint32_t i = 0; i < w->tables.endpoints_end; i++)
         endpoint_free(atomic_load(&w->tables.endpoints[i]));
-    endpoint_free(atomic_load(&w->tables.endpoints[SLOT_EGRESS]));
+    endpoint_free(atomic_load(&w->tables.endpoints[TRACKER_EGRESS]));
     for (uint32_t i = 0; i < SERVICES_MAX; i++)
         gs_free(w->tables.services[i]);
     for (uint32_t i = 0; i < VIRTUAL_HOSTS_MAX; i++)

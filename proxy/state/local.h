@@ -51,10 +51,10 @@ struct pool_queue {
 };
 void pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t caller);
 
-/* One worker's state for one endpoint slot. It survives changes of the snapshot, and is reset when
- * the slot gets another endpoint (another generation). */
+/* One worker's state for the endpoint of one tracker. It survives changes of the snapshot, and is
+ * reset when the tracker gets another endpoint (another generation). */
 struct endpoint_state {
-    _Atomic uint32_t generation; /* of the slot */
+    _Atomic uint32_t generation; /* of the tracker */
     /* A copy of ewma_ns, the average latency, in microseconds. Other threads may read it. */
     _Atomic uint64_t ewma_us;
     /* For `gossamer check`. good_ms is the time of the last good response, and fruitless_ms that of
@@ -75,9 +75,9 @@ struct endpoint_state {
     /* In the list of mesh_out.c while requests may be waiting for this remote endpoint; see
      * mesh_out_watch(). */
     struct gs_list watched;
-    /* All members from here on are reset when the slot gets another endpoint. */
-    uint32_t slot;
-    struct slot_evidence *evidence; /* of that slot */
+    /* All members from here on are reset when the tracker gets another endpoint. */
+    uint32_t tracker;
+    struct tracker_evidence *evidence; /* of that tracker */
     /* A reused connection has closed before its response, and that was not counted as a failure.
      * See result_forgive_stale(). */
     bool stale_forgiven;
@@ -259,8 +259,8 @@ struct worker_exchanges {
 /* One worker's state for each endpoint, service and virtual host. An entry is allocated on first
  * use; see local.c. */
 struct worker_tables {
-    _Atomic(struct endpoint_state *) *endpoints; /* by slot */
-    uint32_t endpoints_end;          /* no slot from here on was used, except SLOT_EGRESS */
+    _Atomic(struct endpoint_state *) *endpoints; /* by tracker */
+    uint32_t endpoints_end;          /* no tracker from here on was used, except TRACKER_EGRESS */
     struct service_state **services; /* By service id; SERVICES_MAX entries. */
     struct host_state **hosts;       /* By virtual host id; VIRTUAL_HOSTS_MAX entries. */
     struct price_cache *prices;      /* NULL until the first call of a model needs a price */
@@ -352,9 +352,10 @@ void worker_tables_init(struct worker *w);
 void worker_tables_fini(struct worker *w);
 void worker_wake(struct worker *w); /* any thread */
 struct endpoint_state *worker_endpoint(struct worker *w, const struct endpoint *e);
-/* Returns that worker's state for the endpoint which has the slot now, or NULL if the worker has
+/* Returns that worker's state for the endpoint which has the tracker now, or NULL if the worker has
  * not used it. Call it on the control thread. */
-const struct endpoint_state *proxy_endpoint(const struct proxy *p, uint32_t worker, uint32_t slot);
+const struct endpoint_state *proxy_endpoint(const struct proxy *p, uint32_t worker,
+                                            uint32_t tracker);
 struct service_state *worker_service(struct worker *w, uint32_t id);
 struct host_state *worker_host(struct worker *w, uint32_t id);
 
@@ -374,10 +375,10 @@ worker_caller(const struct worker *w, uint32_t id)
     GS_ASSERT(id < w->root->workloads->name_count);
     return &w->root->workloads->names[id];
 }
-static inline struct slot *
-worker_slot(const struct worker *w, const struct endpoint *e)
+static inline struct tracker *
+worker_tracker(const struct worker *w, const struct endpoint *e)
 {
-    return slots_at(w->root->slots, e->slot);
+    return trackers_at(w->root->trackers, e->tracker);
 }
 /* Returns the number of exchanges in flight at the endpoint. It already includes those that wait
  * for a connection, so do not add them again. If they counted twice, an endpoint with a low weight,
@@ -389,7 +390,7 @@ worker_slot(const struct worker *w, const struct endpoint *e)
 static inline uint32_t
 worker_active(const struct worker *w, const struct endpoint *e)
 {
-    const struct slot *s = worker_slot(w, e);
+    const struct tracker *s = worker_tracker(w, e);
     uint32_t active = atomic_load_explicit(&s->active, memory_order_relaxed);
     uint32_t inbound = atomic_load_explicit(&s->inbound, memory_order_relaxed);
 
@@ -398,7 +399,8 @@ worker_active(const struct worker *w, const struct endpoint *e)
 static inline struct outlier_context
 worker_outlier_context(const struct worker *w, const struct subset *s)
 {
-    return (struct outlier_context){ w->root->slots, s, &w->proxy->outlier_lock, w->loop->now_ms };
+    return (struct outlier_context){ w->root->trackers, s, &w->proxy->outlier_lock,
+                                     w->loop->now_ms };
 }
 
 /* Reports an observation about the endpoint to the control thread, after filling in the endpoint,

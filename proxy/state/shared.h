@@ -122,7 +122,7 @@ struct proxy {
      * real_ms is the time that the previous process had recorded. */
     struct inherited_age {
         uint64_t seen_ms, real_ms;
-    } * ages; /* Indexed by endpoint slot. NULL if no previous process has passed these times on. */
+    } * ages; /* Indexed by tracker. NULL if no previous process has passed these times on. */
     struct taps taps;
     struct span_queue spans;
 };

@@ -61,7 +61,7 @@
 /* ---- error rates ---- */
 
 static bool
-is_outdated(const struct slot *s, const struct endpoint *e, uint64_t counted_ms, uint64_t now_ms)
+is_outdated(const struct tracker *s, const struct endpoint *e, uint64_t counted_ms, uint64_t now_ms)
 {
     return now_ms > counted_ms + RATE_KEPT_MS || e->healthy_since_ms > counted_ms ||
            atomic_load_explicit(&s->readmitted_ms, memory_order_relaxed) >= counted_ms;
@@ -75,7 +75,7 @@ rates_of(struct worker *w, const struct endpoint *e)
 {
     struct endpoint_state *at = worker_endpoint(w, e);
 
-    if (at->has_errors && is_outdated(worker_slot(w, e), e, at->counted_ms, w->loop->now_ms)) {
+    if (at->has_errors && is_outdated(worker_tracker(w, e), e, at->counted_ms, w->loop->now_ms)) {
         at->error_rate = at->failure_rate = at->lasting_rate = 0;
         at->has_errors = at->has_just_failed = false;
     }
@@ -109,7 +109,7 @@ balance_reliability(struct worker *w, const struct subset *s, const struct endpo
 
     if (rate == 0 || (e->origin && e->origin->is_target))
         return 1;
-    for (uint32_t i = e->slot % step; i < s->count; i += step) {
+    for (uint32_t i = e->tracker % step; i < s->count; i += step) {
         const struct endpoint_state *other = rates_of(w, s->endpoints[i]);
 
         if (s->endpoints[i] != e && other->good_ms != 0 &&
@@ -195,13 +195,13 @@ balance_count(struct worker *w, struct endpoint_state *at, enum balance_result r
 }
 
 struct balance_rates
-balance_rates(const struct proxy *p, const struct slot *s, const struct endpoint *e,
+balance_rates(const struct proxy *p, const struct tracker *s, const struct endpoint *e,
               uint64_t now_ms)
 {
     struct balance_rates highest = { 0 };
 
     for (uint32_t i = 0; i < p->opts.workers; i++) {
-        const struct endpoint_state *at = proxy_endpoint(p, i, e->slot);
+        const struct endpoint_state *at = proxy_endpoint(p, i, e->tracker);
 
         if (!at || is_outdated(s, e, at->counted_ms, now_ms))
             continue;
@@ -270,7 +270,7 @@ load_of(struct worker *w, const struct endpoint *e)
     uint64_t since_ns =
         at->waiting_since_ns > at->ewma_at_ns ? at->waiting_since_ns : at->ewma_at_ns;
 
-    GS_ASSERT(at->slot == e->slot);
+    GS_ASSERT(at->tracker == e->tracker);
     return (struct load){ at, latency_cost(at, w->loop->now_ns),
                           gs_list_empty(&at->awaiting) ? 0 : (double)(w->loop->now_ns - since_ns),
                           worker_active(w, e) + 1.0 };
@@ -311,7 +311,7 @@ has_short_calls(const struct load *l)
 static bool
 take_turns(const struct worker *w, const struct load *a, const struct load *b)
 {
-    const struct slot_evidence *x = a->at->evidence, *y = b->at->evidence;
+    const struct tracker_evidence *x = a->at->evidence, *y = b->at->evidence;
     uint64_t cooled_ms = GS_MAX(x->cooling_until_ms, y->cooling_until_ms);
     bool are_alike;
 
@@ -372,7 +372,7 @@ draw_first(struct worker *w, const struct subset *s)
         double score = balance_score(w, s, s->endpoints[i]);
 
         if (score == 1 || draws == FIRST_DRAWS ||
-            outlier_is_ejected(worker_slot(w, s->endpoints[i])) ||
+            outlier_is_ejected(worker_tracker(w, s->endpoints[i])) ||
             gs_rng_below(rng, UINT32_MAX) < score * UINT32_MAX)
             return i;
     }
@@ -448,7 +448,7 @@ balance_least_busy(struct worker *w, const struct subset *s, const struct endpoi
     from = gs_rng_below(&w->loop->rng, g->count);
     for (uint32_t i = 0; i < GS_MIN(g->count, COMPARED_MAX); i++) {
         const struct endpoint *e = g->endpoints[(from + i) % g->count];
-        bool is_rival = e != best && e->weight == best->weight && worker_slot(w, e)->faults == 0;
+        bool is_rival = e != best && e->weight == best->weight && worker_tracker(w, e)->faults == 0;
 
         if (is_rival && worker_active(w, e) <= worker_active(w, best) &&
             balance_may_use(w, e, tried))
@@ -484,7 +484,7 @@ start_trial(struct worker *w, const struct subset *s, const struct endpoint *e,
     struct outlier_context context = worker_outlier_context(w, s);
 
     return balance_is_due(w, e, tried) &&
-           outlier_trial_start(&context, worker_slot(w, e), false, trial);
+           outlier_trial_start(&context, worker_tracker(w, e), false, trial);
 }
 
 /* Picks for a first attempt. Returns NULL if every draw included an endpoint that must be avoided,
@@ -520,7 +520,7 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
         return NULL;
     if (tried->count == 0 && s->count > 1)
         e = pick_by_draws(w, s, tried, trial);
-    else if (tried->count == 0 && !outlier_is_ejected(worker_slot(w, s->endpoints[0])))
+    else if (tried->count == 0 && !outlier_is_ejected(worker_tracker(w, s->endpoints[0])))
         e = s->endpoints[0];
     if (!e)
         e = ejected_pick(w, s, tried, trial);
@@ -529,7 +529,7 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
             w, s, &(struct endpoint_group){ .endpoints = s->endpoints, .count = s->count }, tried,
             e);
     GS_ASSERT(e);
-    if (s->panic && !outlier_is_ejected(worker_slot(w, e)))
+    if (s->panic && !outlier_is_ejected(worker_tracker(w, e)))
         /* Count the use of an unhealthy endpoint. If it is also ejected, ejected_pick() has already
          * counted it. */
         counter_add(&w->counters.panics, 1);
@@ -554,7 +554,7 @@ is_overdue(const struct worker *w, uint64_t ejection)
 static void
 on_trial(struct worker *w, const struct endpoint *e, const struct outlier_trial *trial)
 {
-    struct slot_evidence *evidence = worker_endpoint(w, e)->evidence;
+    struct tracker_evidence *evidence = worker_endpoint(w, e)->evidence;
     uint64_t last_ms = evidence->burst_until_ms;
     bool still_hangs =
         evidence->answered_ms < last_ms && evidence->timed_out_ms + BURST_MS > last_ms;
@@ -566,9 +566,10 @@ on_trial(struct worker *w, const struct endpoint *e, const struct outlier_trial 
 static bool
 takes_burst(struct worker *w, const struct endpoint *e, const struct tried *tried)
 {
-    const struct slot *slot = worker_slot(w, e);
+    const struct tracker *tracker = worker_tracker(w, e);
 
-    if (!(slot->ejection & EJECTION_TRIED) || slot_is_unreachable(slot) || tried_has(tried, e))
+    if (!(tracker->ejection & EJECTION_TRIED) || tracker_is_unreachable(tracker) ||
+        tried_has(tried, e))
         return false;
     return w->loop->now_ms < worker_endpoint(w, e)->evidence->burst_until_ms &&
            cooling_until_ms(w, e, tried->head) == 0;
@@ -610,7 +611,7 @@ balance_share_burst(struct worker *w, const struct subset *s, const struct endpo
 
         if ((uint64_t)worker_active(w, e) * picked->weight >= active * e->weight)
             continue;
-        if (is_overdue(w, worker_slot(w, e)->ejection) && start_trial(w, s, e, tried, trial))
+        if (is_overdue(w, worker_tracker(w, e)->ejection) && start_trial(w, s, e, tried, trial))
             on_trial(w, e, trial);
         if (trial->token != 0 || takes_burst(w, e, tried) ||
             is_worth_the_risk(w, e, tried, retries))
@@ -661,7 +662,8 @@ balance_observe_error(struct worker *w, const struct endpoint *e, uint64_t took_
 void
 balance_succeeded(struct worker *w, const struct endpoint *e)
 {
-    atomic_store_explicit(&worker_slot(w, e)->succeeded_ms, w->loop->now_ms, memory_order_relaxed);
+    atomic_store_explicit(&worker_tracker(w, e)->succeeded_ms, w->loop->now_ms,
+                          memory_order_relaxed);
 }
 
 /* A failed connect, or a connection that closes before the response, costs as much as a response of

@@ -6,10 +6,10 @@
 
 #include "proxy/state/local.h"
 
-/* The endpoints that a request's most recent attempts have gone to, identified by their slot
+/* The endpoints that a request's most recent attempts have gone to, identified by their tracker
  * numbers. The functions that pick an endpoint take this, so that a retry can avoid them. */
 struct tried {
-    uint32_t slots[TRIED_MAX];
+    uint32_t trackers[TRIED_MAX];
     uint32_t count;
     bool
         limited; /* the last response had the status 429, or the retry has waited for Retry-After */
@@ -18,7 +18,7 @@ struct tried {
     bool may_return;
     /* Some instances of the subset lack `model`, so a random draw might miss those that have it. */
     bool is_narrowed;
-    bool is_bound;           /* see slot_is_out_of_reach() */
+    bool is_bound;           /* see tracker_is_out_of_reach() */
     const struct head *head; /* of the request, for its credential; may be NULL */
     /* The model that the request asks for, or NULL. Endpoints that do not serve this model are
      * skipped, as if they had been tried. */
@@ -59,15 +59,15 @@ tried_has(const struct tried *t, const struct endpoint *e)
 {
     if (t->model && !endpoint_serves(e, t->model))
         return true;
-    return GS_ANY(i, t->count, t->slots[i] == e->slot);
+    return GS_ANY(i, t->count, t->trackers[i] == e->tracker);
 }
 /* Should this request avoid the endpoint now? It may still go there as a trial. */
 static inline bool
 balance_avoids(const struct worker *w, const struct endpoint *e, const struct tried *request)
 {
-    const struct slot *s = worker_slot(w, e);
+    const struct tracker *s = worker_tracker(w, e);
 
-    return outlier_is_ejected(s) || slot_is_out_of_reach(s, request->is_bound) ||
+    return outlier_is_ejected(s) || tracker_is_out_of_reach(s, request->is_bound) ||
            (atomic_load_explicit(&s->cooling, memory_order_relaxed) &&
             cooling_until_ms(w, e, request->head) > 0);
 }
@@ -82,12 +82,12 @@ balance_may_use(const struct worker *w, const struct endpoint *e, const struct t
 static inline bool
 balance_is_due(const struct worker *w, const struct endpoint *e, const struct tried *request)
 {
-    const struct slot *s = worker_slot(w, e);
+    const struct tracker *s = worker_tracker(w, e);
     uint64_t ejection = atomic_load_explicit(&s->ejection, memory_order_relaxed);
 
     if (ejection == 0 || ejection_until_ms(ejection) > w->loop->now_ms || request->count > 0)
         return false;
-    return !tried_has(request, e) && !slot_is_unreachable(s) &&
+    return !tried_has(request, e) && !tracker_is_unreachable(s) &&
            cooling_until_ms(w, e, request->head) == 0;
 }
 /* Pick an endpoint of the subset: if possible, one that was not tried and is not ejected. NULL: the
@@ -151,9 +151,9 @@ void balance_succeeded(struct worker *w, const struct endpoint *e);
 struct balance_rates {
     double errors, failures, lasting;
 };
-/* Returns the highest rates that any worker has for the endpoint, whose slot is `s`. Call it on the
- * control thread. */
-struct balance_rates balance_rates(const struct proxy *p, const struct slot *s,
+/* Returns the highest rates that any worker has for the endpoint, whose tracker is `s`. Call it on
+ * the control thread. */
+struct balance_rates balance_rates(const struct proxy *p, const struct tracker *s,
                                    const struct endpoint *e, uint64_t now_ms);
 void balance_set_rates(struct worker *w, const struct endpoint *e, struct balance_rates rates);
 
@@ -163,8 +163,9 @@ void balance_set_rates(struct worker *w, const struct endpoint *e, struct balanc
 static inline uint64_t
 balance_healthy_since_ms(const struct proxy *p, const struct endpoint *e)
 {
-    return p->ages && p->ages[e->slot].seen_ms == e->healthy_since_ms ? p->ages[e->slot].real_ms
-                                                                      : e->healthy_since_ms;
+    return p->ages && p->ages[e->tracker].seen_ms == e->healthy_since_ms
+               ? p->ages[e->tracker].real_ms
+               : e->healthy_since_ms;
 }
 
 /* Further inputs for pick_endpoint() in pick.c. That function is like balance_pick(), but for a

@@ -17,7 +17,7 @@
 #define TIME_MASK ((UINT64_C(1) << 42) - 1)
 
 static uint64_t
-key_of(const struct slot_evidence *e, uint64_t credential)
+key_of(const struct tracker_evidence *e, uint64_t credential)
 {
     return gs_hash(&credential, sizeof(credential), e->id);
 }
@@ -48,10 +48,10 @@ end_of(struct coolings *c, uint64_t key)
 }
 
 bool
-cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64_t credential,
-            uint64_t until_ms)
+cooling_put(struct coolings *c, const struct trackers *trackers, uint32_t tracker,
+            uint64_t credential, uint64_t until_ms)
 {
-    struct slot_evidence *e = slots_evidence(slots, slot);
+    struct tracker_evidence *e = trackers_evidence(trackers, tracker);
     uint64_t key = key_of(e, credential), last = atomic_load(&e->cooling_until_ms);
     bool longer = end_of(c, key) < until_ms;
 
@@ -60,7 +60,7 @@ cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64
         atomic_store(word_of(c, key), (key & ~TIME_MASK) | until_ms);
     while (last < until_ms && !atomic_compare_exchange_weak(&e->cooling_until_ms, &last, until_ms))
         ;
-    atomic_store(&slots_at(slots, slot)->cooling, true);
+    atomic_store(&trackers_at(trackers, tracker)->cooling, true);
     return longer;
 }
 
@@ -99,18 +99,18 @@ credential_of(const struct worker *w, const struct endpoint *e, const struct hea
 uint64_t
 cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct head *request)
 {
-    struct slot *slot = worker_slot(w, e);
-    const struct slot_evidence *evidence = slots_evidence(w->root->slots, e->slot);
+    struct tracker *tracker = worker_tracker(w, e);
+    const struct tracker_evidence *evidence = trackers_evidence(w->root->trackers, e->tracker);
     uint64_t until_ms;
 
-    if (!atomic_load(&slot->cooling))
+    if (!atomic_load(&tracker->cooling))
         return 0;
     if (atomic_load(&evidence->cooling_until_ms) <= w->loop->now_ms) {
-        atomic_store(&slot->cooling, false);
+        atomic_store(&tracker->cooling, false);
         if (atomic_load(&evidence->cooling_until_ms) <= w->loop->now_ms)
             return 0;
         /* Another thread has just started a new cool-down, so set the flag again. */
-        atomic_store(&slot->cooling, true);
+        atomic_store(&tracker->cooling, true);
     }
     until_ms = end_of(&w->proxy->coolings, key_of(evidence, credential_of(w, e, request)));
     return until_ms > w->loop->now_ms ? until_ms : 0;
@@ -187,7 +187,7 @@ cooling_on_response(struct worker *w, const struct endpoint *e, const struct hea
     if (until_ms == w->loop->now_ms)
         return;
     o.credential = credential_of(w, e, request);
-    if (!cooling_put(&w->proxy->coolings, w->root->slots, e->slot, o.credential, until_ms))
+    if (!cooling_put(&w->proxy->coolings, w->root->trackers, e->tracker, o.credential, until_ms))
         return;
     counter_add(&w->counters.coolings, 1);
     observe_put(w, e, o);

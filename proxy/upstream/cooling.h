@@ -14,8 +14,8 @@ struct coolings {
 
 /* Starts a cool-down that ends at until_ms, on the monotonic clock. Returns false if one that lasts
  * at least as long is known already. */
-bool cooling_put(struct coolings *c, const struct slots *slots, uint32_t slot, uint64_t credential,
-                 uint64_t until_ms);
+bool cooling_put(struct coolings *c, const struct trackers *trackers, uint32_t tracker,
+                 uint64_t credential, uint64_t until_ms);
 /* When the endpoint's cool-down ends for this request; 0: it has none. request: may be NULL. */
 uint64_t cooling_until_ms(const struct worker *w, const struct endpoint *e,
                           const struct head *request);

@@ -90,9 +90,9 @@ static void
 classify(struct worker *w, const struct subset *s, const struct endpoint *e,
          const struct tried *tried, struct candidates *c)
 {
-    const struct slot *slot = worker_slot(w, e);
-    uint64_t ejection = atomic_load_explicit(&slot->ejection, memory_order_relaxed);
-    bool unreachable = slot_is_unreachable(slot);
+    const struct tracker *tracker = worker_tracker(w, e);
+    uint64_t ejection = atomic_load_explicit(&tracker->ejection, memory_order_relaxed);
+    bool unreachable = tracker_is_unreachable(tracker);
     uint64_t cooling_ms = cooling_until_ms(w, e, tried->head);
     bool is_only_cooling = cooling_ms > 0 && ejection == 0 && !unreachable;
 
@@ -153,7 +153,7 @@ may_try_early(struct worker *w, const struct outlier_policy *policy, const struc
 {
     struct endpoint_state *at;
 
-    if (!outlier_over_threshold(policy, worker_slot(w, usable)))
+    if (!outlier_over_threshold(policy, worker_tracker(w, usable)))
         return false;
     at = worker_endpoint(w, ejected);
     if (w->loop->now_ms - at->early_trial_ms < OUTLIER_RETRY_MS)
@@ -165,7 +165,8 @@ may_try_early(struct worker *w, const struct outlier_policy *policy, const struc
 static bool
 tried_unreachable_node(const struct worker *w, const struct tried *tried)
 {
-    return GS_ANY(i, tried->count, slot_is_unreachable(slots_at(w->root->slots, tried->slots[i])));
+    return GS_ANY(i, tried->count,
+                  tracker_is_unreachable(trackers_at(w->root->trackers, tried->trackers[i])));
 }
 
 bool
@@ -233,7 +234,7 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
     GS_ASSERT(trial->token == 0);
     if (c.usable.count == 0 && (tried->limited || tried->may_return)) {
         e = find_usable(w, s, tried, gs_rng_below(&w->loop->rng, s->count));
-        if (e && (tried->limited || !outlier_over_threshold(policy, worker_slot(w, e))))
+        if (e && (tried->limited || !outlier_over_threshold(policy, worker_tracker(w, e))))
             return e;
     }
     if (c.all.count == 0 && c.next_cooling)
@@ -246,10 +247,10 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
         return better(w, s, &c.all);
     if ((uint64_t)c.usable_count * 100 < (uint64_t)policy->min_health_percent * s->count) {
         e = better(w, s, &c.all);
-        return outlier_is_ejected(worker_slot(w, e)) ? panic_pick(w, e) : e;
+        return outlier_is_ejected(worker_tracker(w, e)) ? panic_pick(w, e) : e;
     }
     if (c.usable.count == 0 && !c.next_cooling) {
-        if (outlier_trial_start(&context, worker_slot(w, c.next_ejected), true, trial))
+        if (outlier_trial_start(&context, worker_tracker(w, c.next_ejected), true, trial))
             return c.next_ejected;
         return panic_pick(w, c.next_ejected);
     }
@@ -259,7 +260,7 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
     if (c.next_ejected && tried->count == 0 &&
         cooling_until_ms(w, c.next_ejected, tried->head) == 0 &&
         may_try_early(w, policy, e, c.next_ejected) &&
-        outlier_trial_start(&context, worker_slot(w, c.next_ejected), true, trial))
+        outlier_trial_start(&context, worker_tracker(w, c.next_ejected), true, trial))
         return c.next_ejected;
     return e;
 }

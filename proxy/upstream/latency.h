@@ -7,7 +7,7 @@
  * because at a low rate none of them would see enough calls alone. */
 #pragma once
 
-#include <gossamer/slots.h>
+#include <gossamer/trackers.h>
 
 /* Records the time until a successful answer. Any thread may call this. */
 void latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms);

@@ -79,7 +79,7 @@ exceeds_threshold(const struct outlier_policy *policy, uint64_t faults)
 }
 
 bool
-outlier_over_threshold(const struct outlier_policy *policy, const struct slot *s)
+outlier_over_threshold(const struct outlier_policy *policy, const struct tracker *s)
 {
     return exceeds_threshold(policy, atomic_load_explicit(&s->faults, memory_order_relaxed));
 }
@@ -119,7 +119,7 @@ ejection_ms(const struct outlier_policy *policy, uint32_t ejections)
 
 /* Earlier ejections, minus one for each interval since the endpoint was re-admitted. */
 static uint32_t
-remaining_ejections(const struct outlier_policy *policy, const struct slot *s, uint64_t now_ms)
+remaining_ejections(const struct outlier_policy *policy, const struct tracker *s, uint64_t now_ms)
 {
     uint64_t since = atomic_load_explicit(&s->readmitted_ms, memory_order_relaxed);
     uint32_t n = atomic_load_explicit(&s->ejections, memory_order_relaxed);
@@ -141,11 +141,11 @@ may_eject(const struct outlier_context *p, const struct outlier_policy *policy)
 
     GS_ASSERT(policy->max_percent <= 100);
     for (uint32_t i = 0; i < p->subset->count; i++) {
-        const struct slot *s = slots_at(p->slots, p->subset->endpoints[i]->slot);
+        const struct tracker *s = trackers_at(p->trackers, p->subset->endpoints[i]->tracker);
 
         if (outlier_is_ejected(s))
             ejected++;
-        else if (!slot_is_unreachable(s))
+        else if (!tracker_is_unreachable(s))
             usable++;
     }
     return ejected < (most < 1 ? 1 : most) && usable > 1;
@@ -154,7 +154,7 @@ may_eject(const struct outlier_context *p, const struct outlier_policy *policy)
 /* Ejects the endpoint if the limit allows it. Only one worker does so at a time, because two could
  * exceed the limit together. A worker never waits for the lock; the next fault tries again. */
 static enum outlier_result
-eject(const struct outlier_context *p, const struct outlier_policy *policy, struct slot *s)
+eject(const struct outlier_context *p, const struct outlier_policy *policy, struct tracker *s)
 {
     enum outlier_result result = OUTLIER_AT_LIMIT;
     uint64_t used = 0;
@@ -182,7 +182,7 @@ enum outlier_result
 outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum outlier_fault f)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
-    struct slot *s = slots_at(p->slots, e->slot);
+    struct tracker *s = trackers_at(p->trackers, e->tracker);
     uint64_t was = atomic_load_explicit(&s->faults, memory_order_relaxed);
     uint64_t now;
 
@@ -200,7 +200,7 @@ outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum ou
 /* ---- reports of other nodes ---- */
 
 void
-outlier_counts(const struct subset *subset, const struct slot *s, enum outlier_fault f,
+outlier_counts(const struct subset *subset, const struct tracker *s, enum outlier_fault f,
                uint8_t out[OUTLIER_FAULTS])
 {
     uint64_t faults = count_fault(atomic_load_explicit(&s->faults, memory_order_relaxed), f,
@@ -212,7 +212,7 @@ outlier_counts(const struct subset *subset, const struct slot *s, enum outlier_f
 }
 
 bool
-outlier_agrees(const struct outlier_context *p, const struct slot *s, const struct reported *r)
+outlier_agrees(const struct outlier_context *p, const struct tracker *s, const struct reported *r)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
     uint64_t own = atomic_load_explicit(&s->faults, memory_order_relaxed);
@@ -229,7 +229,7 @@ outlier_agrees(const struct outlier_context *p, const struct slot *s, const stru
 }
 
 enum outlier_result
-outlier_eject(const struct outlier_context *p, struct slot *s)
+outlier_eject(const struct outlier_context *p, struct tracker *s)
 {
     return eject(p, outlier_policy_of(p->subset), s);
 }
@@ -237,7 +237,7 @@ outlier_eject(const struct outlier_context *p, struct slot *s)
 /* ---- trials ---- */
 
 bool
-outlier_trial_start(const struct outlier_context *p, struct slot *s, bool early,
+outlier_trial_start(const struct outlier_context *p, struct tracker *s, bool early,
                     struct outlier_trial *trial)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
@@ -257,10 +257,10 @@ outlier_trial_start(const struct outlier_context *p, struct slot *s, bool early,
     return true;
 }
 
-/* Ends the trial, and sets slot.ejection to `becomes`. Returns false if the trial took so long that
- * another one has replaced it. */
+/* Ends the trial, and sets tracker.ejection to `becomes`. Returns false if the trial took so long
+ * that another one has replaced it. */
 static bool
-finish_trial(struct slot *s, struct outlier_trial *trial, uint64_t becomes)
+finish_trial(struct tracker *s, struct outlier_trial *trial, uint64_t becomes)
 {
     uint64_t token = trial->token;
 
@@ -271,7 +271,7 @@ finish_trial(struct slot *s, struct outlier_trial *trial, uint64_t becomes)
 }
 
 bool
-outlier_trial_succeeded(struct slot *s, struct outlier_trial *trial, uint64_t now_ms)
+outlier_trial_succeeded(struct tracker *s, struct outlier_trial *trial, uint64_t now_ms)
 {
     uint64_t running = atomic_load_explicit(&s->ejection, memory_order_acquire);
 
@@ -287,8 +287,8 @@ outlier_trial_succeeded(struct slot *s, struct outlier_trial *trial, uint64_t no
 }
 
 bool
-outlier_trial_failed(const struct outlier_context *p, struct slot *s, struct outlier_trial *trial,
-                     enum outlier_fault f)
+outlier_trial_failed(const struct outlier_context *p, struct tracker *s,
+                     struct outlier_trial *trial, enum outlier_fault f)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
     uint32_t n = atomic_load_explicit(&s->ejections, memory_order_relaxed);
@@ -314,7 +314,7 @@ outlier_trial_failed(const struct outlier_context *p, struct slot *s, struct out
 }
 
 void
-outlier_trial_cancelled(struct slot *s, struct outlier_trial *trial)
+outlier_trial_cancelled(struct tracker *s, struct outlier_trial *trial)
 {
     uint64_t until_ms = ejection_until_ms(trial->before);
 
@@ -323,7 +323,7 @@ outlier_trial_cancelled(struct slot *s, struct outlier_trial *trial)
 }
 
 void
-outlier_trial_postponed(struct slot *s, struct outlier_trial *trial, uint64_t again_ms)
+outlier_trial_postponed(struct tracker *s, struct outlier_trial *trial, uint64_t again_ms)
 {
     uint64_t until_ms = ejection_until_ms(trial->before);
 

@@ -1,12 +1,12 @@
 /* outlier.h - ejects endpoints that fail here, or that other nodes report as failing. The state of
- * an endpoint is in its slot, so all workers of the node count together.
+ * an endpoint is in its tracker, so all workers of the node count together.
  *
  *     usable ──consecutive faults──▶ ejected ──time is over──▶ trial: one request is sent
  *       ▲                               ▲                         │          │
  *       └───────────success─────────────│─────────────────────────┘          │
  *                                       └────fault: ejected for longer───────┘
  *
- * The functions are pure: time is an argument, and the only state is atomics in the slots. For a
+ * The functions are pure: time is an argument, and the only state is atomics in the trackers. For a
  * successful request they read two words of a cache line that is in use anyway. */
 #pragma once
 
@@ -21,7 +21,7 @@ enum outlier_fault {
 const char *outlier_fault_text(enum outlier_fault f);
 
 struct outlier_context {
-    const struct slots *slots;
+    const struct trackers *trackers;
     const struct subset *subset;
     _Atomic bool *lock; /* held by the worker that is ejecting an endpoint; one per node */
     uint64_t now_ms;
@@ -39,7 +39,7 @@ enum outlier_result outlier_fault(const struct outlier_context *p, const struct 
 
 /* Resets the counts of faults after a good response. Returns true if there were any. */
 static inline bool
-outlier_success(struct slot *s)
+outlier_success(struct tracker *s)
 {
     if (atomic_load_explicit(&s->faults, memory_order_relaxed) == 0)
         return false;
@@ -48,14 +48,14 @@ outlier_success(struct slot *s)
 }
 
 static inline bool
-outlier_is_ejected(const struct slot *s)
+outlier_is_ejected(const struct tracker *s)
 {
     return atomic_load_explicit(&s->ejection, memory_order_relaxed) != 0;
 }
 
 /* Are there enough faults for an ejection? True for an endpoint that stays in use only because of
  * the ejection limit. */
-bool outlier_over_threshold(const struct outlier_policy *policy, const struct slot *s);
+bool outlier_over_threshold(const struct outlier_policy *policy, const struct tracker *s);
 /* Does this policy never eject an endpoint? */
 bool outlier_is_disabled(const struct outlier_policy *policy);
 static inline const struct outlier_policy *
@@ -83,34 +83,34 @@ outlier_fault_of(const struct subset *s, unsigned status)
 
 /* Sets out[k] to the number of consecutive faults of each kind k that the endpoint would have after
  * one more fault `f`. Each number is capped at EVIDENCE_FAILURES. */
-void outlier_counts(const struct subset *subset, const struct slot *s, enum outlier_fault f,
+void outlier_counts(const struct subset *subset, const struct tracker *s, enum outlier_fault f,
                     uint8_t out[OUTLIER_FAULTS]);
 /* Returns true if the faults that this node has counted, together with those that other nodes have
  * reported in `r`, call for an ejection, and the limit on ejections allows one. */
-bool outlier_agrees(const struct outlier_context *p, const struct slot *s,
+bool outlier_agrees(const struct outlier_context *p, const struct tracker *s,
                     const struct reported *r);
-enum outlier_result outlier_eject(const struct outlier_context *p, struct slot *s);
+enum outlier_result outlier_eject(const struct outlier_context *p, struct tracker *s);
 
 /* ---- trials: one request to an ejected endpoint ---- */
 
 struct outlier_trial { /* part of a request; all zero: the request is not a trial */
-    uint64_t token;    /* value of slot.ejection during the trial */
+    uint64_t token;    /* value of tracker.ejection during the trial */
     uint64_t before;   /* its value before the trial */
 };
 
 /* Starts a trial. Returns false if the ejection time is not over, or if another trial is in flight.
  * With `early`, a trial may start before that time is over. If a trial lasts longer than the
  * ejection time, another one can replace it. */
-bool outlier_trial_start(const struct outlier_context *p, struct slot *s, bool early,
+bool outlier_trial_start(const struct outlier_context *p, struct tracker *s, bool early,
                          struct outlier_trial *trial);
 /* True: the endpoint was re-admitted. False: a later trial has already ended. */
-bool outlier_trial_succeeded(struct slot *s, struct outlier_trial *trial, uint64_t now_ms);
+bool outlier_trial_succeeded(struct tracker *s, struct outlier_trial *trial, uint64_t now_ms);
 /* Records that the trial request has failed. Returns true if the endpoint was ejected again, for a
  * longer time. Returns false in three cases: the policy does not count such faults, so the endpoint
  * was re-admitted; the trial had started before the ejection time was over, so that time stays as
  * it was; or another trial has replaced this one. */
-bool outlier_trial_failed(const struct outlier_context *p, struct slot *s,
+bool outlier_trial_failed(const struct outlier_context *p, struct tracker *s,
                           struct outlier_trial *trial, enum outlier_fault f);
-void outlier_trial_cancelled(struct slot *s, struct outlier_trial *trial);
+void outlier_trial_cancelled(struct tracker *s, struct outlier_trial *trial);
 /* The trial has proved nothing, and the next one should not start before again_ms. */
-void outlier_trial_postponed(struct slot *s, struct outlier_trial *trial, uint64_t again_ms);
+void outlier_trial_postponed(struct tracker *s, struct outlier_trial *trial, uint64_t again_ms);

@@ -44,8 +44,9 @@ health_of_endpoint(const struct picking *p, const struct endpoint *e)
 {
     if (!is_available(p, e))
         return 0;
-    return outlier_is_ejected(worker_slot(p->worker, e)) ? 1
-                                                         : balance_health(p->worker, p->subset, e);
+    return outlier_is_ejected(worker_tracker(p->worker, e))
+               ? 1
+               : balance_health(p->worker, p->subset, e);
 }
 
 static double
@@ -177,7 +178,7 @@ chance_of(const struct picking *p, const struct endpoint *e)
 {
     enum balance_kind kind = p->subset->balance->kind;
 
-    if (outlier_is_ejected(worker_slot(p->worker, e)))
+    if (outlier_is_ejected(worker_tracker(p->worker, e)))
         return warmth_of(p, e);
     if (kind == BALANCE_LATENCY || kind == BALANCE_LEAST_REQUEST)
         return warmth_of(p, e) * balance_score(p->worker, p->subset, e);
@@ -209,8 +210,8 @@ better_of_two(const struct picking *p, const struct endpoint_group *g)
     const struct endpoint *other = first ? draw(p, g, first) : NULL;
 
     if (!other || warmth_of(p, other) < warmth_of(p, first) ||
-        outlier_is_ejected(worker_slot(p->worker, first)) ||
-        outlier_is_ejected(worker_slot(p->worker, other)))
+        outlier_is_ejected(worker_tracker(p->worker, first)) ||
+        outlier_is_ejected(worker_tracker(p->worker, other)))
         return first;
     if (p->subset->balance->kind == BALANCE_LATENCY || first->weight != other->weight)
         return balance_better(p->worker, p->subset, first, other);
@@ -228,7 +229,7 @@ by_load(const struct picking *p, const struct endpoint_group *g)
 
     /* LEAST_REQUEST compares only two, as in Envoy, and a warm-up relies on the draws. */
     if (!e || b->kind != BALANCE_LATENCY || b->warmup.duration_ms > 0 ||
-        outlier_is_ejected(worker_slot(p->worker, e)))
+        outlier_is_ejected(worker_tracker(p->worker, e)))
         return e;
     return balance_least_busy(p->worker, p->subset, g, p->tried, e);
 }
@@ -280,7 +281,7 @@ is_below_min_health(const struct picking *p)
     uint32_t percent = outlier_policy_of(s)->min_health_percent, usable = 0;
 
     for (uint32_t i = 0; percent > 0 && i < s->count; i++)
-        usable += !outlier_is_ejected(worker_slot(p->worker, s->endpoints[i]));
+        usable += !outlier_is_ejected(worker_tracker(p->worker, s->endpoints[i]));
     return usable * 100 < percent * s->count;
 }
 
@@ -294,8 +295,8 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
     const struct endpoint *e = g ? pick_in_group(&p, g) : NULL;
     struct outlier_context context = worker_outlier_context(w, s);
 
-    if (!e || (outlier_is_ejected(worker_slot(w, e)) &&
-               !outlier_trial_start(&context, worker_slot(w, e), false, trial)))
+    if (!e || (outlier_is_ejected(worker_tracker(w, e)) &&
+               !outlier_trial_start(&context, worker_tracker(w, e), false, trial)))
         return balance_pick(w, s, tried, trial);
     if (s->panic)
         counter_add(&w->counters.panics, 1);

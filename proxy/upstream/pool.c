@@ -39,11 +39,11 @@ struct pool {
     bool closing;
 };
 
-static struct slot *
-slot_of(const struct pool *p, const struct pool_queue *q)
+static struct tracker *
+tracker_of(const struct pool *p, const struct pool_queue *q)
 {
-    GS_ASSERT(q->at->generation % 2 == 1); /* an odd generation means that the slot is in use */
-    return slots_at(p->worker->root->slots, q->at->slot);
+    GS_ASSERT(q->at->generation % 2 == 1); /* an odd generation means that the tracker is in use */
+    return trackers_at(p->worker->root->trackers, q->at->tracker);
 }
 
 /* Returns the queue for this caller and dial key. Only streams through another node are kept apart
@@ -486,7 +486,7 @@ open_connection(struct pool *p, struct pool_queue *q, const struct upstream_opti
     p->open++;
     counter_add(&p->worker->counters.upstream_connects, 1);
     counter_add(&p->worker->counters.upstream_open, 1);
-    atomic_fetch_add_explicit(&slot_of(p, q)->pooled, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&tracker_of(p, q)->pooled, 1, memory_order_relaxed);
     return CONNECT_STARTED;
 }
 
@@ -587,7 +587,7 @@ waiter_add(struct pool *p, struct pool_queue *q, struct pool_waiter *w)
     q->admitted += !w->ticket;
     q->waiting++;
     p->waiting++;
-    atomic_fetch_add_explicit(&slot_of(p, q)->pending, 1, memory_order_relaxed);
+    atomic_fetch_add_explicit(&tracker_of(p, q)->pending, 1, memory_order_relaxed);
 }
 
 /* Returns true if the waiter was pending, and has been granted its place. Its request is counted
@@ -607,7 +607,7 @@ waiter_unlink(struct pool *p, struct pool_waiter *w)
     w->active = w->active || has_place;
     q->waiting--;
     p->waiting--;
-    atomic_fetch_sub_explicit(&slot_of(p, q)->pending, 1, memory_order_release);
+    atomic_fetch_sub_explicit(&tracker_of(p, q)->pending, 1, memory_order_release);
     return has_place;
 }
 
@@ -932,7 +932,7 @@ pool_closed(struct pool *p, struct upstream *c)
     q->open--;
     q->retired -= c->is_retired;
     counter_sub(&p->worker->counters.upstream_open, 1);
-    atomic_fetch_sub_explicit(&slot_of(p, q)->pooled, 1, memory_order_release);
+    atomic_fetch_sub_explicit(&tracker_of(p, q)->pooled, 1, memory_order_release);
     serve_waiters(p, q);
     worker_part_closed(p->worker);
 }

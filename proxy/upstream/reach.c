@@ -5,8 +5,8 @@
  *   a connection fails, or the node does not respond ─▶ its endpoints are `unreachable`
  *        every REACH_PROBE_MS a new connection is tried ─▶ the node responds ─▶ usable again
  *
- * At first that is only a suspicion (SLOT_SUSPECT), which steers the requests that could go
- * anywhere. Sessions and sticky clients stay until it is certain (SLOT_GONE), because the node
+ * At first that is only a suspicion (TRACKER_SUSPECT), which steers the requests that could go
+ * anywhere. Sessions and sticky clients stay until it is certain (TRACKER_GONE), because the node
  * refuses a new connection, or is silent for REACH_CERTAIN_MS.
  *
  * Unreachable endpoints are picked only if there is no other. A request then waits for several
@@ -22,12 +22,12 @@ struct unreachable_node {
     struct gs_list link;
     struct gs_id node;
     uint64_t since_ms;
-    enum slot_reach mark;
+    enum tracker_reach mark;
     uint32_t probes; /* they measure the silence, so that a pause of this process does not count */
     bool was_silent; /* a connection has broken after a long silence */
-    /* The slots that were marked for this node. They are remembered because a slot may leave the
-     * snapshot and return with its mark still set. */
-    GS_VEC(uint32_t) slots;
+    /* The trackers that were marked for this node. They are remembered because a tracker may leave
+     * the snapshot and return with its mark still set. */
+    GS_VEC(uint32_t) trackers;
 };
 
 struct reach {
@@ -48,25 +48,25 @@ find_node(const struct reach *r, const struct gs_id *node)
 
 /* All workers share the mark, so the suspicion of one must not replace the certainty of another. */
 static void
-set_mark(const struct reach *r, uint32_t slot, enum slot_reach mark)
+set_mark(const struct reach *r, uint32_t tracker, enum tracker_reach mark)
 {
-    _Atomic uint8_t *shared = &slots_at(r->worker->root->slots, slot)->unreachable;
-    uint8_t expected = SLOT_REACHABLE;
+    _Atomic uint8_t *shared = &trackers_at(r->worker->root->trackers, tracker)->unreachable;
+    uint8_t expected = TRACKER_REACHABLE;
 
-    if (mark == SLOT_SUSPECT)
-        (void)atomic_compare_exchange_strong(shared, &expected, SLOT_SUSPECT);
+    if (mark == TRACKER_SUSPECT)
+        (void)atomic_compare_exchange_strong(shared, &expected, TRACKER_SUSPECT);
     else
         atomic_store_explicit(shared, (uint8_t)mark, memory_order_relaxed);
-    if (mark == SLOT_REACHABLE)
-        slots_evidence(r->worker->root->slots, slot)->lost_until_ms = 0;
+    if (mark == TRACKER_REACHABLE)
+        trackers_evidence(r->worker->root->trackers, tracker)->lost_until_ms = 0;
 }
 
 static void
-remember_slot(struct unreachable_node *u, uint32_t slot)
+remember_tracker(struct unreachable_node *u, uint32_t tracker)
 {
-    if (GS_ANY(i, u->slots.count, u->slots.items[i] == slot))
+    if (GS_ANY(i, u->trackers.count, u->trackers.items[i] == tracker))
         return;
-    *GS_VEC_PUSH(&u->slots) = slot;
+    *GS_VEC_PUSH(&u->trackers) = tracker;
 }
 
 /* Mark all endpoints of the node. Returns one of them; NULL if it has none. */
@@ -84,23 +84,23 @@ mark_endpoints(const struct reach *r, struct unreachable_node *u)
 
             if (e->local || e->origin || !gs_id_eq(&e->owner, &u->node))
                 continue;
-            set_mark(r, e->slot, u->mark);
-            remember_slot(u, e->slot);
+            set_mark(r, e->tracker, u->mark);
+            remember_tracker(u, e->tracker);
             any = e;
         }
     }
     return any;
 }
 
-/* Clears the marks of the node's slots, and forgets the node. If a slot belongs to another
+/* Clears the marks of the node's trackers, and forgets the node. If a tracker belongs to another
  * unreachable node by now, the next probe of that node marks it again. */
 static void
 remove_node(const struct reach *r, struct unreachable_node *u)
 {
-    for (size_t i = 0; i < u->slots.count && !r->worker->draining; i++)
-        set_mark(r, u->slots.items[i], SLOT_REACHABLE);
+    for (size_t i = 0; i < u->trackers.count && !r->worker->draining; i++)
+        set_mark(r, u->trackers.items[i], TRACKER_REACHABLE);
     gs_list_remove(&u->link);
-    gs_free(u->slots.items);
+    gs_free(u->trackers.items);
     gs_free(u);
 }
 
@@ -115,7 +115,7 @@ probe(struct reach *r, struct unreachable_node *u)
     const struct endpoint *e;
 
     if (silent_ms >= GS_MAX(patience_ms, REACH_CERTAIN_MS))
-        u->mark = SLOT_GONE;
+        u->mark = TRACKER_GONE;
     e = mark_endpoints(r, u);
     if (!e || !mesh_out_probe(r->worker->upstream.mesh_out,
                               &(struct mesh_target){ .node = e->owner, .mesh = e->mesh }))
@@ -170,7 +170,7 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
         return true;
     u = gs_zalloc(sizeof(*u));
     u->node = *node;
-    u->mark = SLOT_SUSPECT;
+    u->mark = TRACKER_SUSPECT;
     u->since_ms = r->worker->loop->now_ms;
     gs_list_push_back(&r->nodes, &u->link);
     if (!mark_endpoints(r, u)) {
@@ -187,9 +187,9 @@ reach_confirm(struct reach *r, const struct gs_id *node)
 {
     struct unreachable_node *u = find_node(r, node);
 
-    if (!u || u->mark == SLOT_GONE)
+    if (!u || u->mark == TRACKER_GONE)
         return;
-    u->mark = SLOT_GONE;
+    u->mark = TRACKER_GONE;
     (void)mark_endpoints(r, u);
 }
 
@@ -218,8 +218,8 @@ reach_on_failure(struct reach *r, const struct gs_id *node, enum reason why, uin
     if (why != REASON_CONNECT_TIMEOUT || (!u->was_silent && now_ms - u->since_ms < REACH_LOST_MS))
         return;
     reach_confirm(r, node);
-    for (size_t i = 0; i < u->slots.count; i++)
-        slots_evidence(root->slots, u->slots.items[i])->lost_until_ms =
+    for (size_t i = 0; i < u->trackers.count; i++)
+        trackers_evidence(root->trackers, u->trackers.items[i])->lost_until_ms =
             now_ms + root->settings.connect_ms + REACH_LOST_MS;
 }
 
@@ -229,6 +229,6 @@ reach_is_lost(const struct reach *r, const struct endpoint *e)
 {
     const struct worker *w = r->worker;
 
-    return slots_evidence(w->root->slots, e->slot)->lost_until_ms > w->loop->now_ms &&
+    return trackers_evidence(w->root->trackers, e->tracker)->lost_until_ms > w->loop->now_ms &&
            !mesh_out_is_connected(w->upstream.mesh_out, &e->owner);
 }

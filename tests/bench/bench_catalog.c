@@ -21,7 +21,7 @@
 #define PER_NODE 10
 
 struct mesh {
-    struct slots *slots;
+    struct trackers *trackers;
     struct snapshot_hub *hub;
     struct stat_names *names;
     struct model *model;
@@ -105,7 +105,7 @@ flush(struct mesh *m, uint64_t at_ms)
     (void)model_flush(m->model, at_ms);
     (void)snapshot_adopt(m->hub, 0);
     snapshot_reap(m->hub);
-    slots_reap(m->slots);
+    trackers_reap(m->trackers);
 }
 
 static void
@@ -117,8 +117,8 @@ mesh_init(struct mesh *m, unsigned services)
                                .root_ns = GS_SLICE("istio-system") };
 
     m->services = services;
-    m->slots = o.slots = slots_new();
-    m->hub = o.hub = snapshot_hub_new(m->slots, 1);
+    m->trackers = o.trackers = trackers_new();
+    m->hub = o.hub = snapshot_hub_new(m->trackers, 1);
     m->names = o.stat_names = stat_names_new();
     m->model = model_new(&o);
     flush(m, 1);
@@ -130,7 +130,7 @@ mesh_fini(struct mesh *m)
     model_free(m->model);
     snapshot_hub_free(m->hub);
     stat_names_free(m->names);
-    slots_free(m->slots);
+    trackers_free(m->trackers);
     (void)malloc_trim(0);
 }
 

@@ -75,14 +75,14 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (codec_read_endpoints(value, &arena, &e) == GS_E_OK)
         check_stable(&e, &arena);
     gs_arena_fini(&arena);
-    o.slots = slots_new();
-    o.hub = snapshot_hub_new(o.slots, 1);
+    o.trackers = trackers_new();
+    o.hub = snapshot_hub_new(o.trackers, 1);
     o.stat_names = stat_names_new();
     m = model_new(&o);
     tell_model(m, key, value);
     model_free(m);
     snapshot_hub_free(o.hub);
     stat_names_free(o.stat_names);
-    slots_free(o.slots);
+    trackers_free(o.trackers);
     return 0;
 }

@@ -12,7 +12,7 @@
 #include <gossamer/limits/api.h>
 
 struct world {
-    struct slots *slots;
+    struct trackers *trackers;
     struct snapshot_hub *hub;
     struct stat_names *stat_names;
     struct model *model;
@@ -29,12 +29,12 @@ world_init(struct world *w)
                                .ns = GS_SLICE("default"),
                                .root_ns = GS_SLICE("istio-system") };
 
-    w->slots = slots_new();
-    w->hub = snapshot_hub_new(w->slots, 1);
+    w->trackers = trackers_new();
+    w->hub = snapshot_hub_new(w->trackers, 1);
     w->stat_names = stat_names_new();
     w->hlc = UINT64_C(1000) << 16;
     w->protocol = "http";
-    o.slots = w->slots;
+    o.trackers = w->trackers;
     o.hub = w->hub;
     o.stat_names = w->stat_names;
     w->model = model_new(&o);
@@ -46,7 +46,7 @@ world_fini(struct world *w)
     model_free(w->model);
     snapshot_hub_free(w->hub);
     stat_names_free(w->stat_names);
-    slots_free(w->slots);
+    trackers_free(w->trackers);
 }
 
 static inline int

@@ -177,7 +177,7 @@ succeed(struct world *w, const char *host, unsigned n, uint64_t at_ms)
     const struct endpoint *e = endpoint_of(w, host, n);
 
     assert_non_null(e);
-    atomic_store(&slots_at(w->slots, e->slot)->succeeded_ms, at_ms);
+    atomic_store(&trackers_at(w->trackers, e->tracker)->succeeded_ms, at_ms);
 }
 
 static inline struct model_counters

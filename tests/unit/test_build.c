@@ -460,24 +460,24 @@ references_follow_added_and_removed_services(void **state)
 }
 
 static void
-slots_are_kept_when_a_service_is_rebuilt(void **state)
+trackers_are_kept_when_a_service_is_rebuilt(void **state)
 {
     struct world *w = *state;
-    uint32_t slot, generation;
+    uint32_t tracker, generation;
 
     set_web(w);
     (void)model_flush(w->model, 1000);
-    slot = find_service(w, "web", 80)->endpoints[1].slot;
+    tracker = find_service(w, "web", 80)->endpoints[1].tracker;
     generation = find_service(w, "web", 80)->endpoints[1].generation;
     for (int i = 0; i < 10; i++) {
         set_health(w, "default", "web", 80, 1, i % 2 ? TIER_HEALTHY : TIER_UNHEALTHY);
         (void)model_flush(w->model, 1000);
         snapshot_reap(w->hub);
-        slots_reap(w->slots);
+        trackers_reap(w->trackers);
     }
-    assert_int_equal(find_service(w, "web", 80)->endpoints[1].slot, slot);
+    assert_int_equal(find_service(w, "web", 80)->endpoints[1].tracker, tracker);
     assert_int_equal(find_service(w, "web", 80)->endpoints[1].generation, generation);
-    assert_int_equal(slots_used(w->slots), 3);
+    assert_int_equal(trackers_used(w->trackers), 3);
 }
 
 /* ---- output for operators ---- */
@@ -548,7 +548,7 @@ main(void)
         TEST(policy_applies_to_names_with_dots),
         TEST(a_change_rebuilds_only_affected_services),
         TEST(references_follow_added_and_removed_services),
-        TEST(slots_are_kept_when_a_service_is_rebuilt),
+        TEST(trackers_are_kept_when_a_service_is_rebuilt),
         TEST(explanations_name_shares_and_problems),
     };
 

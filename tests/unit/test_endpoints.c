@@ -52,7 +52,7 @@ the_same_address_on_two_nodes_is_two_endpoints(void **state)
 {
     struct world *w = *state;
     const struct endpoint *a, *b;
-    uint32_t slot;
+    uint32_t tracker;
 
     set_service(w, "default", "web", 80, one, 1); /* also 127.0.0.1:9001 */
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
@@ -66,16 +66,16 @@ the_same_address_on_two_nodes_is_two_endpoints(void **state)
     assert_true(find_service(w, "web", 80)->endpoints[0].local);
     a = endpoint_of(w, "web", 1);
     b = endpoint_of(w, "web", 2);
-    assert_int_not_equal(a->slot, b->slot);
-    assert_int_not_equal(a->slot, find_service(w, "web", 80)->endpoints[0].slot);
-    slot = a->slot;
+    assert_int_not_equal(a->tracker, b->tracker);
+    assert_int_not_equal(a->tracker, find_service(w, "web", 80)->endpoints[0].tracker);
+    tracker = a->tracker;
     put_one(w, 1, WEB, TIER_UNHEALTHY);
     withdraw(w, 2, WEB);
     (void)flush(w, 1000);
-    assert_int_equal(endpoint_of(w, "web", 1)->slot, slot);
+    assert_int_equal(endpoint_of(w, "web", 1)->tracker, tracker);
     put_one(w, 2, WEB, TIER_HEALTHY);
     (void)flush(w, 1000);
-    assert_int_equal(endpoint_of(w, "web", 1)->slot, slot);
+    assert_int_equal(endpoint_of(w, "web", 1)->tracker, tracker);
 }
 
 static void
@@ -106,12 +106,12 @@ endpoints_follow_a_changed_node_address(void **state)
                                .state = MODEL_NODE_UP };
     struct world *w = *state;
     const struct endpoint *e;
-    uint32_t slot;
+    uint32_t tracker;
 
     set_node(w, 1, MODEL_NODE_UP, 1000);
     put_one(w, 1, WEB, TIER_HEALTHY);
     (void)flush(w, 1000);
-    slot = endpoint_of(w, "web", 1)->slot;
+    tracker = endpoint_of(w, "web", 1)->tracker;
     set_node(w, 1, MODEL_NODE_UP, 2000);
     assert_int_equal(flush(w, 2000).seq, 0); /* no change */
     model_set_node(w->model, 2000, &node);
@@ -120,7 +120,7 @@ endpoints_follow_a_changed_node_address(void **state)
     assert_true(gs_slice_eq(e->node, GS_SLICE("renamed")));
     assert_true(gs_slice_eq(e->zone, GS_SLICE("far")));
     assert_true(gs_addr_eq(&e->mesh, &node.mesh));
-    assert_int_equal(e->slot, slot);
+    assert_int_equal(e->tracker, tracker);
 }
 
 /* ---- dead owners ---- */
@@ -367,7 +367,7 @@ successful_requests_do_not_override_own_checks(void **state)
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
     (void)flush(w, 1000);
     e = &find_service(w, "web", 80)->endpoints[0];
-    atomic_store(&slots_at(w->slots, e->slot)->succeeded_ms, 1000);
+    atomic_store(&trackers_at(w->trackers, e->tracker)->succeeded_ms, 1000);
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
     (void)flush(w, 1001);
     assert_int_equal(find_service(w, "web", 80)->endpoints[0].tier, TIER_UNHEALTHY);

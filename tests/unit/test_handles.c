@@ -55,11 +55,11 @@ blamed_after(const char *results)
     unsigned blamed = 0;
 
     for (const char *r = results; *r; r++) {
-        uint32_t slot = (uint32_t)*r % 32;
+        uint32_t tracker = (uint32_t)*r % 32;
 
-        successes[slot] += *r >= 'a';
-        blamed =
-            siblings_count(t, (struct siblings_result){ 1, slot, successes[slot], *r < 'a', 1 });
+        successes[tracker] += *r >= 'a';
+        blamed = siblings_count(
+            t, (struct siblings_result){ 1, tracker, successes[tracker], *r < 'a', 1 });
     }
     siblings_free(t);
     return blamed;

@@ -404,7 +404,7 @@ reap(struct world *w, uint64_t now_ms)
 {
     (void)snapshot_adopt(w->hub, 0);
     snapshot_reap(w->hub);
-    slots_reap(w->slots);
+    trackers_reap(w->trackers);
     stat_names_reap(w->stat_names, now_ms, all_gone, w);
 }
 
@@ -428,18 +428,18 @@ come_and_go(struct world *w, unsigned n, uint64_t now_ms)
 }
 
 /* Given  10,000 nodes, each with its own service, one of which joins and dies every ten minutes
- * Then   slots are reused at once, numbers of statistics after an hour, and memory does not
+ * Then   trackers are reused at once, numbers of statistics after an hour, and memory does not
  *        grow */
 static void
 short_lived_nodes_leak_nothing(void **state)
 {
     struct world *w = *state;
-    size_t slots = slots_used(w->slots), names = 0, used = 0;
+    size_t trackers = trackers_used(w->trackers), names = 0, used = 0;
     uint64_t now_ms = 1000;
 
     for (unsigned n = 1; n <= 10000; n++, now_ms += 600000) {
         come_and_go(w, n, now_ms);
-        assert_int_equal(slots_used(w->slots), slots);
+        assert_int_equal(trackers_used(w->trackers), trackers);
         if (n < 1000)
             continue;
         names = n == 1000 ? stat_names_used(w->stat_names) : names;
@@ -560,7 +560,7 @@ random_changes_keep_all_invariants(void **state)
                 assert_true(model_due_ms(w->model) > now_ms);
                 snapshot_adopt(w->hub, 0);
                 snapshot_reap(w->hub);
-                slots_reap(w->slots);
+                trackers_reap(w->trackers);
             }
             while (gs_rng_below(&rng, 5) == 0 && model_next_own(w->model, &own))
                 continue;

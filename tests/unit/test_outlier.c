@@ -1,6 +1,6 @@
 /* test_outlier.c - outlier ejection with a simulated clock: what counts as a failure, for how long
- * and how many endpoints are ejected, and how they return. With single slots, and with several
- * workers that use the same slots. */
+ * and how many endpoints are ejected, and how they return. With single trackers, and with several
+ * workers that use the same trackers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@
 #define START_MS UINT64_C(5000000)
 
 struct bench {
-    struct slots *slots;
+    struct trackers *trackers;
     struct endpoint endpoints[ENDPOINTS_MAX];
     const struct endpoint *list[ENDPOINTS_MAX];
     struct subset subset;
@@ -30,29 +30,30 @@ static void
 bench_init(struct bench *b, uint32_t count)
 {
     memset(b, 0, sizeof(*b));
-    b->slots = slots_new();
+    b->trackers = trackers_new();
     for (uint32_t i = 0; i < count; i++) {
         char key[2] = { (char)('a' + i), 0 };
 
-        assert_int_equal(slots_get(b->slots, gs_slice_str(key), &b->endpoints[i].slot), GS_E_OK);
+        assert_int_equal(trackers_get(b->trackers, gs_slice_str(key), &b->endpoints[i].tracker),
+                         GS_E_OK);
         b->list[i] = &b->endpoints[i];
     }
     b->policy = outlier_policy_default;
     b->subset = (struct subset){ .endpoints = b->list, .count = count, .outliers = &b->policy };
-    b->pool = (struct outlier_context){ b->slots, &b->subset, &b->busy, START_MS };
+    b->pool = (struct outlier_context){ b->trackers, &b->subset, &b->busy, START_MS };
 }
 
 static void
 bench_fini(struct bench *b)
 {
     assert_false(atomic_load(&b->busy));
-    slots_free(b->slots);
+    trackers_free(b->trackers);
 }
 
-static struct slot *
-slot(const struct bench *b, uint32_t i)
+static struct tracker *
+tracker(const struct bench *b, uint32_t i)
 {
-    return slots_at(b->slots, b->endpoints[i].slot);
+    return trackers_at(b->trackers, b->endpoints[i].tracker);
 }
 
 static enum outlier_result
@@ -78,7 +79,7 @@ faults(struct bench *b, uint32_t i, enum outlier_fault f, unsigned n)
 static uint64_t
 out_for(const struct bench *b, uint32_t i)
 {
-    return ejection_until_ms(atomic_load(&slot(b, i)->ejection)) - b->pool.now_ms;
+    return ejection_until_ms(atomic_load(&tracker(b, i)->ejection)) - b->pool.now_ms;
 }
 
 /* ---- what counts ---- */
@@ -92,15 +93,15 @@ test_five_consecutive_failures(void **state)
     for (enum outlier_fault f = OUTLIER_5XX; f < OUTLIER_FAULTS; f++) {
         bench_init(&b, 4);
         assert_int_equal(faults(&b, 0, f, 4), OUTLIER_COUNTED);
-        outlier_success(slot(&b, 0)); /* the same again after its return */
+        outlier_success(tracker(&b, 0)); /* the same again after its return */
         assert_int_equal(faults(&b, 0, f, 4), OUTLIER_COUNTED);
-        assert_false(outlier_is_ejected(slot(&b, 0)));
+        assert_false(outlier_is_ejected(tracker(&b, 0)));
         assert_int_equal(fault(&b, 0, f), OUTLIER_EJECTED);
-        assert_true(outlier_is_ejected(slot(&b, 0)));
+        assert_true(outlier_is_ejected(tracker(&b, 0)));
         assert_int_equal(out_for(&b, 0), OUTLIER_BASE_MS);
         assert_int_equal(fault(&b, 0, f), OUTLIER_COUNTED); /* it is ejected already */
         assert_int_equal(out_for(&b, 0), OUTLIER_BASE_MS);
-        assert_false(outlier_is_ejected(slot(&b, 1)));
+        assert_false(outlier_is_ejected(tracker(&b, 1)));
         bench_fini(&b);
     }
 }
@@ -142,16 +143,16 @@ test_what_counts(void **state)
         b.policy.errors_local = cases[i].errors_local;
         b.policy.split = cases[i].split;
         for (const char *p = cases[i].faults; *p; p++) {
-            assert_false(outlier_is_ejected(slot(&b, 2)));
+            assert_false(outlier_is_ejected(tracker(&b, 2)));
             if (*p == '+')
-                outlier_success(slot(&b, 2));
+                outlier_success(tracker(&b, 2));
             else
                 (void)fault(&b, 2,
                             *p == 'x'   ? OUTLIER_5XX
                             : *p == 'g' ? OUTLIER_GATEWAY
                                         : OUTLIER_LOCAL);
         }
-        if (outlier_is_ejected(slot(&b, 2)) != cases[i].out)
+        if (outlier_is_ejected(tracker(&b, 2)) != cases[i].out)
             fail_msg("case %zu: %s", i, cases[i].faults);
         assert_int_equal(outlier_is_disabled(&b.policy), cases[i].errors_5xx == 0 &&
                                                              cases[i].errors_gateway == 0 &&
@@ -201,7 +202,8 @@ test_limits(void **state)
 
             assert_int_equal(v, out < cases[i].out ? OUTLIER_EJECTED : OUTLIER_AT_LIMIT);
             out += v == OUTLIER_EJECTED;
-            assert_int_equal(outlier_over_threshold(&b.policy, slot(&b, k)), v == OUTLIER_AT_LIMIT);
+            assert_int_equal(outlier_over_threshold(&b.policy, tracker(&b, k)),
+                             v == OUTLIER_AT_LIMIT);
         }
         assert_int_equal(out, cases[i].out);
         bench_fini(&b);
@@ -222,10 +224,10 @@ test_ejected_when_the_limit_allows_it(void **state)
     assert_int_equal(faults(&b, 1, OUTLIER_5XX, 5), OUTLIER_AT_LIMIT);
     assert_int_equal(fault(&b, 1, OUTLIER_5XX), OUTLIER_AT_LIMIT);
     b.pool.now_ms += OUTLIER_BASE_MS;
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
     assert_int_equal(fault(&b, 1, OUTLIER_5XX),
                      OUTLIER_AT_LIMIT); /* one endpoint is being tested */
-    assert_true(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms));
+    assert_true(outlier_trial_succeeded(tracker(&b, 0), &trial, b.pool.now_ms));
     assert_int_equal(fault(&b, 1, OUTLIER_5XX), OUTLIER_EJECTED);
     bench_fini(&b);
 }
@@ -240,17 +242,17 @@ test_one_request_tests_an_endpoint(void **state)
 
     (void)state;
     bench_init(&b, 3);
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), true, &trial)); /* it is in use */
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), true, &trial)); /* it is in use */
     (void)faults(&b, 0, OUTLIER_5XX, 5);
     b.pool.now_ms += OUTLIER_BASE_MS - 1;
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
     b.pool.now_ms += 1;
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
-    assert_true(outlier_is_ejected(slot(&b, 0)));
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), false, &other));
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), true, &other));
-    assert_true(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms));
-    assert_false(outlier_is_ejected(slot(&b, 0)));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
+    assert_true(outlier_is_ejected(tracker(&b, 0)));
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), false, &other));
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), true, &other));
+    assert_true(outlier_trial_succeeded(tracker(&b, 0), &trial, b.pool.now_ms));
+    assert_false(outlier_is_ejected(tracker(&b, 0)));
     assert_int_equal(trial.token, 0);
     assert_int_equal(faults(&b, 0, OUTLIER_5XX, 4), OUTLIER_COUNTED); /* its count starts at zero */
     bench_fini(&b);
@@ -268,19 +270,19 @@ test_ejections_get_longer(void **state)
     assert_int_equal(faults(&b, 0, OUTLIER_5XX, 5), OUTLIER_EJECTED);
     for (unsigned n = 2; n <= 14; n++) {
         b.pool.now_ms += out_for(&b, 0);
-        assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
-        assert_true(outlier_trial_failed(&b.pool, slot(&b, 0), &trial, OUTLIER_5XX));
+        assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
+        assert_true(outlier_trial_failed(&b.pool, tracker(&b, 0), &trial, OUTLIER_5XX));
         assert_int_equal(out_for(&b, 0), n <= 10 ? n * OUTLIER_BASE_MS : OUTLIER_MAX_MS);
     }
     b.pool.now_ms += out_for(&b, 0);
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
-    assert_true(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
+    assert_true(outlier_trial_succeeded(tracker(&b, 0), &trial, b.pool.now_ms));
     b.pool.now_ms += 12 * OUTLIER_INTERVAL_MS + OUTLIER_INTERVAL_MS / 2; /* 14 - 12 are left */
     assert_int_equal(faults(&b, 0, OUTLIER_5XX, 5), OUTLIER_EJECTED);
     assert_int_equal(out_for(&b, 0), 3 * OUTLIER_BASE_MS);
     b.pool.now_ms += out_for(&b, 0);
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
-    assert_true(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
+    assert_true(outlier_trial_succeeded(tracker(&b, 0), &trial, b.pool.now_ms));
     b.pool.now_ms += 1000 * OUTLIER_INTERVAL_MS;
     assert_int_equal(faults(&b, 0, OUTLIER_5XX, 5), OUTLIER_EJECTED);
     assert_int_equal(out_for(&b, 0), OUTLIER_BASE_MS);
@@ -297,18 +299,18 @@ test_trial_that_ends_without_a_verdict(void **state)
     bench_init(&b, 3);
     (void)faults(&b, 0, OUTLIER_5XX, 5);
     b.pool.now_ms += OUTLIER_BASE_MS;
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
     /* The client disconnected, so the next request may test it. */
-    outlier_trial_cancelled(slot(&b, 0), &trial);
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
+    outlier_trial_cancelled(tracker(&b, 0), &trial);
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
     b.pool.now_ms += OUTLIER_BASE_MS - 1;
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), false, &other));
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), false, &other));
     /* No result for as long as the ejection lasted: another request may test it. */
     b.pool.now_ms += 1;
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &other));
-    assert_true(outlier_trial_failed(&b.pool, slot(&b, 0), &other, OUTLIER_LOCAL));
-    assert_false(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms)); /* too late */
-    assert_true(outlier_is_ejected(slot(&b, 0)));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &other));
+    assert_true(outlier_trial_failed(&b.pool, tracker(&b, 0), &other, OUTLIER_LOCAL));
+    assert_false(outlier_trial_succeeded(tracker(&b, 0), &trial, b.pool.now_ms)); /* too late */
+    assert_true(outlier_is_ejected(tracker(&b, 0)));
     assert_int_equal(out_for(&b, 0), 2 * OUTLIER_BASE_MS);
     bench_fini(&b);
 }
@@ -326,14 +328,14 @@ test_early_trial(void **state)
     (void)faults(&b, 0, OUTLIER_5XX, 5);
     b.pool.now_ms += 1000;
     for (int i = 0; i < 3; i++) {
-        assert_true(outlier_trial_start(&b.pool, slot(&b, 0), true, &trial));
-        assert_false(outlier_trial_failed(&b.pool, slot(&b, 0), &trial, OUTLIER_LOCAL));
+        assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), true, &trial));
+        assert_false(outlier_trial_failed(&b.pool, tracker(&b, 0), &trial, OUTLIER_LOCAL));
         assert_int_equal(out_for(&b, 0), OUTLIER_BASE_MS - 1000);
-        assert_int_equal(atomic_load(&slot(&b, 0)->ejections), 1);
+        assert_int_equal(atomic_load(&tracker(&b, 0)->ejections), 1);
     }
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), true, &trial));
-    assert_true(outlier_trial_succeeded(slot(&b, 0), &trial, b.pool.now_ms));
-    assert_false(outlier_is_ejected(slot(&b, 0)));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), true, &trial));
+    assert_true(outlier_trial_succeeded(tracker(&b, 0), &trial, b.pool.now_ms));
+    assert_false(outlier_is_ejected(tracker(&b, 0)));
     bench_fini(&b);
 }
 
@@ -346,17 +348,17 @@ test_owner_reports_recovery(void **state)
 
     (void)state;
     bench_init(&b, 3);
-    slots_allow_trial(b.slots, b.endpoints[0].slot, b.pool.now_ms);
-    assert_false(outlier_is_ejected(slot(&b, 0)));
+    trackers_allow_trial(b.trackers, b.endpoints[0].tracker, b.pool.now_ms);
+    assert_false(outlier_is_ejected(tracker(&b, 0)));
     (void)faults(&b, 0, OUTLIER_5XX, 5);
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
-    slots_allow_trial(b.slots, b.endpoints[0].slot, b.pool.now_ms);
-    assert_true(outlier_is_ejected(slot(&b, 0)));
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
+    trackers_allow_trial(b.trackers, b.endpoints[0].tracker, b.pool.now_ms);
+    assert_true(outlier_is_ejected(tracker(&b, 0)));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
     /* A request is testing it already. */
-    slots_allow_trial(b.slots, b.endpoints[0].slot, b.pool.now_ms);
-    assert_false(outlier_trial_start(&b.pool, slot(&b, 0), false, &other));
-    assert_true(outlier_trial_failed(&b.pool, slot(&b, 0), &trial, OUTLIER_5XX));
+    trackers_allow_trial(b.trackers, b.endpoints[0].tracker, b.pool.now_ms);
+    assert_false(outlier_trial_start(&b.pool, tracker(&b, 0), false, &other));
+    assert_true(outlier_trial_failed(&b.pool, tracker(&b, 0), &trial, OUTLIER_5XX));
     assert_int_equal(out_for(&b, 0), 2 * OUTLIER_BASE_MS);
     bench_fini(&b);
 }
@@ -374,9 +376,9 @@ test_trial_under_another_policy(void **state)
     b.policy.errors_5xx = 0;
     b.policy.errors_gateway = 5;
     b.pool.now_ms += OUTLIER_BASE_MS;
-    assert_true(outlier_trial_start(&b.pool, slot(&b, 0), false, &trial));
-    assert_false(outlier_trial_failed(&b.pool, slot(&b, 0), &trial, OUTLIER_5XX));
-    assert_false(outlier_is_ejected(slot(&b, 0)));
+    assert_true(outlier_trial_start(&b.pool, tracker(&b, 0), false, &trial));
+    assert_false(outlier_trial_failed(&b.pool, tracker(&b, 0), &trial, OUTLIER_5XX));
+    assert_false(outlier_is_ejected(tracker(&b, 0)));
     bench_fini(&b);
 }
 
@@ -400,7 +402,7 @@ static void
 try(struct party *p, const struct outlier_context *pool, unsigned i, unsigned draw)
 {
     struct outlier_trial trial = { .token = 0 };
-    struct slot *s = slot(p->b, i);
+    struct tracker *s = tracker(p->b, i);
 
     if (!outlier_trial_start(pool, s, draw % 7 == 0, &trial))
         return;
@@ -437,7 +439,7 @@ work(void *arg)
         if (draw < 70)
             p->ejected += outlier_fault(&pool, p->b->list[i], OUTLIER_5XX) == OUTLIER_EJECTED;
         else if (draw < 80)
-            outlier_success(slot(p->b, i));
+            outlier_success(tracker(p->b, i));
         else
             try(p, &pool, i, draw);
     }
@@ -472,7 +474,7 @@ test_workers_agree(void **state)
         overlaps += parties[i].overlaps;
     }
     for (unsigned i = 0; i < b.subset.count; i++)
-        out += outlier_is_ejected(slot(&b, i));
+        out += outlier_is_ejected(tracker(&b, i));
     assert_true(ejected > 100);
     assert_true(trials > 100);
     assert_int_equal(ejected, readmitted + out);

@@ -106,12 +106,12 @@ set_up(void **state)
     b.config.state_dir = b.dir;
     b.node.config = &b.config;
     b.node.loop = gs_loop_new("test", 1);
-    b.node.slots = slots_new();
-    b.node.hub = snapshot_hub_new(b.node.slots, 1);
+    b.node.trackers = trackers_new();
+    b.node.hub = snapshot_hub_new(b.node.trackers, 1);
     b.node.stat_names = stat_names_new();
     b.node.model = model_new(&(struct model_options){ .node = GS_SLICE("n"),
                                                       .ns = GS_SLICE("default"),
-                                                      .slots = b.node.slots,
+                                                      .trackers = b.node.trackers,
                                                       .hub = b.node.hub,
                                                       .stat_names = b.node.stat_names });
     assert_int_equal(gs_addr_parse(&any, GS_SLICE("127.0.0.1:0"), NULL), GS_E_OK);
@@ -160,7 +160,7 @@ tear_down(void **state)
     gs_loop_free(b.node.loop);
     model_free(b.node.model);
     snapshot_hub_free(b.node.hub);
-    slots_free(b.node.slots);
+    trackers_free(b.node.trackers);
     stat_names_free(b.node.stat_names);
     for (size_t i = 0; i < GS_COUNT(names); i++) {
         (void)snprintf(path, sizeof(path), "%s/%s", b.dir, names[i]);

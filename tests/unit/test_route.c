@@ -33,16 +33,17 @@ bench_init(struct bench *b)
     b->worker.loop = &b->loop;
     b->worker.root = &b->root;
     b->worker.proxy = &b->shared;
-    b->worker.tables.endpoints = test_calloc(SLOTS_MAX, sizeof(*b->worker.tables.endpoints));
+    b->worker.tables.endpoints = test_calloc(TRACKERS_MAX, sizeof(*b->worker.tables.endpoints));
     b->worker.tables.hosts = test_calloc(VIRTUAL_HOSTS_MAX, sizeof(*b->worker.tables.hosts));
-    b->root.slots = slots_new();
+    b->root.trackers = trackers_new();
     b->loop.now_ms = 1000;
     b->loop.now_ns = 1000000000;
     gs_rng_init(&b->loop.rng, 1);
     for (uint32_t i = 0; i < ENDPOINTS; i++) {
         char key[2] = { (char)('a' + i), 0 };
 
-        assert_int_equal(slots_get(b->root.slots, gs_slice_str(key), &b->endpoints[i].slot), 0);
+        assert_int_equal(
+            trackers_get(b->root.trackers, gs_slice_str(key), &b->endpoints[i].tracker), 0);
         b->endpoints[i].generation = 1;
         b->endpoints[i].local = true;
         b->list[i] = &b->endpoints[i];
@@ -59,7 +60,7 @@ bench_fini(struct bench *b)
     gs_free(b->worker.tables.hosts[0]);
     test_free(b->worker.tables.endpoints);
     test_free(b->worker.tables.hosts);
-    slots_free(b->root.slots);
+    trackers_free(b->root.trackers);
 }
 
 /* ---- matching ---- */
@@ -165,13 +166,13 @@ test_balance_prefers_fast_endpoints(void **state)
     for (uint32_t i = 0; i < ENDPOINTS; i++)
         balance_observe(&b.worker, &b.endpoints[i], i == 0 ? 50000000 : 200000 + i * 100000);
     for (int i = 0; i < 4000; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_int_equal(hits[0], 0); /* 50 ms compared with less than 1 ms: never chosen of two */
     for (uint32_t i = 1; i < ENDPOINTS; i++) /* below 1 ms they count as equal */
         assert_in_range(hits[i], 1100, 1600);
     b.loop.now_ns += 60000000000; /* a minute later the slow one is tried again */
     for (int i = 0; i < 4000; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_true(hits[0] > 500);
     bench_fini(&b);
 }
@@ -180,20 +181,20 @@ static void
 test_balance_avoids_busy_and_tried_endpoints(void **state)
 {
     static struct bench b; /* not on the stack, because it is aligned to cache lines */
-    struct tried tried = { .slots = { 0, 1 }, .count = 2 };
+    struct tried tried = { .trackers = { 0, 1 }, .count = 2 };
     unsigned busy = 0;
 
     (void)state;
     bench_init(&b);
-    atomic_store(&slots_at(b.root.slots, 3)->active, 5);
+    atomic_store(&trackers_at(b.root.trackers, 3)->active, 5);
     for (int i = 0; i < 1000; i++) {
-        busy += pick(&b, NULL)->slot == 3;
-        assert_true(pick(&b, &tried)->slot >= 2);
+        busy += pick(&b, NULL)->tracker == 3;
+        assert_true(pick(&b, &tried)->tracker >= 2);
     }
     assert_int_equal(busy, 0);
     balance_failed(&b.worker, &b.endpoints[2], b.worker.loop->now_ns);
     for (int i = 0; i < 1000; i++)
-        assert_int_not_equal(pick(&b, NULL)->slot, 2);
+        assert_int_not_equal(pick(&b, NULL)->tracker, 2);
     b.subset.count = 0;
     assert_null(pick(&b, NULL));
     bench_fini(&b);
@@ -313,15 +314,15 @@ next_of(struct bench *b, struct crowd *c, unsigned busy)
 
     if (busy > 0 && c->count == busy) {
         at = gs_rng_below(&b->loop.rng, busy);
-        atomic_fetch_sub(&slots_at(b->root.slots, c->on[at]->slot)->active, 1);
+        atomic_fetch_sub(&trackers_at(b->root.trackers, c->on[at]->tracker)->active, 1);
     }
     e = pick(b, NULL);
     if (busy > 0) {
-        atomic_fetch_add(&slots_at(b->root.slots, e->slot)->active, 1);
+        atomic_fetch_add(&trackers_at(b->root.trackers, e->tracker)->active, 1);
         c->on[at] = e;
         c->count += at == c->count;
     }
-    return e->slot;
+    return e->tracker;
 }
 
 #define DRAWS 40000
@@ -372,7 +373,7 @@ test_weight_does_not_protect_a_failing_endpoint(void **state)
     static const uint16_t weights[ENDPOINTS] = { 10, 1000, 20, 10 };
     static struct bench b; /* not on the stack, because it is aligned to cache lines */
     unsigned hits[ENDPOINTS] = { 0 };
-    struct tried tried = { .slots = { 1, 2 }, .count = 2 };
+    struct tried tried = { .trackers = { 1, 2 }, .count = 2 };
     uint32_t cumulative_weight[ENDPOINTS];
 
     (void)state;
@@ -381,20 +382,20 @@ test_weight_does_not_protect_a_failing_endpoint(void **state)
     for (uint32_t i = 0; i < ENDPOINTS; i++)
         balance_observe(&b.worker, &b.endpoints[i], i == 1 ? 50000000 : 500000);
     for (unsigned i = 0; i < DRAWS; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_in_range(hits[1], DRAWS * 95 / 100, DRAWS * 97 / 100); /* 1000 of 1040 */
     balance_failed(&b.worker, &b.endpoints[1], b.loop.now_ns);
     memset(hits, 0, sizeof(hits));
     for (unsigned i = 0; i < 4000; i++) {
-        hits[pick(&b, NULL)->slot]++;
-        assert_true(pick(&b, &tried)->slot % 3 == 0);
+        hits[pick(&b, NULL)->tracker]++;
+        assert_true(pick(&b, &tried)->tracker % 3 == 0);
     }
     assert_int_equal(hits[1], 0);
     assert_in_range(hits[2], 1800, 2200); /* half of the rest */
     b.loop.now_ns += 120000000000;        /* two minutes later it is tried again */
     hits[1] = 0;
     for (unsigned i = 0; i < 1000; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_true(hits[1] > 900);
     bench_fini(&b);
 }
@@ -416,14 +417,14 @@ test_balance_among_equal_weights(void **state)
     for (uint32_t i = 0; i < ENDPOINTS; i++)
         balance_observe(&b.worker, &b.endpoints[i], i == 1 ? 50000000 : 500000);
     for (unsigned i = 0; i < DRAWS; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_true(hits[1] < DRAWS / 10); /* when the second choice was the one of low weight */
     assert_in_range(hits[3], DRAWS * 10 / 211 - DRAWS / 100, DRAWS * 10 / 211 + DRAWS / 100);
     /* An endpoint with far more active requests than its weight justifies gets no more. */
-    atomic_store(&slots_at(b.root.slots, 3)->active, 12);
+    atomic_store(&trackers_at(b.root.trackers, 3)->active, 12);
     memset(hits, 0, sizeof(hits));
     for (unsigned i = 0; i < DRAWS; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_true(hits[3] < DRAWS / 1000);
     bench_fini(&b);
 }
@@ -442,10 +443,10 @@ test_request_waiting_for_a_connection_counts_once(void **state)
     (void)state;
     bench_init(&b);
     set_weights(&b, weights, cumulative_weight);
-    atomic_store(&slots_at(b.root.slots, 3)->active, 8);
-    atomic_store(&slots_at(b.root.slots, 3)->pending, 8);
+    atomic_store(&trackers_at(b.root.trackers, 3)->active, 8);
+    atomic_store(&trackers_at(b.root.trackers, 3)->pending, 8);
     for (unsigned i = 0; i < DRAWS; i++)
-        hits[pick(&b, NULL)->slot]++;
+        hits[pick(&b, NULL)->tracker]++;
     assert_in_range(hits[3], DRAWS * 10 / 310 - DRAWS / 100, DRAWS * 10 / 310 + DRAWS / 100);
     bench_fini(&b);
 }
@@ -470,10 +471,10 @@ picks(struct bench *b, const struct tried *tried, bool keep)
         const struct endpoint *e =
             balance_pick(&b->worker, &b->subset, tried ? tried : &none, &trial);
 
-        p.hits[e->slot]++;
-        p.trials[e->slot] += trial.token != 0;
+        p.hits[e->tracker]++;
+        p.trials[e->tracker] += trial.token != 0;
         if (trial.token != 0 && !keep)
-            outlier_trial_cancelled(slots_at(b->root.slots, e->slot), &trial);
+            outlier_trial_cancelled(trackers_at(b->root.trackers, e->tracker), &trial);
     }
     return p;
 }
@@ -481,7 +482,7 @@ picks(struct bench *b, const struct tried *tried, bool keep)
 static void
 put_out(struct bench *b, uint32_t i, uint64_t for_ms)
 {
-    struct slot *s = slots_at(b->root.slots, b->endpoints[i].slot);
+    struct tracker *s = trackers_at(b->root.trackers, b->endpoints[i].tracker);
 
     atomic_store(&s->ejections, 1);
     atomic_store(&s->ejection, ejection_word(b->loop.now_ms + for_ms, EJECTION_OUT));
@@ -491,7 +492,7 @@ static void
 test_ejected_endpoint_is_not_picked(void **state)
 {
     static struct bench b;
-    struct tried tried = { .slots = { 1 }, .count = 1 };
+    struct tried tried = { .trackers = { 1 }, .count = 1 };
     struct picks p;
 
     (void)state;
@@ -516,7 +517,7 @@ static void
 test_one_request_tests_it_after_the_ejection(void **state)
 {
     static struct bench b;
-    struct tried tried = { .slots = { 1 }, .count = 1 };
+    struct tried tried = { .trackers = { 1 }, .count = 1 };
     struct picks p;
 
     (void)state;
@@ -535,7 +536,7 @@ static void
 test_retry_may_use_an_ejected_endpoint(void **state)
 {
     static struct bench b;
-    struct tried tried = { .slots = { 1, 2 }, .count = 2 };
+    struct tried tried = { .trackers = { 1, 2 }, .count = 2 };
     struct picks p;
 
     (void)state;
@@ -559,7 +560,7 @@ test_weights_with_an_ejected_endpoint(void **state)
 {
     static const uint16_t weights[ENDPOINTS] = { 10, 40, 20, 30 };
     static struct bench b;
-    struct tried tried = { .slots = { 1 }, .count = 1 };
+    struct tried tried = { .trackers = { 1 }, .count = 1 };
     uint32_t cumulative_weight[ENDPOINTS];
     struct picks p;
 
@@ -581,7 +582,7 @@ test_weights_with_an_ejected_endpoint(void **state)
     p = picks(&b, NULL, true);
     assert_int_equal(p.hits[3], 1);
     assert_int_equal(p.trials[3], 1);
-    atomic_store(&slots_at(b.root.slots, b.endpoints[3].slot)->ejection, 0);
+    atomic_store(&trackers_at(b.root.trackers, b.endpoints[3].tracker)->ejection, 0);
     p = picks(&b, NULL, false);
     assert_in_range(p.hits[3], PICKS * 27 / 100, PICKS * 33 / 100);
     bench_fini(&b);

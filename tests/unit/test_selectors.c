@@ -87,7 +87,7 @@ an_entry_follows_the_instances_that_it_selects(void **state)
     s = find_service(w, "a.example", 80);
     assert_int_equal(s->subsets->count, 1);
     assert_string_equal(s->endpoints->service.ptr, "default/web:80");
-    assert_int_equal(s->endpoints->slot, find_service(w, "web", 80)->endpoints[1].slot);
+    assert_int_equal(s->endpoints->tracker, find_service(w, "web", 80)->endpoints[1].tracker);
 
     set_health(w, "default", "web", 80, 1, TIER_UNHEALTHY);
     set_service(w, "default", "www", 80, versions, 2); /* its second instance is that of web */

@@ -15,15 +15,15 @@
 #include <gossamer/limits/services.h>
 
 static struct service_blob *
-blob(struct slots *slots, uint32_t id, const char *addr, uint64_t mark)
+blob(struct trackers *trackers, uint32_t id, const char *addr, uint64_t mark)
 {
-    struct service_blob *b = service_blob_new(slots, NULL);
+    struct service_blob *b = service_blob_new(trackers, NULL);
     struct endpoint *e = gs_arena_zalloc(&b->arena, sizeof(*e));
     struct subset *all = gs_arena_zalloc(&b->arena, sizeof(*all));
     const struct endpoint **list = gs_arena_alloc(&b->arena, sizeof(*list));
 
-    assert_int_equal(slots_get(slots, gs_slice_str(addr), &e->slot), GS_E_OK);
-    e->generation = atomic_load(&slots_at(slots, e->slot)->generation);
+    assert_int_equal(trackers_get(trackers, gs_slice_str(addr), &e->tracker), GS_E_OK);
+    e->generation = atomic_load(&trackers_at(trackers, e->tracker)->generation);
     *list = e;
     all->endpoints = list;
     all->count = 1;
@@ -44,9 +44,9 @@ blob(struct slots *slots, uint32_t id, const char *addr, uint64_t mark)
 static void
 test_pins(void **state)
 {
-    struct slots *slots = slots_new();
-    struct snapshot_hub *hub = snapshot_hub_new(slots, 1);
-    struct service_blob *kept = blob(slots, 0, "a", 1);
+    struct trackers *trackers = trackers_new();
+    struct snapshot_hub *hub = snapshot_hub_new(trackers, 1);
+    struct service_blob *kept = blob(trackers, 0, "a", 1);
     struct service_blob *blobs[2] = { kept, NULL };
     struct snapshot *old;
 
@@ -55,7 +55,7 @@ test_pins(void **state)
     old = snapshot_adopt(hub, 0);
     snapshot_pin(old, 0);
     for (int i = 0; i < 10; i++) {
-        blobs[1] = blob(slots, 1, "b", 2);
+        blobs[1] = blob(trackers, 1, "b", 2);
         snapshot_publish(hub, &(struct snapshot_parts){ blobs, 2 });
         snapshot_adopt(hub, 0);
         snapshot_reap(hub);
@@ -67,16 +67,16 @@ test_pins(void **state)
     snapshot_reap(hub);
     assert_int_equal(snapshot_live_roots(hub), 1);
     snapshot_hub_free(hub);
-    slots_free(slots);
+    trackers_free(trackers);
 }
 
 /* A worker that has not adopted a root yet protects all roots that it may adopt. */
 static void
 test_slow_worker(void **state)
 {
-    struct slots *slots = slots_new();
-    struct snapshot_hub *hub = snapshot_hub_new(slots, 2);
-    struct service_blob *b = blob(slots, 0, "a", 1);
+    struct trackers *trackers = trackers_new();
+    struct snapshot_hub *hub = snapshot_hub_new(trackers, 2);
+    struct service_blob *b = blob(trackers, 0, "a", 1);
     uint64_t seq;
 
     (void)state;
@@ -92,41 +92,41 @@ test_slow_worker(void **state)
     snapshot_reap(hub);
     assert_int_equal(snapshot_live_roots(hub), 1);
     snapshot_hub_free(hub);
-    slots_free(slots);
+    trackers_free(trackers);
 }
 
 static void
-test_slots(void **state)
+test_trackers(void **state)
 {
-    struct slots *slots = slots_new();
-    struct service_blob *b = blob(slots, 0, "a", 1);
+    struct trackers *trackers = trackers_new();
+    struct service_blob *b = blob(trackers, 0, "a", 1);
     uint32_t first, second;
     uint32_t generation;
 
     (void)state;
-    assert_int_equal(slots_get(slots, GS_SLICE("a"), &first), GS_E_OK);
-    generation = atomic_load(&slots_at(slots, first)->generation);
+    assert_int_equal(trackers_get(trackers, GS_SLICE("a"), &first), GS_E_OK);
+    generation = atomic_load(&trackers_at(trackers, first)->generation);
     service_blob_free(b);
-    atomic_store(&slots_at(slots, first)->pooled, 1); /* a pool has a connection to it */
-    atomic_store(&slots_at(slots, first)->succeeded_ms, 7);
-    slots_reap(slots);
-    assert_int_equal(slots_used(slots), 1);
-    atomic_store(&slots_at(slots, first)->pooled, 0);
-    slots_reap(slots);
-    assert_int_equal(slots_used(slots), 0);
-    assert_int_equal(slots_get(slots, GS_SLICE("b"), &second), GS_E_OK);
+    atomic_store(&trackers_at(trackers, first)->pooled, 1); /* a pool has a connection to it */
+    atomic_store(&trackers_at(trackers, first)->succeeded_ms, 7);
+    trackers_reap(trackers);
+    assert_int_equal(trackers_used(trackers), 1);
+    atomic_store(&trackers_at(trackers, first)->pooled, 0);
+    trackers_reap(trackers);
+    assert_int_equal(trackers_used(trackers), 0);
+    assert_int_equal(trackers_get(trackers, GS_SLICE("b"), &second), GS_E_OK);
     assert_int_equal(second, first); /* the number is reused with another generation */
-    assert_int_equal(atomic_load(&slots_at(slots, second)->generation), generation + 2);
-    assert_int_equal(atomic_load(&slots_at(slots, second)->succeeded_ms), 0);
-    slots_free(slots);
+    assert_int_equal(atomic_load(&trackers_at(trackers, second)->generation), generation + 2);
+    assert_int_equal(atomic_load(&trackers_at(trackers, second)->succeeded_ms), 0);
+    trackers_free(trackers);
 }
 
 static void
 test_names(void **state)
 {
-    struct slots *slots = slots_new();
-    struct snapshot_hub *hub = snapshot_hub_new(slots, 1);
-    struct service_blob *b = blob(slots, 0, "a", 1);
+    struct trackers *trackers = trackers_new();
+    struct snapshot_hub *hub = snapshot_hub_new(trackers, 1);
+    struct service_blob *b = blob(trackers, 0, "a", 1);
     struct names *names = names_new();
     char host[32];
 
@@ -150,7 +150,7 @@ test_names(void **state)
     assert_null(snapshot_find(snapshot_current(hub), GS_SLICE("tools"), 80, GS_SLICE_NONE).service);
     assert_null(snapshot_find(snapshot_current(hub), GS_SLICE(""), 80, GS_SLICE_NONE).service);
     snapshot_hub_free(hub);
-    slots_free(slots);
+    trackers_free(trackers);
 }
 
 /* ---- threads ---- */
@@ -209,7 +209,7 @@ test_threads(void **state)
 {
     const char *env = getenv("GOSSAMER_SNAPSHOTS");
     uint64_t rounds = 100000;
-    struct slots *slots = slots_new();
+    struct trackers *trackers = trackers_new();
     struct service_blob *blobs[SERVICES];
     pthread_t threads[WORKERS];
     struct gs_rng rng;
@@ -219,16 +219,16 @@ test_threads(void **state)
     if (env)
         assert_true(gs_slice_to_u64(gs_slice_str(env), &rounds));
     gs_rng_init(&rng, 99);
-    shared_hub = snapshot_hub_new(slots, WORKERS);
+    shared_hub = snapshot_hub_new(trackers, WORKERS);
     for (uint32_t i = 0; i < SERVICES; i++)
-        blobs[i] = blob(slots, i, "a", 1);
+        blobs[i] = blob(trackers, i, "a", 1);
     snapshot_publish(shared_hub, &(struct snapshot_parts){ blobs, SERVICES });
     for (uint32_t w = 0; w < WORKERS; w++)
         pthread_create(&threads[w], NULL, worker_main, (void *)(uintptr_t)w);
     for (uint64_t i = 0; i < rounds; i++) {
         uint32_t k = gs_rng_below(&rng, SERVICES);
 
-        blobs[k] = blob(slots, k, i % 2 ? "a" : "b", i % 10);
+        blobs[k] = blob(trackers, k, i % 2 ? "a" : "b", i % 10);
         snapshot_publish(shared_hub, &(struct snapshot_parts){ blobs, SERVICES });
         if (i % 4 == 0)
             snapshot_reap(shared_hub);
@@ -246,7 +246,7 @@ test_threads(void **state)
     assert_true(atomic_load(&operations) > 0);
     assert_int_equal(snapshot_live_roots(shared_hub), 1);
     snapshot_hub_free(shared_hub);
-    slots_free(slots);
+    trackers_free(trackers);
 }
 
 static struct stat_cell *
@@ -354,7 +354,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pins),
         cmocka_unit_test(test_slow_worker),
-        cmocka_unit_test(test_slots),
+        cmocka_unit_test(test_trackers),
         cmocka_unit_test(test_names),
         cmocka_unit_test(test_threads),
         cmocka_unit_test(test_reused_cell_is_cleared),

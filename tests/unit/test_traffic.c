@@ -198,14 +198,14 @@ static void
 ejected_endpoints_are_shown_with_the_reason(void **state)
 {
     struct world *w = *state;
-    struct slot *slot;
+    struct tracker *tracker;
     struct gs_buf out;
     struct json_out j;
 
     set_web(w);
     set_health(w, "default", "web", 80, 2, TIER_UNHEALTHY);
     (void)model_flush(w->model, 1000);
-    slot = slots_at(w->slots, find_service(w, "web", 80)->endpoints[0].slot);
+    tracker = trackers_at(w->trackers, find_service(w, "web", 80)->endpoints[0].tracker);
     gs_buf_init(&out, 65536);
     explain(w, 1000, &out);
     assert_holds(
@@ -217,8 +217,8 @@ ejected_endpoints_are_shown_with_the_reason(void **state)
         "\"unused\":[{\"address\":\"127.0.0.1:9003\",\"node\":\"n1\",\"state\":"
         "\"unhealthy\",\"why\":\"its node reports it as unhealthy, and others are healthy\"}]",
         true);
-    atomic_store(&slot->ejections, 2);
-    atomic_store(&slot->ejection, ejection_word(60500, EJECTION_OUT));
+    atomic_store(&tracker->ejections, 2);
+    atomic_store(&tracker->ejection, ejection_word(60500, EJECTION_OUT));
     explain(w, 1000, &out);
     assert_holds(&out, "\"endpoints\":[{\"address\":\"127.0.0.1:9002\"", true);
     assert_holds(&out,
@@ -229,7 +229,7 @@ ejected_endpoints_are_shown_with_the_reason(void **state)
     assert_holds(&out, "\"panic\":false", true);
     explain(w, 60500, &out);
     assert_holds(&out, "the next request tries it", true);
-    atomic_store(&slot->ejection, ejection_word(90000, EJECTION_TRIED));
+    atomic_store(&tracker->ejection, ejection_word(90000, EJECTION_TRIED));
     explain(w, 60500, &out);
     assert_holds(&out, "a request is trying it now", true);
     gs_buf_clear(&out);
@@ -238,8 +238,9 @@ ejected_endpoints_are_shown_with_the_reason(void **state)
                          &(struct model_runtime){ .now_ms = 60000, .wall_ms = 1000000 }, &j);
     assert_holds(&out, "\"state\":\"ejected\",\"ejected_until\":1030,", true);
     assert_holds(&out, "\"state\":\"healthy\",\"ejected_until\":null,", true);
-    atomic_store(&slots_at(w->slots, find_service(w, "web", 80)->endpoints[1].slot)->ejection,
-                 ejection_word(90000, EJECTION_OUT));
+    atomic_store(
+        &trackers_at(w->trackers, find_service(w, "web", 80)->endpoints[1].tracker)->ejection,
+        ejection_word(90000, EJECTION_OUT));
     explain(w, 60000, &out);
     assert_holds(&out, "\"panic\":true", true); /* no other endpoint is left */
     gs_buf_fini(&out);
@@ -287,21 +288,21 @@ static void
 a_recovery_reported_by_the_owner_allows_a_trial(void **state)
 {
     struct world *w = *state;
-    struct slot *slot;
+    struct tracker *tracker;
 
     set_web(w);
     (void)model_flush(w->model, 1000);
-    slot = slots_at(w->slots, find_service(w, "web", 80)->endpoints[0].slot);
-    atomic_store(&slot->ejection, ejection_word(60000, EJECTION_OUT));
+    tracker = trackers_at(w->trackers, find_service(w, "web", 80)->endpoints[0].tracker);
+    atomic_store(&tracker->ejection, ejection_word(60000, EJECTION_OUT));
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY); /* unchanged */
     (void)model_flush(w->model, 2000);
-    assert_int_equal(ejection_until_ms(atomic_load(&slot->ejection)), 60000);
+    assert_int_equal(ejection_until_ms(atomic_load(&tracker->ejection)), 60000);
     set_health(w, "default", "web", 80, 0, TIER_UNHEALTHY);
     (void)model_flush(w->model, 3000);
-    assert_int_equal(ejection_until_ms(atomic_load(&slot->ejection)), 60000);
+    assert_int_equal(ejection_until_ms(atomic_load(&tracker->ejection)), 60000);
     set_health(w, "default", "web", 80, 0, TIER_HEALTHY);
     (void)model_flush(w->model, 4000);
-    assert_int_equal(atomic_load(&slot->ejection), ejection_word(4000, EJECTION_OUT));
+    assert_int_equal(atomic_load(&tracker->ejection), ejection_word(4000, EJECTION_OUT));
 }
 
 int

@@ -190,8 +190,8 @@ publish(struct snapshot_hub *hub, const char *account, uint32_t uid)
 static void
 an_id_keeps_its_name_and_account(void **state)
 {
-    struct slots *slots = slots_new();
-    struct snapshot_hub *hub = snapshot_hub_new(slots, 1);
+    struct trackers *trackers = trackers_new();
+    struct snapshot_hub *hub = snapshot_hub_new(trackers, 1);
     uint32_t id = publish(hub, "one", 1);
 
     (void)state;
@@ -200,7 +200,7 @@ an_id_keeps_its_name_and_account(void **state)
     assert_string_equal(snapshot_current(hub)->workloads->names[id].account, "shop/one");
     assert_int_equal(snapshot_current(hub)->workloads->name_count, 3);
     snapshot_hub_free(hub);
-    slots_free(slots);
+    trackers_free(trackers);
 }
 
 int

@@ -5,8 +5,8 @@
 
 /* ---- services, endpoints and routes ---- */
 /* Until the mesh has this many instances, any node may add more. Beyond that, each node may have
- * only a few, so that one node cannot take all slots. */
-#define SHARED_INSTANCES (SLOTS_MAX / 2)
+ * only a few, so that one node cannot take all trackers. */
+#define SHARED_INSTANCES (TRACKERS_MAX / 2)
 #define SERVICES_MAX 16384 /* services in the mesh */
 /* Services that ServiceEntries may define. They get only half of SERVICES_MAX, so that there is
  * room for the services inside the mesh. */

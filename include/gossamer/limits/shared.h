@@ -34,8 +34,8 @@
 #define SPENDING_VALUE_MAX 64
 
 /* ---- services, endpoints and routes ---- */
-#define WORKERS_MAX 64   /* worker threads of a node */
-#define SLOTS_MAX 262144 /* endpoints that this node can route to at the same time */
+#define WORKERS_MAX 64      /* worker threads of a node */
+#define TRACKERS_MAX 262144 /* endpoints that this node can route to at the same time */
 /* How many names of removed services a node remembers. A request for such a name must not pass
  * through to the DNS, where the name may belong to a stranger. */
 #define FORMER_NAMES_MAX 4096

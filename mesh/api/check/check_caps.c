@@ -139,5 +139,5 @@ check_caps_put(struct check_lines *l, const struct node *n, const struct core_vi
     if (c.left_out > 0)
         check_put(l, "mesh", "endpoints", CHECK_ERROR, HINT,
                   "%" PRIu64 " endpoints get no requests: a service may have %d, and a node %d",
-                  c.left_out, SERVICE_ENDPOINTS_MAX, SLOTS_MAX);
+                  c.left_out, SERVICE_ENDPOINTS_MAX, TRACKERS_MAX);
 }

@@ -408,7 +408,7 @@ put_external(struct check_lines *l, const struct snapshot *root, bool *any)
     struct check_names names = { .count = 0 };
 
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        const char *why = endpoint_connect_failure(root->slots, e->slot);
+        const char *why = endpoint_connect_failure(root->trackers, e->tracker);
         char addr[GS_ADDR_TEXT];
 
         *any = *any || e->origin;

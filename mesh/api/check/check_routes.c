@@ -15,10 +15,10 @@ static bool
 are_all_avoided(const struct snapshot *root, const struct subset *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {
-        const struct slot *slot = slots_at(root->slots, s->endpoints[i]->slot);
+        const struct tracker *tracker = trackers_at(root->trackers, s->endpoints[i]->tracker);
 
-        if (!slot_is_unreachable(slot) &&
-            ejection_until_ms(atomic_load(&slot->ejection)) <= gs_clock_ns() / 1000000)
+        if (!tracker_is_unreachable(tracker) &&
+            ejection_until_ms(atomic_load(&tracker->ejection)) <= gs_clock_ns() / 1000000)
             return false;
     }
     return s->count > 0;

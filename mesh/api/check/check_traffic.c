@@ -133,8 +133,9 @@ check_find_failures(const struct node *n, struct check_names by_result[CHECK_RES
 static const char *
 describe_trouble(const struct node *n, const struct endpoint *e, char out[static 96])
 {
-    enum reason hidden = slots_evidence(snapshot_current(n->hub)->slots, e->slot)->hidden_failure;
-    struct proxy_outcomes o = proxy_outcomes(n->proxy, e->slot);
+    enum reason hidden =
+        trackers_evidence(snapshot_current(n->hub)->trackers, e->tracker)->hidden_failure;
+    struct proxy_outcomes o = proxy_outcomes(n->proxy, e->tracker);
     uint64_t now_ms = n->loop->now_ms;
 
     if (hidden != REASON_NONE)

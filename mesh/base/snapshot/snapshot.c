@@ -46,7 +46,7 @@ struct root {            /* the control thread's part of a snapshot */
 
 struct snapshot_hub {
     _Atomic(struct snapshot *) current;
-    struct slots *slots;
+    struct trackers *trackers;
     struct former_names *former;
     struct gs_map tables; /* key -> struct shared_table */
     struct gs_list roots;
@@ -91,13 +91,13 @@ service_subset(const struct service *s, struct gs_slice name)
 }
 
 struct service_blob *
-service_blob_new(struct slots *slots, struct stat_names *names)
+service_blob_new(struct trackers *trackers, struct stat_names *names)
 {
     struct service_blob *b = gs_zalloc(sizeof(*b));
 
     /* Enough for a service with one endpoint and no policy. */
     gs_arena_init(&b->arena, NULL, 0, 512);
-    b->slots = slots;
+    b->trackers = trackers;
     b->stat_names = names;
     return b;
 }
@@ -107,7 +107,7 @@ service_blob_seal(struct service_blob *b)
 {
     GS_ASSERT(b->service.subset_count > 0); /* SUBSET_ALL always exists */
     for (uint32_t i = 0; i < b->service.endpoint_count; i++) {
-        slots_ref(b->slots, b->service.endpoints[i].slot);
+        trackers_ref(b->trackers, b->service.endpoints[i].tracker);
         if (b->stat_names && b->service.endpoints[i].origin)
             stat_names_ref(b->stat_names, b->service.endpoints[i].origin->stat);
     }
@@ -124,7 +124,7 @@ service_blob_free(struct service_blob *b)
         return;
     GS_ASSERT(b->roots == 0);
     for (uint32_t i = 0; i < b->service.endpoint_count; i++) {
-        slots_unref(b->slots, b->service.endpoints[i].slot);
+        trackers_unref(b->trackers, b->service.endpoints[i].tracker);
         if (b->stat_names && b->service.endpoints[i].origin)
             stat_names_unref(b->stat_names, b->service.endpoints[i].origin->stat);
     }
@@ -207,13 +207,13 @@ vhost_blob_free(struct vhost_blob *b)
 }
 
 struct snapshot_hub *
-snapshot_hub_new(struct slots *slots, uint32_t workers)
+snapshot_hub_new(struct trackers *trackers, uint32_t workers)
 {
     struct snapshot_hub *h = gs_zalloc_aligned(64, sizeof(*h));
 
     GS_ASSERT(workers > 0);
     GS_ASSERT(workers <= WORKERS_MAX);
-    h->slots = slots;
+    h->trackers = trackers;
     h->former = gs_zalloc(sizeof(*h->former));
     h->workers = workers;
     gs_map_init(&h->tables, gs_rng_seed_from_system());
@@ -322,7 +322,7 @@ root_new(struct snapshot_hub *h, const struct snapshot_parts *p)
     s->service_count = p->service_count;
     s->vhosts = (const struct virtual_host *const *)(void *)r->vhosts;
     s->vhost_count = p->vhost_count;
-    s->slots = h->slots;
+    s->trackers = h->trackers;
     s->former = h->former;
     s->workloads = r->workloads = h->workloads ? workload_table_ref(h->workloads) : NULL;
     s->addresses = r->addresses = addresses_ref(h->addresses);
@@ -473,10 +473,10 @@ snapshot_drain_active(const struct snapshot_hub *h, const struct gs_id *self,
 
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
         if (e->tier == TIER_DRAINING && gs_id_eq(e->local ? self : &e->owner, owner)) {
-            struct slot *slot = slots_at(root->slots, e->slot);
+            struct tracker *tracker = trackers_at(root->trackers, e->tracker);
 
-            atomic_store(&slot->watched, true);
-            count += atomic_load(&slot->active);
+            atomic_store(&tracker->watched, true);
+            count += atomic_load(&tracker->active);
         }
     }
     return count;
@@ -492,7 +492,7 @@ snapshot_hub_wake(void *hub)
 }
 
 void
-snapshot_report_ended(struct snapshot_hub *h, struct slot *s)
+snapshot_report_ended(struct snapshot_hub *h, struct tracker *s)
 {
     if (atomic_exchange(&s->watched, false))
         snapshot_hub_wake(h);

@@ -55,13 +55,14 @@ write_endpoint(const struct endpoint *e, const char *state, struct json_out *j)
 static uint64_t
 ejection_of(const struct snapshot *s, const struct endpoint *e)
 {
-    return atomic_load_explicit(&slots_at(s->slots, e->slot)->ejection, memory_order_relaxed);
+    return atomic_load_explicit(&trackers_at(s->trackers, e->tracker)->ejection,
+                                memory_order_relaxed);
 }
 
 static bool
 is_away(const struct snapshot *s, const struct endpoint *e)
 {
-    return slot_is_unreachable(slots_at(s->slots, e->slot));
+    return tracker_is_unreachable(trackers_at(s->trackers, e->tracker));
 }
 
 static void
@@ -71,9 +72,10 @@ write_picked(const struct snapshot *s, const struct subset *sub, const struct mo
     json_karr(j, "endpoints");
     for (uint32_t i = 0; i < sub->count; i++) {
         const struct endpoint *e = sub->endpoints[i];
-        const char *failure = endpoint_connect_failure(s->slots, e->slot);
+        const char *failure = endpoint_connect_failure(s->trackers, e->tracker);
         const char *why = failure ? failure : endpoint_why(e, run);
-        uint64_t cooling_ms = atomic_load(&slots_evidence(s->slots, e->slot)->cooling_until_ms);
+        uint64_t cooling_ms =
+            atomic_load(&trackers_evidence(s->trackers, e->tracker)->cooling_until_ms);
 
         if (ejection_of(s, e) != 0 || is_away(s, e))
             continue;
@@ -94,10 +96,10 @@ static void
 write_ejected(const struct snapshot *s, const struct endpoint *e, const struct model_runtime *run,
               struct json_out *j)
 {
-    const struct slot *slot = slots_at(s->slots, e->slot);
+    const struct tracker *tracker = trackers_at(s->trackers, e->tracker);
     uint64_t ejection = ejection_of(s, e);
     uint64_t until = ejection_until_ms(ejection);
-    uint32_t times = atomic_load_explicit(&slot->ejections, memory_order_relaxed);
+    uint32_t times = atomic_load_explicit(&tracker->ejections, memory_order_relaxed);
     char why[160];
 
     if (is_away(s, e)) {

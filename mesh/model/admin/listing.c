@@ -134,9 +134,9 @@ endpoint_why(const struct endpoint *e, const struct model_runtime *r)
 }
 
 const char *
-endpoint_connect_failure(const struct slots *slots, uint32_t slot)
+endpoint_connect_failure(const struct trackers *trackers, uint32_t tracker)
 {
-    enum reason r = atomic_load(&slots_evidence(slots, slot)->connect_failure);
+    enum reason r = atomic_load(&trackers_evidence(trackers, tracker)->connect_failure);
 
     return r == REASON_NONE ? NULL : reason_info(r)->text;
 }
@@ -160,7 +160,7 @@ write_why(const struct catalog_offer *offer, const struct catalog_instance *i,
 /* Writes how many seconds are left of the endpoint's last cool-down. A cool-down is a time in which
  * requests avoid the endpoint. It may apply to only some of the credentials that requests use. */
 static void
-write_cooling(const struct slot_evidence *e, const struct model_runtime *r, struct json_out *j)
+write_cooling(const struct tracker_evidence *e, const struct model_runtime *r, struct json_out *j)
 {
     uint64_t until_ms = atomic_load(&e->cooling_until_ms);
 
@@ -172,21 +172,22 @@ write_cooling(const struct slot_evidence *e, const struct model_runtime *r, stru
  * endpoint is not ejected. That time may be in the past, because the ejection ends only when a
  * request to the endpoint has succeeded. */
 static void
-write_slot(const struct slot *slot, enum endpoint_tier tier, bool failed,
-           const struct model_runtime *r, struct json_out *j)
+write_tracker(const struct tracker *tracker, enum endpoint_tier tier, bool failed,
+              const struct model_runtime *r, struct json_out *j)
 {
-    uint64_t out = slot ? atomic_load_explicit(&slot->ejection, memory_order_relaxed) : 0;
+    uint64_t out = tracker ? atomic_load_explicit(&tracker->ejection, memory_order_relaxed) : 0;
     uint64_t until = ejection_until_ms(out);
     const char *state = endpoint_tier_text(tier);
 
     if (tier == TIER_HEALTHY && out != 0)
         state = "ejected";
-    else if (tier == TIER_HEALTHY && slot && (failed || slot_is_unreachable(slot)))
+    else if (tier == TIER_HEALTHY && tracker && (failed || tracker_is_unreachable(tracker)))
         state = "unreachable";
     json_kstr(j, "state", state);
     json_kdouble(j, "ejected_until",
                  out != 0 ? ((double)r->wall_ms + (double)until - (double)r->now_ms) / 1000 : NAN);
-    json_ku64(j, "active", slot ? atomic_load_explicit(&slot->active, memory_order_relaxed) : 0);
+    json_ku64(j, "active",
+              tracker ? atomic_load_explicit(&tracker->active, memory_order_relaxed) : 0);
 }
 
 struct subsets { /* of one service */
@@ -263,9 +264,10 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
                const struct subsets *subsets, const struct catalog_offer *offer,
                const struct catalog_instance *i, const struct model_runtime *r, struct json_out *j)
 {
-    const struct slot *slot = i->slot != CATALOG_NO_SLOT ? slots_at(m->o.slots, i->slot) : NULL;
+    const struct tracker *tracker =
+        i->tracker != CATALOG_NO_TRACKER ? trackers_at(m->o.trackers, i->tracker) : NULL;
     struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
-    const char *failure = slot ? endpoint_connect_failure(m->o.slots, i->slot) : NULL;
+    const char *failure = tracker ? endpoint_connect_failure(m->o.trackers, i->tracker) : NULL;
 
     write_identity(s, j);
     write_membership(subsets, i, j);
@@ -274,14 +276,15 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
         json_kslice_optional(j, "name", i->external->origin.name);
     json_kslice(j, "node", offer->owner->name);
     json_kslice(j, "zone", i->external ? i->external->zone : offer->owner->zone);
-    write_slot(slot, maint_tier(&w, i->tier), failure != NULL, r, j);
-    if (slot)
-        write_cooling(slots_evidence(m->o.slots, i->slot), r, j);
+    write_tracker(tracker, maint_tier(&w, i->tier), failure != NULL, r, j);
+    if (tracker)
+        write_cooling(trackers_evidence(m->o.trackers, i->tracker), r, j);
     if (failure)
         json_kstr(j, "why", failure);
     else
         write_why(offer, i, maint_tier(&w, i->tier), r, j);
-    json_kdouble(j, "ewma_ms", slot && r->ewma_us ? (double)r->ewma_us(r->arg, i->slot) / 1000 : 0);
+    json_kdouble(j, "ewma_ms",
+                 tracker && r->ewma_us ? (double)r->ewma_us(r->arg, i->tracker) / 1000 : 0);
     json_kobj(j, "labels");
     for (uint32_t l = 0; l < i->label_count; l++)
         json_kslice(j, i->labels[l].name.ptr, i->labels[l].value);

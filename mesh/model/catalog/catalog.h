@@ -71,7 +71,7 @@ owner_may_be_limited(const struct catalog_owner *o)
     return o->invite && o->invite->is_limited;
 }
 
-#define CATALOG_NO_SLOT UINT32_MAX
+#define CATALOG_NO_TRACKER UINT32_MAX
 
 struct catalog_instance {
     struct gs_addr addr;
@@ -81,9 +81,9 @@ struct catalog_instance {
     /* The hash of the instance's service account, or 0 if that is not known. It may also be 0 if
      * the previous instance has the same account, because records leave out such repeats. */
     uint32_t account;
-    /* The slot (slots.h) that this endpoint has in the current compiled form of its service.
-     * CATALOG_NO_SLOT if the endpoint is not in that form. */
-    uint32_t slot;
+    /* The tracker (trackers.h) that this endpoint has in the current compiled form of its service.
+     * CATALOG_NO_TRACKER if the endpoint is not in that form. */
+    uint32_t tracker;
     enum endpoint_tier reported; /* the tier that its node reports */
     /* The tier in effect. offers_update() sets it, and also `shown` and `overridden`. */
     enum endpoint_tier tier;
@@ -154,9 +154,9 @@ struct catalog_service { /* one namespace, name and port */
      * from other services instead; catalog_count() handles both cases. */
     size_t shown;
     size_t left_out; /* endpoints beyond SERVICE_ENDPOINTS_MAX */
-    /* How many endpoints are left out of `blob`, the compiled service, because all slots for the
-     * state of endpoints (slots.h) are taken. */
-    size_t without_slot;
+    /* How many endpoints are left out of `blob`, the compiled service, because all trackers for the
+     * state of endpoints (trackers.h) are taken. */
+    size_t without_tracker;
     /* When to call offers_update() again. UINT64_MAX means that no call is needed until something
      * changes. */
     uint64_t retry_ms;
@@ -395,7 +395,7 @@ void offers_forget_refused(struct catalog *c, const struct gs_id *owner);
 void offers_remove(struct catalog *c, struct catalog_offer *offer);
 /* Decides the tier of each instance of the service (healthy, draining and so on), and which of the
  * instances become endpoints. */
-void offers_update(struct catalog *c, struct catalog_service *s, const struct slots *slots,
+void offers_update(struct catalog *c, struct catalog_service *s, const struct trackers *trackers,
                    uint64_t now_ms);
 /* Returns the protocol that most nodes report for the service. In a tie, the first in alphabetical
  * order wins, so that all nodes agree. If an offer has a different protocol, *other is set to that
@@ -814,7 +814,7 @@ struct model {
     struct external external;
     uint64_t seq;
     uint64_t now_ms; /* of the current flush */
-    /* The slots of the endpoints whose requests and connections the next flush must end.
+    /* The trackers of the endpoints whose requests and connections the next flush must end.
      * model_close_instance() adds them. */
     GS_VEC(uint32_t) closing;
     /* A ServiceEntry is not used because it has crashed the node. This value is copied to

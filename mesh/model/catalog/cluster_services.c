@@ -114,7 +114,7 @@ check_room(const struct catalog *c, const struct model_cluster_service *s)
     }
     if (ports > MODEL_NAMESPACE_PORTS_MAX || all_ports > SERVICES_MAX / 4 * 3)
         return GS_E_LIMIT;
-    return endpoints > MODEL_NAMESPACE_ENDPOINTS_MAX || all_endpoints > SLOTS_MAX / 2
+    return endpoints > MODEL_NAMESPACE_ENDPOINTS_MAX || all_endpoints > TRACKERS_MAX / 2
                ? GS_E_TOO_LARGE
                : GS_E_OK;
 }

@@ -23,7 +23,7 @@
 /* One DNS name may resolve to many addresses. The first address of each name is always used, and
  * this limits the other addresses, for all names together. It is needed because capacity.c limits
  * only the endpoints as they are written in a ServiceEntry. */
-#define FURTHER_ADDRESSES_MAX (SLOTS_MAX / 8)
+#define FURTHER_ADDRESSES_MAX (TRACKERS_MAX / 8)
 
 /* One endpoint of a service. If `detail` is NULL, the draft stands only for the service itself. */
 struct draft {

@@ -19,7 +19,7 @@
 #include "mesh/model/records/codec.h"
 
 /* Until the mesh has SHARED_INSTANCES instances, any node may add more. Beyond that, a node may
- * have only this many, so that one member cannot take all slots. */
+ * have only this many, so that one member cannot take all trackers. */
 #define OWNER_INSTANCES 256
 /* An error text has limited room, so it shows at most this many bytes of a key. */
 #define KEY_SHOWN 96
@@ -49,7 +49,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
                                      .labels = p->labels,
                                      .label_count = (uint32_t)from->label_count,
                                      .account = from->account,
-                                     .slot = CATALOG_NO_SLOT,
+                                     .tracker = CATALOG_NO_TRACKER,
                                      .reported = from->tier,
                                      .when_unhealthy = (uint8_t)from->when_unhealthy,
                                      .far_use = (uint8_t)from->far_use,
@@ -121,7 +121,7 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
                 to->reported = from->reported;
                 to->far_use = from->far_use;
             }
-            to->slot = from->slot;
+            to->tracker = from->tracker;
             to->tier = from->tier;
             to->healthy_since_ms = from->healthy_since_ms;
             to->shown = from->shown;
@@ -303,7 +303,7 @@ offers_move(struct catalog *c, struct catalog_offer *offer)
     }
     detach(c, offer);
     for (struct catalog_instance *i = offer->instances; i < offer->instances + offer->count; i++) {
-        i->slot = CATALOG_NO_SLOT;
+        i->tracker = CATALOG_NO_TRACKER;
         i->tier = TIER_PENDING;
         i->shown = i->overridden = false;
     }
@@ -745,15 +745,16 @@ rank(enum endpoint_tier tier, bool shown)
  * has the tier that the instance should get. Returns the time until which the report is ignored, or
  * 0 if t applies now. */
 static uint64_t
-trusted_until(const struct catalog_instance *i, const struct target *t, const struct slots *slots,
-              uint64_t now_ms)
+trusted_until(const struct catalog_instance *i, const struct target *t,
+              const struct trackers *trackers, uint64_t now_ms)
 {
     uint64_t succeeded;
 
-    if (!t->overridable || i->slot == CATALOG_NO_SLOT ||
+    if (!t->overridable || i->tracker == CATALOG_NO_TRACKER ||
         rank(t->tier, t->shown) <= rank(i->tier, i->shown))
         return 0;
-    succeeded = atomic_load_explicit(&slots_at(slots, i->slot)->succeeded_ms, memory_order_relaxed);
+    succeeded = atomic_load_explicit(&trackers_at(trackers, i->tracker)->succeeded_ms,
+                                     memory_order_relaxed);
     if (succeeded == 0 || now_ms >= succeeded + TRUSTED_MS)
         return 0;
     return succeeded + TRUSTED_MS;
@@ -761,10 +762,10 @@ trusted_until(const struct catalog_instance *i, const struct target *t, const st
 
 static void
 update_instance(struct catalog *c, const struct catalog_offer *offer, struct catalog_instance *i,
-                const struct slots *slots, uint64_t now_ms)
+                const struct trackers *trackers, uint64_t now_ms)
 {
     struct target t = target_of(offer, i);
-    uint64_t until = trusted_until(i, &t, slots, now_ms);
+    uint64_t until = trusted_until(i, &t, trackers, now_ms);
     struct catalog_service *s = offer->service;
 
     if (until > 0) {
@@ -779,8 +780,8 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
     i->overridden = false;
     /* Let an ejected endpoint be tried again, because its failures were before this recovery. */
     if (t.tier == TIER_HEALTHY && (i->tier != TIER_HEALTHY || i->recovered) &&
-        i->slot != CATALOG_NO_SLOT)
-        slots_allow_trial(slots, i->slot, now_ms);
+        i->tracker != CATALOG_NO_TRACKER)
+        trackers_allow_trial(trackers, i->tracker, now_ms);
     if (t.tier == TIER_HEALTHY && i->tier != TIER_HEALTHY)
         i->healthy_since_ms = now_ms;
     i->recovered = false;
@@ -811,7 +812,7 @@ limit_endpoints(struct catalog_service *s)
 }
 
 void
-offers_update(struct catalog *c, struct catalog_service *s, const struct slots *slots,
+offers_update(struct catalog *c, struct catalog_service *s, const struct trackers *trackers,
               uint64_t now_ms)
 {
     size_t left_out;
@@ -821,7 +822,7 @@ offers_update(struct catalog *c, struct catalog_service *s, const struct slots *
     slices_match(s, now_ms);
     GS_VEC_EACH_POINTER(struct catalog_offer, o, &s->offers) {
         for (size_t i = 0; i < o->count; i++) {
-            update_instance(c, o, &o->instances[i], slots, now_ms);
+            update_instance(c, o, &o->instances[i], trackers, now_ms);
             s->shown += o->instances[i].shown;
         }
     }

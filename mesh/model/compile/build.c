@@ -66,7 +66,7 @@ put_endpoints(struct gs_buf *b, const struct model *m, const struct catalog_serv
             (void)gs_buf_put(b, offer->hash, sizeof(offer->hash));
             put_u64(b, offer->owner->revision << 1 | offer_is_exported(offer));
             /* The workloadSelector of a ServiceEntry can take endpoints from another service. Their
-             * per-endpoint state (slot) and access policy (ruleset) then come from that service
+             * per-endpoint state (tracker) and access policy (ruleset) then come from that service
              * too, so its hash is part of our input. */
             if (offer->service != s)
                 (void)gs_buf_put(b, offer->service->input_hash, sizeof(s->input_hash));
@@ -159,19 +159,19 @@ share_labels(struct label_sets *sets, const struct catalog_instance *i)
     return labels;
 }
 
-/* Finds or allocates the slot of an instance, which holds the state that outlives snapshots. The
- * slot's key includes the node, because two nodes may publish the same address. */
+/* Finds or allocates the tracker of an instance, which holds the state that outlives snapshots. The
+ * tracker's key includes the node, because two nodes may publish the same address. */
 static gs_err
-slot_of(struct model *m, const struct catalog_service *s, const struct catalog_offer *offer,
-        const struct catalog_instance *i, uint32_t *slot)
+tracker_of(struct model *m, const struct catalog_service *s, const struct catalog_offer *offer,
+           const struct catalog_instance *i, uint32_t *tracker)
 {
     size_t ip = i->addr.family == 4 ? 4 : sizeof(i->addr.ip);
     GS_BUF_LOCAL(key, 1024);
     gs_err e;
 
-    /* The instance already has a slot, which the current blob uses. */
-    if (i->slot != CATALOG_NO_SLOT) {
-        *slot = i->slot;
+    /* The instance already has a tracker, which the current blob uses. */
+    if (i->tracker != CATALOG_NO_TRACKER) {
+        *tracker = i->tracker;
         return GS_E_OK;
     }
     (void)gs_buf_printf(&key, "%.*s/%.*s:%u/", GS_SLICE_FMT(s->ns), GS_SLICE_FMT(s->name), s->port);
@@ -181,15 +181,15 @@ slot_of(struct model *m, const struct catalog_service *s, const struct catalog_o
     if (i->external)
         (void)gs_buf_put_str(&key, i->external->key);
     GS_ASSERT(!key.failed);
-    e = slots_get(m->o.slots, gs_buf_slice(&key), slot);
-    /* If the instance was withdrawn and has come back, it may get its old slot, in which it may
+    e = trackers_get(m->o.trackers, gs_buf_slice(&key), tracker);
+    /* If the instance was withdrawn and has come back, it may get its old tracker, in which it may
      * still be ejected. It is healthy now, so allow a trial request to it. */
     if (e == GS_E_OK && i->tier == TIER_HEALTHY)
-        slots_allow_trial(m->o.slots, *slot, m->now_ms);
+        trackers_allow_trial(m->o.trackers, *tracker, m->now_ms);
     return e;
 }
 
-/* Parses a key that slot_of() has made. Returns false if the instance is not on this node. */
+/* Parses a key that tracker_of() has made. Returns false if the instance is not on this node. */
 static bool
 read_local_key(const struct model *m, struct gs_slice key, struct gs_slice *service,
                struct gs_slice *port, struct gs_addr *addr)
@@ -213,21 +213,21 @@ void
 model_instances_in_use(const struct model *m, struct gs_buf *out)
 {
     const struct snapshot *root = snapshot_current(m->o.hub);
-    uint8_t listed[SLOTS_MAX / 8 + 1] = { 0 };
+    uint8_t listed[TRACKERS_MAX / 8 + 1] = { 0 };
     struct gs_slice key, service, port;
     struct gs_addr addr;
 
     SNAPSHOT_EACH_ENDPOINT(s, e, root)
-        listed[e->slot / 8] |= (uint8_t)(1u << e->slot % 8);
-    for (uint32_t at = 0; slots_next(m->o.slots, &at, &key); at++) {
-        struct slot *slot = slots_at(m->o.slots, at);
+        listed[e->tracker / 8] |= (uint8_t)(1u << e->tracker % 8);
+    for (uint32_t at = 0; trackers_next(m->o.trackers, &at, &key); at++) {
+        struct tracker *tracker = trackers_at(m->o.trackers, at);
         bool is_listed = listed[at / 8] >> at % 8 & 1;
 
         if (!read_local_key(m, key, &service, &port, &addr))
             continue;
         if (!is_listed)
-            atomic_store(&slot->watched, true);
-        if (is_listed || atomic_load(&slot->active) > 0)
+            atomic_store(&tracker->watched, true);
+        if (is_listed || atomic_load(&tracker->active) > 0)
             (void)gs_buf_printf(out, "\n%.*s %s %.*s ", GS_SLICE_FMT(service),
                                 GS_ADDR_TEXT_OF(&addr), GS_SLICE_FMT(port));
     }
@@ -295,15 +295,15 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
 
     return (struct endpoint){
         .addr = i->addr,
-        .slot = i->slot,
-        .generation =
-            atomic_load_explicit(&slots_at(m->o.slots, i->slot)->generation, memory_order_relaxed),
+        .tracker = i->tracker,
+        .generation = atomic_load_explicit(&trackers_at(m->o.trackers, i->tracker)->generation,
+                                           memory_order_relaxed),
         .tier = maint_tier(&w, i->tier),
         .local = offer->owner->self,
         .is_limited = owner_may_be_limited(offer->owner),
         .is_far = offer->owner->is_far,
         .excluded = (uint8_t)catalog_exclusion(i),
-        .hash = slots_evidence(m->o.slots, i->slot)->id,
+        .hash = trackers_evidence(m->o.trackers, i->tracker)->id,
         .healthy_since_ms = i->healthy_since_ms,
         .weight = maint_is_open(&w) ? w.weight : 0,
         .maintenance = build_maintenance(sources, &w),
@@ -325,12 +325,12 @@ stat_cell(struct model *m, const struct catalog_service *s, struct gs_slice subs
 }
 
 static void
-forget_slots(struct catalog_service *s)
+forget_trackers(struct catalog_service *s)
 {
     GS_VEC_EACH_POINTER(struct catalog_offer, o, &s->offers) {
         for (size_t i = 0; i < o->count; i++) {
             if (!o->instances[i].shown)
-                o->instances[i].slot = CATALOG_NO_SLOT;
+                o->instances[i].tracker = CATALOG_NO_TRACKER;
         }
     }
 }
@@ -404,11 +404,11 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
     struct catalog_instance *i;
     size_t count = 0;
 
-    forget_slots(s);
+    forget_trackers(s);
     for (struct catalog_cursor at = { 0 }; (i = catalog_next(s, &at, &offer));) {
         GS_ASSERT(offer->service);
-        if (offer->service != s ? i->slot == CATALOG_NO_SLOT
-                                : slot_of(m, s, offer, i, &i->slot) != GS_E_OK)
+        if (offer->service != s ? i->tracker == CATALOG_NO_TRACKER
+                                : tracker_of(m, s, offer, i, &i->tracker) != GS_E_OK)
             continue;
         if (of != offer->service) {
             of = offer->service;
@@ -442,11 +442,11 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
         count++;
     }
     GS_ASSERT(count <= shown);
-    if (count < shown && s->without_slot == 0)
+    if (count < shown && s->without_tracker == 0)
         LOG_ERROR("endpoint.left_out",
-                  "service=%.*s.%.*s:%u count=%zu why=\"all %d slots are taken\"",
-                  GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port, shown - count, SLOTS_MAX);
-    s->without_slot = shown - count;
+                  "service=%.*s.%.*s:%u count=%zu why=\"all %d trackers are taken\"",
+                  GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), s->port, shown - count, TRACKERS_MAX);
+    s->without_tracker = shown - count;
     b->service.endpoints = out;
     b->service.endpoint_count = (uint32_t)count;
     outside_addresses(s, &b->service, a);
@@ -680,7 +680,7 @@ build_subsets(struct model *m, const struct catalog_service *s, struct service_b
 struct service_blob *
 build_blob(struct model *m, struct catalog_service *s)
 {
-    struct service_blob *b = service_blob_new(m->o.slots, m->o.stat_names);
+    struct service_blob *b = service_blob_new(m->o.trackers, m->o.stat_names);
 
     b->service.id = s->id;
     b->service.ns = gs_arena_copy(&b->arena, s->ns);

@@ -113,8 +113,8 @@ size_t resolve_conditions(const struct vs_match *m, struct condition out[CONDITI
 void build_input_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2]);
 void build_rules_hash(const struct model *m, const struct catalog_service *s, uint64_t hash[2]);
 /* Builds the blob of s, the immutable form of the service that workers read, and calls
- * service_blob_seal() on it. It also gives each instance of s its slot, which holds the state that
- * outlives snapshots. */
+ * service_blob_seal() on it. It also gives each instance of s its tracker, which holds the state
+ * that outlives snapshots. */
 struct service_blob *build_blob(struct model *m, struct catalog_service *s);
 /* Builds the table of host names. Only the touched shards are built anew. */
 struct names *build_names(const struct model *m);

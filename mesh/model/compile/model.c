@@ -13,7 +13,7 @@ model_new(const struct model_options *o)
 {
     struct model *m = gs_zalloc(sizeof(*m));
 
-    GS_ASSERT(o->slots && o->hub && o->stat_names);
+    GS_ASSERT(o->trackers && o->hub && o->stat_names);
     gs_arena_init(&m->arena, NULL, 0, 512);
     m->o = *o;
     m->o.node = gs_arena_copy(&m->arena, o->node);
@@ -70,7 +70,7 @@ rebuild(struct model *m, uint64_t now_ms)
 
         gs_pulse_beat();
         if (s->dirty)
-            offers_update(c, s, m->o.slots, now_ms);
+            offers_update(c, s, m->o.trackers, now_ms);
         if (is_touched)
             build_rules_hash(m, s, s->rules_hash);
         if ((s->dirty || is_touched || m->objects.touched_instances) && !catalog_selector(s))
@@ -238,7 +238,7 @@ model_counters(const struct model *m, struct model_counters *out)
         out->endpoints += c->items[k]->shown;
         out->largest = c->items[k]->shown > out->largest ? c->items[k]->shown : out->largest;
         out->ports_left_out += c->items[k]->is_over_quota;
-        out->left_out += c->items[k]->left_out + c->items[k]->without_slot;
+        out->left_out += c->items[k]->left_out + c->items[k]->without_tracker;
         while (!catalog_selector(c->items[k]) && (i = catalog_next(c->items[k], &at, &offer))) {
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
 

@@ -1,6 +1,6 @@
 /* unlisted.c - keeps the rulesets of endpoints that their service no longer lists, because open
  * connections to them must still obey current policy (struct unlisted). An endpoint stays in the
- * table until its slot is released, which happens only after its last connection has ended. */
+ * table until its tracker is released, which happens only after its last connection has ended. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
@@ -23,9 +23,9 @@ is_dropped(const struct model *m, uint32_t service_id, const struct endpoint *e)
 {
     const struct service *s = next_service(m, service_id);
 
-    if (s && GS_ANY(i, s->endpoint_count, s->endpoints[i].slot == e->slot))
+    if (s && GS_ANY(i, s->endpoint_count, s->endpoints[i].tracker == e->tracker))
         return false;
-    return slots_at(m->o.slots, e->slot)->generation == e->generation;
+    return trackers_at(m->o.trackers, e->tracker)->generation == e->generation;
 }
 
 /* Adds to `out` the endpoints that the current snapshot has and the next one lacks. Only endpoints
@@ -49,7 +49,7 @@ copy_with_ruleset(const struct model *m, const struct endpoint *from, struct gs_
     static const struct origin origins[] = { { .is_target = false }, { .is_target = true } };
     struct label *labels = gs_arena_alloc(a, (from->label_count + 1) * sizeof(*labels));
     struct endpoint e = { .addr = from->addr,
-                          .slot = from->slot,
+                          .tracker = from->tracker,
                           .generation = from->generation,
                           /* This tier marks the copy as no longer listed, because a local endpoint
                            * that its service lists is never lost. */
@@ -91,7 +91,7 @@ model_close_instance(struct model *m, const char *ns, const char *name, uint16_t
         if (endpoints_key_parse(e->service, &k, NULL) != GS_E_OK || (port != 0 && port != k.port))
             continue;
         if (gs_slice_eq(k.ns, gs_slice_str(ns)) && gs_slice_eq(k.name, gs_slice_str(name)))
-            *GS_VEC_PUSH(&m->closing) = e->slot;
+            *GS_VEC_PUSH(&m->closing) = e->tracker;
     }
     m->catalog.dirty |= m->closing.count > 0;
     return m->closing.count > 0;
@@ -101,7 +101,7 @@ static struct unlisted_endpoint
 carry_over(const struct model *m, struct unlisted_endpoint item)
 {
     for (size_t i = 0; i < m->closing.count; i++) {
-        if (m->closing.items[i] == item.endpoint.slot)
+        if (m->closing.items[i] == item.endpoint.tracker)
             item.endpoint.excluded = EXCLUDE_ALL;
     }
     return item;

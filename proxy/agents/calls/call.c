@@ -224,7 +224,7 @@ call_on_body(struct exchange *x, struct gs_slice bytes)
         record_on_call(x);
     if (!c->request.method || (c->is_only_suspected && c->request.method->protocol != PROTOCOL_A2A))
         drop(x);
-    else if (x->attempt.slot && x->attempt.endpoint)
+    else if (x->attempt.tracker && x->attempt.endpoint)
         call_on_attempt(x);
 }
 
@@ -708,13 +708,14 @@ call_compare_siblings(const struct exchange *x, bool has_failed, uint32_t succes
 {
     const struct worker *w = x->worker;
     const char *tool = x->call->request.tool;
-    struct siblings_result r = { .key = gs_hash(tool, strlen(tool),
-                                                w->opts->seed +
-                                                    ((uint64_t)x->stat << 16 | call_caller(x))),
-                                 .slot = (uint32_t)(x->attempt.slot - slots_at(w->root->slots, 0)),
-                                 .successes = successes,
-                                 .has_failed = has_failed,
-                                 .now_ms = w->loop->now_ms };
+    struct siblings_result r = {
+        .key =
+            gs_hash(tool, strlen(tool), w->opts->seed + ((uint64_t)x->stat << 16 | call_caller(x))),
+        .tracker = (uint32_t)(x->attempt.tracker - trackers_at(w->root->trackers, 0)),
+        .successes = successes,
+        .has_failed = has_failed,
+        .now_ms = w->loop->now_ms
+    };
 
     return x->call->is_balanced ? siblings_count(w->proxy->siblings, r) : 0;
 }

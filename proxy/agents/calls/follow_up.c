@@ -169,13 +169,13 @@ static bool
 find_conversation(const struct exchange *x, const struct handle *h, struct place *out)
 {
     const struct route_rollout *r = x->route.rule ? x->route.rule->rollout : NULL;
-    const struct slot *slot;
+    const struct tracker *tracker;
 
     if (h->key == 0 || !find_in_rule(x, h->endpoint, out))
         return false;
-    slot = worker_slot(x->worker, out->endpoint);
-    if (out->endpoint->tier != TIER_HEALTHY || outlier_is_ejected(slot) ||
-        slot_reach(slot) == SLOT_GONE)
+    tracker = worker_tracker(x->worker, out->endpoint);
+    if (out->endpoint->tier != TIER_HEALTHY || outlier_is_ejected(tracker) ||
+        tracker_reach(tracker) == TRACKER_GONE)
         return false;
     return !(r && r->is_rolled_back &&
              out->backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]]);
@@ -291,7 +291,7 @@ static bool
 may_ask(const struct exchange *x, const struct search *s, const struct endpoint *e)
 {
     return is_up(e) && !was_asked(s, e->hash) && !tried_has(&x->retries.tried, e) &&
-           slot_reach(worker_slot(x->worker, e)) != SLOT_GONE;
+           tracker_reach(worker_tracker(x->worker, e)) != TRACKER_GONE;
 }
 
 /* Finds an instance that has not been asked yet. It begins at a random place, so a client that

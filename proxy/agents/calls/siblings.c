@@ -23,7 +23,7 @@ struct recent {
     uint64_t key, last_ms;
     uint32_t count; /* how many results have been recorded so far */
     struct result {
-        uint32_t slot : 30, has_failed : 1;
+        uint32_t tracker : 30, has_failed : 1;
         uint32_t is_in_doubt : 1; /* a failure that has not counted against its instance yet */
         /* How many successes the instance had when this result was recorded. If it has had another
          * one since, this failure no longer counts. */
@@ -63,7 +63,7 @@ siblings_count(struct siblings *t, struct siblings_result r)
     if (at->key != r.key || at->last_ms + KEPT_MS < r.now_ms)
         *at = (struct recent){ r.key };
     for (uint32_t i = 0; i < RESULTS && i < at->count; i++) {
-        if (at->results[i].slot != r.slot)
+        if (at->results[i].tracker != r.tracker)
             ++*(at->results[i].has_failed ? &failures : &successes);
     }
     /* A failure that directly follows another failure does not count against the instance yet.
@@ -75,9 +75,9 @@ siblings_count(struct siblings *t, struct siblings_result r)
                   successes >= failures * SUCCESSES_PER_FAILURE;
     at->last_ms = r.now_ms;
     at->results[at->count++ % RESULTS] =
-        (struct result){ r.slot & (INT32_MAX >> 1), r.has_failed, r.has_failed, r.successes };
+        (struct result){ r.tracker & (INT32_MAX >> 1), r.has_failed, r.has_failed, r.successes };
     for (struct result *e = at->results; e < at->results + RESULTS; e++) {
-        if (is_to_blame && e->slot == r.slot) {
+        if (is_to_blame && e->tracker == r.tracker) {
             blamed += e->is_in_doubt && e->successes == r.successes;
             e->is_in_doubt = false;
         }

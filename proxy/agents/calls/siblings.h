@@ -16,8 +16,8 @@ struct siblings *siblings_new(void);
 void siblings_free(struct siblings *t);
 
 struct siblings_result {
-    uint64_t key;  /* a seeded hash of the caller, the subset and the tool */
-    uint32_t slot; /* The index of the instance's slot, which identifies the instance. */
+    uint64_t key;     /* a seeded hash of the caller, the subset and the tool */
+    uint32_t tracker; /* The index of the instance's tracker, which identifies the instance. */
     /* How many successes that instance has had so far, with any caller and any tool. */
     uint32_t successes;
     bool has_failed;

@@ -27,7 +27,7 @@ struct bidder {
     struct side *request; /* NULL: it has ended, or the instance is on this node */
     struct auction *auction;
     const struct endpoint *endpoint;
-    struct slot_evidence *evidence; /* of the endpoint; it outlives the snapshot */
+    struct tracker_evidence *evidence; /* of the endpoint; it outlives the snapshot */
     uint32_t active;    /* this node's requests in flight to the endpoint when it asked */
     bool is_withdrawal; /* the request asks for no bid: see leave() */
     bool has_bid;
@@ -40,18 +40,18 @@ struct auction { /* in the arena of the exchange, whose pinned snapshot keeps th
     struct exchange *exchange;
     uint32_t room, count, open; /* bidders: allocated, in use, and still awaited */
     bool has_remote_bid;
-    uint32_t seen_blocks;         /* of the prompt, by the winner */
-    uint32_t rivals;              /* of the winner */
-    struct slot_evidence *winner; /* NULL: there is none, or its result has been recorded */
-    struct gs_timer recheck;      /* armed while the request waits for a slot */
-    struct bidder bidders[];      /* the first is the balancer's choice */
+    uint32_t seen_blocks;            /* of the prompt, by the winner */
+    uint32_t rivals;                 /* of the winner */
+    struct tracker_evidence *winner; /* NULL: there is none, or its result has been recorded */
+    struct gs_timer recheck;         /* armed while the request waits for a slot */
+    struct bidder bidders[];         /* the first is the balancer's choice */
 };
 
 /* Is the request placed already, and only looks for a better instance while it waits? */
 static bool
 is_recheck(const struct auction *a)
 {
-    return a->exchange->attempt.slot != NULL;
+    return a->exchange->attempt.tracker != NULL;
 }
 
 static struct bidder
@@ -59,7 +59,8 @@ bidder_of(struct auction *a, const struct endpoint *e)
 {
     return (struct bidder){ .auction = a,
                             .endpoint = e,
-                            .evidence = slots_evidence(a->exchange->worker->root->slots, e->slot) };
+                            .evidence = trackers_evidence(a->exchange->worker->root->trackers,
+                                                          e->tracker) };
 }
 
 /* ---- instances that refuse calls ----
@@ -72,7 +73,7 @@ bidder_of(struct auction *a, const struct endpoint *e)
 void
 auction_on_result(struct auction *a, bool is_good, bool is_refused)
 {
-    struct slot_evidence *e = a->winner;
+    struct tracker_evidence *e = a->winner;
 
     a->winner = NULL;
     if (e && is_refused) {
@@ -548,7 +549,8 @@ on_recheck(struct gs_timer *t)
         return;
     s = retries_newest_subset(x, &service) ?: x->route.subset;
     for (uint32_t i = 0; i < s->count; i++)
-        current = s->endpoints[i]->slot == x->attempt.endpoint->slot ? s->endpoints[i] : current;
+        current =
+            s->endpoints[i]->tracker == x->attempt.endpoint->tracker ? s->endpoints[i] : current;
     if (!current && has_other_place(x, s)) {
         leave(a); /* it has been drained, or is unhealthy */
     } else if (current && x->worker->loop->now_ms >= state->recheck_ms) {

@@ -19,8 +19,8 @@ struct seen { /* an entry of a table in which a new hash replaces whatever is in
 
 struct load {
     struct gs_addr address;
-    uint32_t slot, generation; /* of the last endpoint that had this address */
-    uint32_t limited_by;       /* the slot of the endpoint whose `slots` the queue has */
+    uint32_t tracker, generation; /* of the last endpoint that had this address */
+    uint32_t limited_by;          /* the tracker of the endpoint whose `slots` the queue has */
     uint32_t stays;
     uint32_t model; /* as in struct bid */
     struct queue queue;
@@ -113,12 +113,12 @@ find(const struct loads *t, const struct gs_addr *a)
 }
 
 static void
-forget_removed(struct loads *t, const struct slots *slots)
+forget_removed(struct loads *t, const struct trackers *trackers)
 {
     for (size_t i = t->all.count; i-- > 0;) {
         struct load *l = t->all.items[i];
 
-        if (l->stays == 0 && slots_at(slots, l->slot)->generation != l->generation) {
+        if (l->stays == 0 && trackers_at(trackers, l->tracker)->generation != l->generation) {
             load_free(l);
             GS_VEC_REMOVE(&t->all, i);
         }
@@ -134,13 +134,13 @@ get(struct loads *t, const struct worker *w, const struct endpoint *e)
     if (!l) {
         size_t at;
 
-        forget_removed(t, w->root->slots);
+        forget_removed(t, w->root->trackers);
         at = index_of(t, &e->addr);
         l = *GS_VEC_INSERT(&t->all, at) = gs_zalloc(sizeof(*l));
         l->address = e->addr;
         queue_init(&l->queue);
     }
-    l->slot = e->slot;
+    l->tracker = e->tracker;
     l->generation = e->generation;
     /* An instance that was unhealthy has probably restarted, and so has an empty cache. */
     if (e->healthy_since_ms > l->seen_since_ms) {
@@ -266,9 +266,9 @@ fill_slots(struct loads *t, struct load *l, uint64_t now_ns)
 static void
 use_slots_of(struct loads *t, struct load *l, const struct worker *w, const struct endpoint *e)
 {
-    if (e->serving.slots > 0 || l->stays == 0 || e->slot == l->limited_by) {
+    if (e->serving.slots > 0 || l->stays == 0 || e->tracker == l->limited_by) {
         l->queue.slots = e->serving.slots;
-        l->limited_by = e->slot;
+        l->limited_by = e->tracker;
     }
     fill_slots(t, l, w->loop->now_ns);
 }

@@ -138,7 +138,7 @@ models_insist(struct exchange *x)
         return step_then(THEN_NEXT);
     }
     if (x->attempt.trial.token != 0)
-        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+        outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
     if (!e)
         return refuse_without_model(x);
     if (e->tier != TIER_HEALTHY)

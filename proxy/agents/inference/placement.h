@@ -120,7 +120,7 @@ void wait_review(struct worker *w);
 static inline bool
 wait_is_open(const struct exchange *x)
 {
-    if (!x->placement || !x->attempt.slot || gs_fsm_is(&x->fsm, X_RESPONDING))
+    if (!x->placement || !x->attempt.tracker || gs_fsm_is(&x->fsm, X_RESPONDING))
         return false;
     return x->placement->queued_ns != 0 && x->placement->dequeued_ns == 0;
 }

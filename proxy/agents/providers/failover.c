@@ -85,7 +85,7 @@ failover_begin(struct exchange *x)
 static uint64_t
 key_of(const struct exchange *x, const struct endpoint *e)
 {
-    return hang_key(x, slots_evidence(x->worker->root->slots, e->slot));
+    return hang_key(x, trackers_evidence(x->worker->root->trackers, e->tracker));
 }
 
 static bool
@@ -125,7 +125,7 @@ failover_pick(struct exchange *x, const struct endpoint *picked)
     char addr[GS_ADDR_TEXT];
 
     if (next && x->attempt.trial.token != 0)
-        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+        outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
     if (next && f->kept.rank == RANK_NONE)
         f->kept =
             (struct kept_error){ RANK_RETRYABLE, NULL, REASON_RESPONSE_TIMEOUT,
@@ -316,7 +316,7 @@ wants_next(const struct exchange *x, const struct preview *p)
     if (!find_next(x))
         return is_at_fallback(x) &&
                (refusal_of(x, p->blame) != REASON_NONE ||
-                (p->head.status >= 500 && outlier_is_ejected(x->attempt.slot)));
+                (p->head.status >= 500 && outlier_is_ejected(x->attempt.tracker)));
     if (p->blame == BLAME_REQUEST || (p->blame == BLAME_KEY && !x->attempt.has_key))
         return is_at_fallback(x) && x->failover->kept.rank != RANK_NOT_STORED;
     return true;

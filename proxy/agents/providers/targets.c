@@ -104,7 +104,7 @@ targets_insist(struct exchange *x, const struct endpoint *picked)
     if (endpoint_serves(picked, x->model))
         return picked;
     if (x->attempt.trial.token != 0)
-        outlier_trial_cancelled(worker_slot(x->worker, picked), &x->attempt.trial);
+        outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
     for (uint32_t i = 0; exchange_is_balanced(x) && i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
         unsigned cost = e->priority + (tried_has(&x->retries.tried, e) ? 256u : 0);

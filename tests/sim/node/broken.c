@@ -100,7 +100,7 @@ static bool
 ejections_are_over(const struct mesh *m)
 {
     for (uint32_t i = 0; i < m->instance_count; i++) {
-        uint64_t ejection = atomic_load(&node_slot(&m->nodes[0], &m->instances[i])->ejection);
+        uint64_t ejection = atomic_load(&node_tracker(&m->nodes[0], &m->instances[i])->ejection);
 
         if (ejection_until_ms(ejection) > m->nodes[0].loop->now_ms)
             return false;
@@ -250,7 +250,7 @@ callers_eject_nobody(struct mesh *m)
         expect(m, ask(m, &slow)->status == 200);
     }
     for (uint32_t i = 0; i < m->instance_count; i++)
-        expect(m, atomic_load(&node_slot(&m->nodes[0], &m->instances[i])->faults) == 0 &&
+        expect(m, atomic_load(&node_tracker(&m->nodes[0], &m->instances[i])->faults) == 0 &&
                       !node_ejects(&m->nodes[0], &m->instances[i]));
 }
 

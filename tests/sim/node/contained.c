@@ -127,7 +127,8 @@ report(struct mesh *m, struct observation o)
     struct gs_buf value;
 
     o.endpoint =
-        slots_evidence(m->nodes[0].slots, node_slot_number(&m->nodes[0], &m->instances[0]))->id;
+        trackers_evidence(m->nodes[0].trackers, node_tracker_number(&m->nodes[0], &m->instances[0]))
+            ->id;
     gs_buf_init(&value, 256);
     evidence_wire_put(&value, &o, 0);
     wiretap_start();

@@ -79,7 +79,8 @@ lie(struct mesh *m, enum observation_kind kind, uint32_t instances)
     gs_buf_init(&value, 4096);
     for (uint32_t i = 0; i < 5 * instances; i++) {
         o.endpoint =
-            slots_evidence(n->slots, node_slot_number(n, &m->instances[i % instances]))->id;
+            trackers_evidence(n->trackers, node_tracker_number(n, &m->instances[i % instances]))
+                ->id;
         evidence_wire_put(&value, &o, 0);
     }
     process_lie(n->process, gs_buf_slice(&value));

@@ -105,7 +105,7 @@ a_new_tcp_connection_moves(struct mesh *m)
         f = flow_run(m, &(struct flow_plan){ .server.bytes = 1 });
         expect(m, flow_is_complete(f) && f->heard_ns - f->started_ns <= NOTICED_NS);
     }
-    expect(m, slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+    expect(m, tracker_is_unreachable(node_tracker(&m->nodes[0], &m->instances[0])));
     trouble_cut_off(m, 1, false);
 }
 
@@ -150,7 +150,7 @@ a_busy_node_is_no_loss(struct mesh *m)
         while (!c->over) {
             trouble_hang(m, i % 2, true);
             mesh_run(m, 680 * MS);
-            expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+            expect(m, !tracker_is_unreachable(node_tracker(&m->nodes[0], &m->instances[0])));
             trouble_hang(m, i % 2, false);
             mesh_run(m, 20 * MS);
         }
@@ -199,7 +199,7 @@ one_lost_packet_is_no_alarm(struct mesh *m)
         before = link_bytes();
         mesh_until(m, link_bytes() > before);
     }
-    expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+    expect(m, !tracker_is_unreachable(node_tracker(&m->nodes[0], &m->instances[0])));
     trouble_cut_both(m, 0, false);
     mesh_until(m, m->calls_open == 0);
 }
@@ -261,7 +261,7 @@ a_false_alarm_ends_no_session(struct mesh *m)
     at = c->arrivals[0].at;
     trouble_cut_off(m, at->machine->index, true);
     mesh_run(m, 2 * NOTICED_NS);
-    expect(m, slot_is_unreachable(node_slot(&m->nodes[0], at)));
+    expect(m, tracker_is_unreachable(node_tracker(&m->nodes[0], at)));
     trouble_cut_off(m, at->machine->index, false);
     mesh_until(m, c->over);
     expect(m, c->status == 200 && c->arrived == 1);
@@ -464,7 +464,7 @@ a_refused_extra_link_moves_no_session(struct mesh *m)
     (void)ask_start(m, &call);
     for (int ms = 0; ms < 2 * REACH_CERTAIN_MS; ms++) {
         mesh_run(m, MS);
-        expect(m, slot_reach(node_slot(&m->nodes[0], home)) != SLOT_GONE);
+        expect(m, tracker_reach(node_tracker(&m->nodes[0], home)) != TRACKER_GONE);
     }
     expect(m, node_counters(full).mesh_refused > 0);
     machines.at[0].client_uid = 1001;
@@ -530,10 +530,10 @@ a_false_alarm_drains_no_link(struct mesh *m)
         (void)ask_start(m, &(struct ask){ .method = "POST" });
         trouble_cut_both(m, 0, true);
         mesh_run(m, ms * MS);
-        expect(m, slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+        expect(m, tracker_is_unreachable(node_tracker(&m->nodes[0], &m->instances[0])));
         trouble_cut_both(m, 0, false);
         mesh_run(m, 5 * SECOND);
-        expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], &m->instances[0])));
+        expect(m, !tracker_is_unreachable(node_tracker(&m->nodes[0], &m->instances[0])));
         expect(m, get(m)->status == 200);
     }
 }
@@ -621,10 +621,10 @@ a_frozen_caller_frees_the_instance(struct mesh *m)
     begin(m);
     (void)start_at_instance(m, "POST", "hang");
     trouble_hang(m, 0, true);
-    expect(m, node_slot(&m->nodes[1], &m->instances[0])->active == 1);
+    expect(m, node_tracker(&m->nodes[1], &m->instances[0])->active == 1);
     mesh_until(m, is_dead(m, 0));
     mesh_run(m, ENDED_NS);
-    expect(m, node_slot(&m->nodes[1], &m->instances[0])->active == 0);
+    expect(m, node_tracker(&m->nodes[1], &m->instances[0])->active == 0);
     trouble_hang(m, 0, false);
     mesh_until(m, m->calls_open == 0);
 }

@@ -245,7 +245,7 @@ an_impatient_caller_ejects_nothing(struct mesh *m)
     for (int i = 0; i < 20; i++) {
         trickle(m, 2, 300 * MS, POST(.leaves_ms = 10000));
         burst(m, 4, POST(.how = "late:10", OTHER_CLIENT));
-        expect(m, node_slot(&m->nodes[0], &m->instances[0])->faults == 0);
+        expect(m, node_tracker(&m->nodes[0], &m->instances[0])->faults == 0);
     }
     trickle(m, 200, 100 * MS, POST(OTHER_CLIENT));
     (void)finish(m);

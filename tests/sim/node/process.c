@@ -128,7 +128,7 @@ process_parts(const struct process *p)
 {
     const struct node *n = &p->running->node;
 
-    return (struct process_parts){ n->loop, n->hub, n->slots, n->proxy };
+    return (struct process_parts){ n->loop, n->hub, n->trackers, n->proxy };
 }
 
 struct process *

@@ -13,7 +13,7 @@ struct process;
 struct process_parts { /* of the data path, for oracles */
     struct gs_loop *loop;
     struct snapshot_hub *hub;
-    struct slots *slots;
+    struct trackers *trackers;
     struct proxy *proxy;
 };
 

@@ -17,7 +17,7 @@ count_avoided(const struct mesh *m, const struct node *n)
 
     for (uint32_t i = 0; i < m->instance_count; i++)
         count += node_ejects(n, &m->instances[i]) ||
-                 atomic_load(&node_slot(n, &m->instances[i])->unreachable);
+                 atomic_load(&node_tracker(n, &m->instances[i])->unreachable);
     return count;
 }
 

@@ -42,7 +42,7 @@ enum mutation {
     FORGETS_OLD,     /* the old process ignores new policy */
     COUNTS_TWICE,    /* each request */
     COUNTS_HALF,     /* of the requests */
-    LEAKS_SLOT,      /* of a service other than the first */
+    LEAKS_TRACKER,   /* of a service other than the first */
     TRUSTS_ERRORS,   /* an error counts as a good latency */
     NEVER_SWEEPS,    /* a list keeps the objects that it lacks */
     KEEPS_POLICY,    /* the model keeps a policy that the API has deleted */
@@ -247,9 +247,10 @@ __wrap_snapshot_reap(struct snapshot_hub *h)
 {
     const struct snapshot *s = snapshot_current(h);
 
-    for (uint32_t i = 1; mutation == LEAKS_SLOT && i < s->service_count; i++) {
+    for (uint32_t i = 1; mutation == LEAKS_TRACKER && i < s->service_count; i++) {
         if (s->services[i] && s->services[i]->endpoint_count > 0)
-            atomic_fetch_add(&slots_at(s->slots, s->services[i]->endpoints[0].slot)->pending, 1);
+            atomic_fetch_add(
+                &trackers_at(s->trackers, s->services[i]->endpoints[0].tracker)->pending, 1);
     }
     __real_snapshot_reap(h);
 }
@@ -340,7 +341,7 @@ CASE(handed_over, "takeover.connections_move_on", DROPS_CLIENTS, PATH_EXPECTED)
 CASE(old_process, "takeover.bans_and_policy_reach_old_processes", FORGETS_OLD, PATH_EXPECTED)
 CASE(too_many, "takeover.the_old_process_goes_on", COUNTS_TWICE, PATH_COUNTS)
 CASE(too_few, "takeover.the_old_process_goes_on", COUNTS_HALF, PATH_COUNTS)
-CASE(slot, "authz.another_user_listens", LEAKS_SLOT, PATH_REST)
+CASE(tracker, "authz.another_user_listens", LEAKS_TRACKER, PATH_REST)
 CASE(attracts, "broken.other_balancers@here", TRUSTS_ERRORS, PATH_EXPECTED)
 CASE(view, "kubernetes.changes_during_an_outage", NEVER_SWEEPS, PATH_DIVERGED)
 CASE(model, "kubernetes.changes_during_an_outage", KEEPS_POLICY, PATH_DIVERGED)
@@ -375,7 +376,7 @@ main(void)
         cmocka_unit_test(cable),       cmocka_unit_test(certificate), cmocka_unit_test(banned),
         cmocka_unit_test(denied),      cmocka_unit_test(revoked),     cmocka_unit_test(handed_over),
         cmocka_unit_test(old_process), cmocka_unit_test(too_many),    cmocka_unit_test(too_few),
-        cmocka_unit_test(slot),        cmocka_unit_test(attracts),    cmocka_unit_test(view),
+        cmocka_unit_test(tracker),     cmocka_unit_test(attracts),    cmocka_unit_test(view),
         cmocka_unit_test(model),       cmocka_unit_test(busy),
     };
 

@@ -245,7 +245,7 @@ it_remembers_what_is_broken(struct mesh *m)
     take_over(m, 0);
     expect(m, node_ejects(&m->nodes[0], failing));
     expect(m, count_of(m, 30, 200) == 30);
-    expect(m, atomic_load(&node_slot(&m->nodes[0], down)->faults) == 0);
+    expect(m, atomic_load(&node_tracker(&m->nodes[0], down)->faults) == 0);
 }
 
 /* Such an instance is never ejected, and it is the fastest one. */

@@ -194,7 +194,7 @@ use(struct node *n, struct process *p)
     n->process = p;
     n->loop = parts.loop;
     n->hub = parts.hub;
-    n->slots = parts.slots;
+    n->trackers = parts.trackers;
     n->proxy = parts.proxy;
 }
 
@@ -234,7 +234,7 @@ forget(struct node *n)
     n->process = NULL;
     n->loop = NULL;
     n->hub = NULL;
-    n->slots = NULL;
+    n->trackers = NULL;
     n->proxy = NULL;
 }
 

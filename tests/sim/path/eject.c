@@ -34,7 +34,8 @@ count_out(const struct mesh *m)
 static uint64_t
 out_until_ms(const struct mesh *m, uint32_t index)
 {
-    return ejection_until_ms(atomic_load(&node_slot(&m->nodes[0], &m->instances[index])->ejection));
+    return ejection_until_ms(
+        atomic_load(&node_tracker(&m->nodes[0], &m->instances[index])->ejection));
 }
 
 static struct proxy_counters
@@ -144,7 +145,7 @@ never_more_than_the_limit(struct mesh *m)
             expect(m, k + 1 < limits[i].instances || out == limits[i].most);
         }
         for (uint32_t k = 0; k < m->instance_count; k++)
-            nth(m, k)->listed = false; /* frees their slots */
+            nth(m, k)->listed = false; /* frees their trackers */
         mesh_publish(m);
         mesh_run(m, 2 * SECOND);
     }
@@ -468,7 +469,7 @@ count_blamed(struct mesh *m)
     uint32_t blamed = 0;
 
     for (uint32_t i = 0; i < m->instance_count; i++)
-        blamed += atomic_load(&node_slot(&m->nodes[0], &m->instances[i])->faults) != 0;
+        blamed += atomic_load(&node_tracker(&m->nodes[0], &m->instances[i])->faults) != 0;
     return blamed;
 }
 

@@ -82,7 +82,7 @@ struct node {
     void *process; /* private to the program */
     struct machine *machine;
     struct gs_loop *loop;
-    struct slots *slots;
+    struct trackers *trackers;
     struct snapshot_hub *hub;
     struct proxy *proxy;         /* NULL: it does not run */
     struct gs_addr outbounds[2]; /* the second one: see setup.two_callers and .forwards */
@@ -328,6 +328,6 @@ void node_set_overrun(struct mesh *m, bool is_overrun);
 struct stat_sum node_stat(const struct node *n); /* outbound, of the service */
 void cell_add(const struct proxy *p, uint32_t cell, struct stat_sum *sum); /* of all workers */
 uint64_t retries_in(const struct stat_sum *s);
-uint32_t node_slot_number(const struct node *n, const struct instance *i);
-struct slot *node_slot(const struct node *n, const struct instance *i);
+uint32_t node_tracker_number(const struct node *n, const struct instance *i);
+struct tracker *node_tracker(const struct node *n, const struct instance *i);
 bool node_ejects(const struct node *n, const struct instance *i);

@@ -36,10 +36,10 @@ build_endpoint(struct node *n, struct gs_arena *a, const char *service, const st
     char key[64];
 
     (void)snprintf(key, sizeof(key), "%s/%s", service, from->name);
-    GS_ASSERT(slots_get(n->slots, gs_slice_str(key), &e->slot) == GS_E_OK);
+    GS_ASSERT(trackers_get(n->trackers, gs_slice_str(key), &e->tracker) == GS_E_OK);
     e->addr = from->address;
-    e->hash = slots_evidence(n->slots, e->slot)->id;
-    e->generation = atomic_load(&slots_at(n->slots, e->slot)->generation);
+    e->hash = trackers_evidence(n->trackers, e->tracker)->id;
+    e->generation = atomic_load(&trackers_at(n->trackers, e->tracker)->generation);
     e->tier = from->tier;
     e->weight = 100;
     e->serving = (struct serving){ from->models, from->slots };
@@ -162,10 +162,10 @@ reap(void *subject, uint64_t starts)
     if (!n->hub || n->starts != starts)
         return;
     snapshot_reap(n->hub);
-    slots_reap(n->slots);
+    trackers_reap(n->trackers);
     if (snapshot_live_roots(n->hub) > 1 ||
-        slots_used(n->slots) > snapshot_current(n->hub)->services[0]->endpoint_count *
-                                   snapshot_current(n->hub)->service_count)
+        trackers_used(n->trackers) > snapshot_current(n->hub)->services[0]->endpoint_count *
+                                         snapshot_current(n->hub)->service_count)
         machines_at(machines.now_ns + REAP_NS, reap, n, starts);
 }
 
@@ -173,7 +173,7 @@ static struct service_blob *
 build_pods(struct node *n, struct names *names)
 {
     const struct mesh *m = n->mesh;
-    struct service_blob *b = service_blob_new(n->slots, NULL);
+    struct service_blob *b = service_blob_new(n->trackers, NULL);
     struct endpoint *e = gs_arena_zalloc(&b->arena, INSTANCES_MAX * sizeof(*e));
     struct subset *all = gs_arena_zalloc(&b->arena, sizeof(*all));
     uint32_t count = 0;
@@ -200,7 +200,7 @@ static void
 publish(struct node *n)
 {
     struct mesh *m = n->mesh;
-    struct service_blob *b = service_blob_new(n->slots, NULL);
+    struct service_blob *b = service_blob_new(n->trackers, NULL);
     struct endpoint *e = gs_arena_zalloc(&b->arena, INSTANCES_MAX * sizeof(*e));
     struct service_blob *all[2] = { b };
     struct vhost_blob *rule = build_rule(m);
@@ -321,8 +321,8 @@ start(struct node *n)
                                .seed = n->mesh->setup.seed };
 
     n->loop = loop_sim_new(n->machine, "worker0", n->mesh->setup.seed * 64 + n->machine->index);
-    n->slots = slots_new();
-    n->hub = snapshot_hub_new(n->slots, 1);
+    n->trackers = trackers_new();
+    n->hub = snapshot_hub_new(n->trackers, 1);
     (void)snapshot_configure(n->hub, &n->mesh->setup.timeouts);
     publish_workloads(n);
     publish(n);
@@ -359,7 +359,7 @@ node_free(struct node *n)
     n->proxy = NULL;
     snapshot_hub_free(n->hub);
     n->hub = NULL;
-    slots_free(n->slots);
+    trackers_free(n->trackers);
     gs_loop_free(n->loop);
     n->loop = NULL;
 }
@@ -485,27 +485,27 @@ node_stat(const struct node *n)
 }
 
 uint32_t
-node_slot_number(const struct node *n, const struct instance *i)
+node_tracker_number(const struct node *n, const struct instance *i)
 {
     const struct service *s = snapshot_current(n->hub)->services[0];
 
     for (uint32_t k = 0; k < s->endpoint_count; k++) {
         if (gs_addr_eq(&s->endpoints[k].addr, &i->address))
-            return s->endpoints[k].slot;
+            return s->endpoints[k].tracker;
     }
     GS_UNREACHABLE("the instance is listed nowhere");
 }
 
-struct slot *
-node_slot(const struct node *n, const struct instance *i)
+struct tracker *
+node_tracker(const struct node *n, const struct instance *i)
 {
-    return slots_at(n->slots, node_slot_number(n, i));
+    return trackers_at(n->trackers, node_tracker_number(n, i));
 }
 
 bool
 node_ejects(const struct node *n, const struct instance *i)
 {
-    return atomic_load(&node_slot(n, i)->ejection) != 0;
+    return atomic_load(&node_tracker(n, i)->ejection) != 0;
 }
 
 void

@@ -20,7 +20,7 @@ count_out(const struct mesh *m)
     uint32_t count = 0;
 
     for (uint32_t i = 0; i < m->instance_count; i++) {
-        const struct slot *s = node_slot(&m->nodes[0], &m->instances[i]);
+        const struct tracker *s = node_tracker(&m->nodes[0], &m->instances[i]);
 
         count += atomic_load(&s->ejection) != 0 || atomic_load(&s->unreachable);
     }
@@ -290,44 +290,45 @@ the_catalog_changes(struct mesh *m)
     expect(m, count_failed(m) == 0);
 }
 
-/* A new endpoint in a reused slot does not inherit the latency of the previous one. */
+/* A new endpoint in a reused tracker does not inherit the latency of the previous one. */
 static void
 a_new_endpoint_has_no_past(struct mesh *m)
 {
     struct node *n = &m->nodes[0];
     struct instance *a = &m->instances[0];
     struct instance *c = &m->instances[2];
-    uint32_t slot = 0;
+    uint32_t tracker = 0;
 
     c->listed = false;
     mesh_publish(m);
     instance_mood(a, "late:200");
     ask_until(m, a->asked > 0);
-    slot = node_slot_number(n, a);
-    expect(m, proxy_ewma_us(n->proxy, slot) >= 200000);
+    tracker = node_tracker_number(n, a);
+    expect(m, proxy_ewma_us(n->proxy, tracker) >= 200000);
     a->listed = false;
     mesh_publish(m);
     mesh_run(m, 60 * SECOND); /* until its connections are closed */
     c->listed = true;
     mesh_publish(m);
-    expect(m, node_slot_number(n, c) == slot);
-    expect(m, proxy_ewma_us(n->proxy, slot) == 0);
+    expect(m, node_tracker_number(n, c) == tracker);
+    expect(m, proxy_ewma_us(n->proxy, tracker) == 0);
     ask_until(m, m->instances[1].asked > 20);
-    expect(m, proxy_ewma_us(n->proxy, slot) < 100000);
+    expect(m, proxy_ewma_us(n->proxy, tracker) < 100000);
 }
 
 #define TRIED_SOON                                                                                 \
     .outliers = { .errors_5xx = 5, .interval_ms = 10000, .base_ms = 700, .max_percent = 30 }
 
-/* A restarted node lists its instances only after their first check. Their slots may survive. */
+/* A restarted node lists its instances only after their first check. Their trackers may survive. */
 static void
 an_endpoint_that_was_unlisted_is_reachable_again(struct mesh *m)
 {
     struct instance *lost = &m->instances[0];
 
     node_kill(&m->nodes[1]);
-    ask_until(m, slot_is_unreachable(node_slot(&m->nodes[0], lost)));
-    (void)ask_start(m, &(struct ask){ .how = "hold" }); /* it pins the snapshot, and so the slot */
+    ask_until(m, tracker_is_unreachable(node_tracker(&m->nodes[0], lost)));
+    (void)ask_start(m,
+                    &(struct ask){ .how = "hold" }); /* it pins the snapshot, and so the tracker */
     mesh_run(m, 10 * MS);
     lost->listed = false;
     mesh_publish(m);
@@ -336,7 +337,7 @@ an_endpoint_that_was_unlisted_is_reachable_again(struct mesh *m)
     lost->listed = true;
     mesh_publish(m);
     mesh_run(m, SECOND);
-    expect(m, !slot_is_unreachable(node_slot(&m->nodes[0], lost)));
+    expect(m, !tracker_is_unreachable(node_tracker(&m->nodes[0], lost)));
 }
 
 const struct scenario_of_path peer_scenarios[] = {

@@ -92,13 +92,13 @@ count_endpoints(const struct node *n, const struct instance *i, uint32_t *used)
     *used = 0;
     for (uint32_t k = 0; s->service_count > 0 && k < s->services[0]->endpoint_count; k++) {
         const struct endpoint *e = &s->services[0]->endpoints[k];
-        const struct slot *slot = slots_at(n->slots, e->slot);
+        const struct tracker *tracker = trackers_at(n->trackers, e->tracker);
 
         if (!gs_addr_eq(&e->addr, &i->address))
             continue;
         count++;
-        *used += e->tier == TIER_HEALTHY && atomic_load(&slot->ejection) == 0 &&
-                 !atomic_load(&slot->unreachable);
+        *used += e->tier == TIER_HEALTHY && atomic_load(&tracker->ejection) == 0 &&
+                 !atomic_load(&tracker->unreachable);
     }
     return count;
 }
@@ -190,16 +190,17 @@ call_judge(struct mesh *m, struct call *c)
 }
 
 static bool
-slots_are_free(const struct node *n)
+trackers_are_free(const struct node *n)
 {
     const struct snapshot *s = snapshot_current(n->hub);
 
     for (uint32_t i = 0; i < s->service_count; i++) {
         for (uint32_t k = 0; s->services[i] && k < s->services[i]->endpoint_count; k++) {
-            const struct slot *slot = slots_at(n->slots, s->services[i]->endpoints[k].slot);
+            const struct tracker *tracker =
+                trackers_at(n->trackers, s->services[i]->endpoints[k].tracker);
 
-            if (atomic_load(&slot->active) || atomic_load(&slot->pending) ||
-                atomic_load(&slot->pooled))
+            if (atomic_load(&tracker->active) || atomic_load(&tracker->pending) ||
+                atomic_load(&tracker->pooled))
                 return false;
         }
     }
@@ -276,8 +277,8 @@ mesh_judge_rest(struct mesh *m, struct node *n)
         mesh_fail(m, PATH_REST, "node %u: a former snapshot is pinned", n->machine->index);
     if (!subsets_are_unused(n))
         mesh_fail(m, PATH_REST, "node %u: a subset is in use", n->machine->index);
-    if (!slots_are_free(n))
-        mesh_fail(m, PATH_REST, "node %u: a slot is in use", n->machine->index);
+    if (!trackers_are_free(n))
+        mesh_fail(m, PATH_REST, "node %u: a tracker is in use", n->machine->index);
     if (n->loop->blocks.used_bytes > 0)
         mesh_fail(m, PATH_REST, "node %u: %zu bytes are queued", n->machine->index,
                   n->loop->blocks.used_bytes);

@@ -177,7 +177,7 @@ a_lack_of_memory_ejects_nobody(struct mesh *m)
     nodes_set_full(m, false);
     expect(m, c->status == 503 && strstr(c->proxy_status, "buffer_mb"));
     for (uint32_t i = 0; i < 2; i++)
-        expect(m, node_slot(&m->nodes[0], &m->instances[i])->faults == 0);
+        expect(m, node_tracker(&m->nodes[0], &m->instances[i])->faults == 0);
 }
 
 /* The last node closes its connection to the instance, as if that held the most memory. */

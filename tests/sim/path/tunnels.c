@@ -264,7 +264,7 @@ another_endpoint_if_connecting_fails(struct mesh *m)
         instance_listen(bad, false);
         expect(m, count_complete(m, 20) == 20);
         expect(m, stat_of(m).retries[RETRY_CONNECT] > retries && stat_of(m).failed == 0);
-        expect(m, !node_slot(&m->nodes[0], bad)->unreachable); /* its node is not to blame */
+        expect(m, !node_tracker(&m->nodes[0], bad)->unreachable); /* its node is not to blame */
         bad->machine->silent = false;
         instance_listen(bad, true);
         mesh_run(m, 300 * SECOND);

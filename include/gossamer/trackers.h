@@ -1,6 +1,7 @@
-/* slots.h - the changing state of each endpoint, such as its requests in flight and its ejection.
- * Snapshots (snapshot.h) are immutable and are replaced often, so this state lives in a slot of an
- * array that never moves. An endpoint in a snapshot has only the number of its slot. */
+/* trackers.h - the changing state of each endpoint, such as its requests in flight and its
+ * ejection. Snapshots (snapshot.h) are immutable and are replaced often, so this state lives in a
+ * tracker, in an array that never moves. An endpoint in a snapshot has only the number of its
+ * tracker. */
 #pragma once
 
 #include <stdatomic.h>
@@ -11,14 +12,14 @@
 #include <gossamer/limits/shared.h>
 
 /* Can the endpoint's node be reached? See proxy/upstream/reach.c. */
-enum slot_reach {
-    SLOT_REACHABLE,
-    SLOT_SUSPECT, /* it has not responded for a moment, perhaps because of a few lost packets */
-    SLOT_GONE,    /* it refuses connections, or has been silent for REACH_CERTAIN_MS */
+enum tracker_reach {
+    TRACKER_REACHABLE,
+    TRACKER_SUSPECT, /* it has not responded for a moment, perhaps because of a few lost packets */
+    TRACKER_GONE,    /* it refuses connections, or has been silent for REACH_CERTAIN_MS */
 };
 
-struct slot {                    /* one cache line; any worker accesses it, with relaxed atomics */
-    _Atomic uint32_t generation; /* odd while the slot is in use */
+struct tracker {                 /* one cache line; any worker accesses it, with relaxed atomics */
+    _Atomic uint32_t generation; /* odd while the tracker is in use */
     _Atomic uint32_t active;     /* requests in flight to this endpoint, from all workers */
     _Atomic uint32_t pending;    /* requests that wait for a connection to it */
     _Atomic uint32_t pooled;     /* idle connections in pools */
@@ -33,8 +34,8 @@ struct slot {                    /* one cache line; any worker accesses it, with
     /* Control thread: how many compiled services (blobs) that are still in use list the
      * endpoint. */
     uint32_t roots;
-    uint8_t listed;              /* control thread: the slot is assigned to an endpoint */
-    _Atomic uint8_t unreachable; /* enum slot_reach */
+    uint8_t listed;              /* control thread: the tracker is assigned to an endpoint */
+    _Atomic uint8_t unreachable; /* enum tracker_reach */
     /* snapshot_drain_active() sets this flag so that the control thread is woken when the next
      * request to the endpoint ends. */
     _Atomic bool watched;
@@ -42,7 +43,7 @@ struct slot {                    /* one cache line; any worker accesses it, with
      * some credential, such as one API key. proxy/upstream/cooling.c has the details. */
     _Atomic bool cooling;
 } __attribute__((aligned(64)));
-_Static_assert(sizeof(struct slot) == 64, "a slot is one cache line");
+_Static_assert(sizeof(struct tracker) == 64, "a tracker is one cache line");
 
 /* An endpoint's recent latencies; see proxy/upstream/latency.h. Initially all zero. */
 struct latency_record {
@@ -52,9 +53,9 @@ struct latency_record {
     _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
 };
 
-/* The rest of an endpoint's state. It is kept apart from struct slot, because most requests only
+/* The rest of an endpoint's state. It is kept apart from struct tracker, because most requests only
  * read it. */
-struct slot_evidence {
+struct tracker_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
     struct latency_record latency;
     _Atomic uint64_t asked_ms; /* when this node last picked it for a request */
@@ -87,7 +88,7 @@ struct slot_evidence {
     _Atomic bool speaks_http;
 };
 
-/* slot.ejection has the end of the ejection in ms, shifted left by 2, and one of these states in
+/* tracker.ejection has the end of the ejection in ms, shifted left by 2, and one of these states in
  * its low bits. EJECTION_OUT: the endpoint gets no requests. EJECTION_TRIED: one trial request is
  * testing it. */
 enum { EJECTION_OUT = 1, EJECTION_TRIED = 2 };
@@ -102,49 +103,49 @@ ejection_word(uint64_t until_ms, unsigned state)
     return until_ms << 2 | state;
 }
 
-static inline enum slot_reach
-slot_reach(const struct slot *s)
+static inline enum tracker_reach
+tracker_reach(const struct tracker *s)
 {
     return atomic_load_explicit(&s->unreachable, memory_order_relaxed);
 }
 
-/* This includes a mere suspicion. Before you move a session, test for SLOT_GONE instead. */
+/* This includes a mere suspicion. Before you move a session, test for TRACKER_GONE instead. */
 static inline bool
-slot_is_unreachable(const struct slot *s)
+tracker_is_unreachable(const struct tracker *s)
 {
-    return slot_reach(s) != SLOT_REACHABLE;
+    return tracker_reach(s) != TRACKER_REACHABLE;
 }
 
 /* Must a request avoid the endpoint because of its node? A request is bound if it belongs to a
  * session or a sticky client, and then a suspicion is not enough. */
 static inline bool
-slot_is_out_of_reach(const struct slot *s, bool is_bound)
+tracker_is_out_of_reach(const struct tracker *s, bool is_bound)
 {
-    return slot_is_unreachable(s) && (!is_bound || slot_reach(s) == SLOT_GONE);
+    return tracker_is_unreachable(s) && (!is_bound || tracker_reach(s) == TRACKER_GONE);
 }
 
-/* One slot that all hosts unknown to the mesh share. It is always in use. */
-#define SLOT_EGRESS SLOTS_MAX
+/* One tracker that all hosts unknown to the mesh share. It is always in use. */
+#define TRACKER_EGRESS TRACKERS_MAX
 
-struct slots;
-struct slots *slots_new(void);
-void slots_free(struct slots *s);
-/* Gets the slot for an endpoint's key (service, owner, address): the one that it has already, or
- * else a free one. Returns GS_E_LIMIT if all slots are in use. Control thread. */
-gs_err slots_get(struct slots *s, struct gs_slice key, uint32_t *slot) GS_MUST_CHECK;
-/* Call when a new compiled service (a blob) has an endpoint with this slot. */
-void slots_ref(struct slots *s, uint32_t slot);
-/* Call when a compiled service that had called slots_ref() is freed. */
-void slots_unref(struct slots *s, uint32_t slot);
-/* Releases the slots that no compiled service (blob), request or pooled connection uses any
+struct trackers;
+struct trackers *trackers_new(void);
+void trackers_free(struct trackers *s);
+/* Gets the tracker for an endpoint's key (service, owner, address): the one that it has already, or
+ * else a free one. Returns GS_E_LIMIT if all trackers are in use. Control thread. */
+gs_err trackers_get(struct trackers *s, struct gs_slice key, uint32_t *tracker) GS_MUST_CHECK;
+/* Call when a new compiled service (a blob) has an endpoint with this tracker. */
+void trackers_ref(struct trackers *s, uint32_t tracker);
+/* Call when a compiled service that had called trackers_ref() is freed. */
+void trackers_unref(struct trackers *s, uint32_t tracker);
+/* Releases the trackers that no compiled service (blob), request or pooled connection uses any
  * more. */
-void slots_reap(struct slots *s);
-size_t slots_used(const struct slots *s);
-/* Iterates over the slots in use, and lends their keys:
- * for (uint32_t at = 0; slots_next(s, &at, &key); at++) */
-bool slots_next(const struct slots *s, uint32_t *at, struct gs_slice *key);
-struct slot *slots_at(const struct slots *s, uint32_t slot);
-struct slot_evidence *slots_evidence(const struct slots *s, uint32_t slot);
+void trackers_reap(struct trackers *s);
+size_t trackers_used(const struct trackers *s);
+/* Iterates over the trackers in use, and lends their keys:
+ * for (uint32_t at = 0; trackers_next(s, &at, &key); at++) */
+bool trackers_next(const struct trackers *s, uint32_t *at, struct gs_slice *key);
+struct tracker *trackers_at(const struct trackers *s, uint32_t tracker);
+struct tracker_evidence *trackers_evidence(const struct trackers *s, uint32_t tracker);
 /* Ends the endpoint's ejection (its exclusion from requests after failures) now, so that the next
  * request tests the endpoint. */
-void slots_allow_trial(const struct slots *s, uint32_t slot, uint64_t now_ms);
+void trackers_allow_trial(const struct trackers *s, uint32_t tracker, uint64_t now_ms);
