@@ -11,7 +11,7 @@
 extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_ban, cmd_capture, cmd_check,
     cmd_compare, cmd_config, cmd_dashboard, cmd_debug, cmd_delete, cmd_demo, cmd_deregister,
     cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_exec, cmd_explain, cmd_forget, cmd_get,
-    cmd_identity, cmd_install, cmd_invite, cmd_invites, cmd_keys, cmd_leave, cmd_limits, cmd_cost,
+    cmd_identity, cmd_install, cmd_invite, cmd_invites, cmd_keys, cmd_leave, cmd_budgets, cmd_cost,
     cmd_members, cmd_new_mesh, cmd_open, cmd_pods, cmd_register, cmd_rollback, cmd_rollout, cmd_run,
     cmd_services, cmd_split, cmd_stat, cmd_tap, cmd_undrain, cmd_version, cmd_weight, cmd_why;
 
@@ -27,7 +27,7 @@ static const struct command *const commands[] = {
     &cmd_demo, &cmd_install, &cmd_run, &cmd_capture, &cmd_pods, &cmd_config,
     CLI_HEADING("See what the mesh does"),
     &cmd_dashboard, &cmd_services, &cmd_endpoints, &cmd_stat, &cmd_edges, &cmd_tap, &cmd_events,
-    &cmd_cost, &cmd_limits,
+    &cmd_cost, &cmd_budgets,
     CLI_HEADING("Find a problem"),
     &cmd_check, &cmd_why, &cmd_explain, &cmd_analyze, &cmd_debug,
     CLI_HEADING("Change routing policy"),

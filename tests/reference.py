@@ -92,7 +92,7 @@ def help_of(name):
 def commands(group=""):
     text = help_of(group)
     if " COMMAND" not in text.partition("\n")[0]:
-        return f"\n## gossamer {group}\n\n```\n{text}```\n" + (commands("limits reset") if group == "limits" else "")
+        return f"\n## gossamer {group}\n\n```\n{text}```\n" + (commands("budgets reset") if group == "budgets" else "")
     listed = text.partition("COMMAND --help")[0]
     names = re.findall(r"^  (\w[\w-]*) ", listed, re.M) + ([] if group else ["deregister", "undrain", "version"])
     return ("" if group else f"```\n{text}```\n") + "".join(commands(f"{group} {name}".strip()) for name in names)

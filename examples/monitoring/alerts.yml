@@ -163,7 +163,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.caller }} has used {{ $value | humanizePercentage }} of the budget {{ $labels.limit }}.'
-          description: Run `gossamer limits {{ $labels.service }} -n {{ $labels.namespace }}`.
+          description: Run `gossamer budgets {{ $labels.service }} -n {{ $labels.namespace }}`.
 
       - alert: GossamerSecurityPolicyConflict
         expr: max(gossamer_policy_security_conflicts) > 0

@@ -201,7 +201,7 @@ tests:
           - exp_labels: { namespace: default, service: llm, policy: default/llm, limit: each, caller: default/triage, severity: warning }
             exp_annotations:
               summary: default/triage has used 90% of the budget each.
-              description: Run `gossamer limits llm -n default`.
+              description: Run `gossamer budgets llm -n default`.
 
   - name: two edits of a security policy conflict
     interval: 1m

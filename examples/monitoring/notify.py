@@ -14,7 +14,7 @@ import urllib.request
 TEXTS = {
     "budget.nearly_used": "{who} has used {used} of {allowed} ({unit}) in the budget {limit} of {policy}.",
     "budget.used_up": "{who} has used up the budget {limit} of {policy}, and is refused until {reset}.",
-    "budget.many": "More users are running out of the budget {limit} of {policy}. Run `gossamer limits`.",
+    "budget.many": "More users are running out of the budget {limit} of {policy}. Run `gossamer budgets`.",
     "rollout.rolled_back": "Version {version} of {ns}/{service} was rolled back: {why}",
 }
 KEPT_S = 32 * 86400  # longer than the window of any budget

@@ -514,7 +514,7 @@ explain_limits(struct report *t, struct host_target to)
             continue;
         step(t, "limit",
              gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
-                             l->allowance > 0 ? "in the whole mesh (gossamer limits)"
+                             l->allowance > 0 ? "in the whole mesh (gossamer budgets)"
                                               : "on each node"));
         if (l->allowance > 0 &&
             spending_state(t->node->spending, l, t->from->name, rate_value(l, &t->a->head, value),

@@ -59,13 +59,13 @@ static size_t
 asking_command_len(const char *text)
 {
     static const char *const commands[] = {
-        "analyze",       "apply",          "check",        "debug",        "delete",
-        "drain",         "endpoints",      "events",       "explain",      "get",
-        "members",       "rollback",       "services",     "split",        "stat",
-        "undrain",       "weight",         "why",          "edges",        "tap",
-        "node forget",   "node identity",  "node leave",   "node open",    "authz",
-        "cost",          "invites",        "deregister",   "capture show", "keys ban",
-        "keys export",   "keys rotate",    "limits reset", "limits",       "rollout abort",
+        "analyze",       "apply",          "check",         "debug",        "delete",
+        "drain",         "endpoints",      "events",        "explain",      "get",
+        "members",       "rollback",       "services",      "split",        "stat",
+        "undrain",       "weight",         "why",           "edges",        "tap",
+        "node forget",   "node identity",  "node leave",    "node open",    "authz",
+        "cost",          "invites",        "deregister",    "capture show", "keys ban",
+        "keys export",   "keys rotate",    "budgets reset", "budgets",      "rollout abort",
         "rollout start", "rollout status",
     };
 

@@ -42,6 +42,8 @@ find(const struct command *group, const char *word)
     for (const struct command *const *c = group->commands; c && *c; c++) {
         if ((*c)->name && strcmp(last_word(*c), word) == 0)
             return *c;
+        if ((*c)->alias && strcmp((*c)->alias, word) == 0)
+            return *c;
     }
     return NULL;
 }

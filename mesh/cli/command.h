@@ -19,6 +19,7 @@ enum cli_shared { CLI_SOCKET_AND_OUTPUT, CLI_ONLY_SOCKET, CLI_NEITHER };
 
 struct command {
     const char *name;    /* in full: "config show" */
+    const char *alias;   /* another word that runs the command, and that no help shows; or NULL */
     const char *summary; /* one line, for the list of commands */
     const char *help;
     struct {

@@ -31,7 +31,7 @@ static const struct {
     const char *event, *text;
 } sentences[] = {
     { "budget.many",
-      "More users are running out of the budget {limit} of {policy}: see gossamer limits" },
+      "More users are running out of the budget {limit} of {policy}: see gossamer budgets" },
     { "budget.nearly_used",
       "{value} has used {used} of {allowed} in the budget {limit} of {policy}" },
     { "budget.nearly_used",

@@ -32,8 +32,8 @@ class Command:
             rows += [] if name else [("deregister", "remove an instance"), ("undrain", "reverse a drain"),
                                      ("version", "print the version")]
             self.commands = [Command(f"{name} {row[0]}".strip(), row[1]) for row in rows]
-        if name == "limits":  # it has both
-            self.commands = [Command("limits reset", "clear the usage of a budget on all nodes")]
+        if name == "budgets":  # it has both
+            self.commands = [Command("budgets reset", "clear the usage of a budget on all nodes")]
 
     def all(self):
         return [self] + [c for command in self.commands for c in command.all()]

@@ -743,8 +743,8 @@ stop_loop(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
                "  Triage called the model in a loop, and call %u got %u. The specialist went on.\n",
                calls, status);
     add_load(t, r, &c);
-    tour_command(t, triage->node, "limits model");
-    tour_command(t, triage->node, "limits reset model triage");
+    tour_command(t, triage->node, "budgets model");
+    tour_command(t, triage->node, "budgets reset model triage");
     post(t, triage->node, "/api/v1/limits/reset?service=model&limit=triage", "", r, &change);
 }
 

@@ -31,21 +31,22 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     app, a, b = start(mesh, 2)
     mesh.apply(a, budget(tokens=100))
     assert call(a).status == 200
-    wait_for("the usage", lambda: b.json("limits")["limits"][0]["used"] == 120)
+    wait_for("the usage", lambda: b.json("budgets")["limits"][0]["used"] == 120)
     b.take_over()
     refused = call(b)
     assert (refused.status, len(app.requests)) == (429, 1)
     error = json.loads(refused.body)["error"]
     assert error["code"] == "insufficient_quota" and "default/llm each: 100 tokens a month" in error["message"]
-    assert re.search(r"llm +each +\(all\) +120 +100 +tokens +1 ", b.cli("limits", "llm")[0])
+    assert re.search(r"llm +each +\(all\) +120 +100 +tokens +1 ", b.cli("budgets", "llm")[0])
+    assert b.json("limits")["limits"][0]["used"] == 120  # the other name of the command
     assert "used up, so their calls are refused: each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
     assert b.counter("gossamer_budget_used", limit="each") == 120
     mesh.apply(a, manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
     for url in "http://llm/", "http://alias/":
         assert re.search("100 tokens a month.*429.*budget used up", b.cli("explain", "POST", url)[0], re.S)
     wait_for("why", lambda: "budget used up" in b.cli("why")[0])
-    assert "no usage of the caller" in a.cli("limits", "reset", "llm", "each", "typo", code=1)[1]
-    assert "confirmed by 2 of 2 nodes" in a.cli("limits", "reset", "llm", "each")[0]
+    assert "no usage of the caller" in a.cli("budgets", "reset", "llm", "each", "typo", code=1)[1]
+    assert "confirmed by 2 of 2 nodes" in a.cli("budgets", "reset", "llm", "each")[0]
     assert call(b).status == 200
 
 

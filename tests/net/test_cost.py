@@ -58,9 +58,9 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     for command in ["stat"], ["edges"], ["cost", "--since", "2d"]:
         table = n.cli(*command)[0]
         assert "  0.13 USD" in table and "\nCOST leaves out the models that have no price.\n" in table
-    assert "0.25 USD  0.20 USD" in n.cli("limits")[0]
+    assert "0.25 USD  0.20 USD" in n.cli("budgets")[0]
     mesh.apply(n, {**in_currency("EUR", pricing(SMALL)), "metadata": {"name": "other"}})
-    assert "name different currencies" in str(n.api("GET", "check")) and "currency" not in n.json("limits")
+    assert "name different currencies" in str(n.api("GET", "check")) and "currency" not in n.json("budgets")
 
 
 @pytest.mark.parametrize("details", [{"cache_creation": {"ephemeral_1h_input_tokens": 1000}},
@@ -92,14 +92,14 @@ def test_each_user_has_an_allowance(mesh):
     assert statuses == [200, 200, 429, 200]
     assert not any(head.get("baggage") for head in app.heads)
     wait_for("the lines", lambda: n.log_file.read_text().count('"account":"ann"') == 3)
-    assert "ann" in n.cli("limits")[0] and "ann" not in n.cli("limits", "--value", "bob")[0]
+    assert "ann" in n.cli("budgets")[0] and "ann" not in n.cli("budgets", "--value", "bob")[0]
     assert b'"ann' not in n.request("GET", "/metrics")[1] and b"=ann" not in n.request("GET", "/metrics")[1]
-    assert "for ann: cleared 2200 tokens" in n.cli("limits", "reset", "llm", "user", "ann")[0]
+    assert "for ann: cleared 2200 tokens" in n.cli("budgets", "reset", "llm", "user", "ann")[0]
     assert ask(n, "small", ("baggage", "user.id=ann")).status == 200
 
-    users = [("baggage", f"user.id={i}") for i in range(25)]  # more than `limits` lists
+    users = [("baggage", f"user.id={i}") for i in range(25)]  # more than `budgets` lists
     assert [[ask(n, "small", user).status for _ in range(3)] for user in users] == [[200, 200, 429]] * 25
-    n.cli("limits", "reset", "llm", "user")
+    n.cli("budgets", "reset", "llm", "user")
     assert {ask(n, "small", user).status for user in users} == {200}
 
 

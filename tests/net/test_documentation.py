@@ -199,7 +199,7 @@ def test_guides_use_commands_that_exist():
         for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = line.partition("#")[0].partition(" -- ")[0].split()  # the rest is a command for `exec`
             assert words[0] in commands, (path, line)
-            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") or words[:2] in (["limits", "reset"], ["authz", "suggest"]) else words[:1]
+            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") or words[:2] in (["budgets", "reset"], ["authz", "suggest"]) else words[:1]
             options = {w for w in words if w.startswith("--")} - {"--help"}
             if options:
                 text = cli(*command, "--help")[0]

@@ -125,7 +125,7 @@ def test_each_site_has_its_own_budget(mesh, join):
     for node in west, east:
         mesh.apply(node, budget(tokens=100))
     assert call(west).status == 200
-    wait_for("the usage", lambda: other.json("limits")["limits"][0]["used"] == 120)
+    wait_for("the usage", lambda: other.json("budgets")["limits"][0]["used"] == 120)
     east.stop()
     east.start()
     mesh.wait_members()

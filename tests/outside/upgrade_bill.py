@@ -70,7 +70,7 @@ def upgrade_under_load(mesh, provider):
 def books(node):
     cost = node.json("cost", "--by", "user")
     return {"cost": {"all": cost["total"]["cost"], **{row["user"]: row["cost"] for row in cost["cost"]}},
-            "budgets": {row.get("value", row["limit"]): row["used"] for row in node.json("limits")["limits"] if row["used"]},
+            "budgets": {row.get("value", row["limit"]): row["used"] for row in node.json("budgets")["limits"] if row["used"]},
             "missing": cost["missing"]}
 
 

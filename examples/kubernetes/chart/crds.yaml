@@ -193,7 +193,7 @@ spec:
                     x-kubernetes-preserve-unknown-fields: true
                     properties:
                       name:
-                        description: "The name that errors and `gossamer limits` show. A budget's usage is kept under this name, so it survives a change of the allowance. Values: lower-case letters, digits and `-`. Required for a budget."
+                        description: "The name that errors and `gossamer budgets` show. A budget's usage is kept under this name, so it survives a change of the allowance. Values: lower-case letters, digits and `-`. Required for a budget."
                         type: string
                         nullable: true
                       requests:

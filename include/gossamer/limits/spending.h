@@ -56,7 +56,7 @@
 /* Changes to the usage of users that a node has taken from one invite, and not yet passed on to a
  * keeper. Further reports are refused, and their senders repeat them. */
 #define KEEPERS_INVITE_BACKLOG_MAX 8192
-/* Accounts of header values that `gossamer limits` lists for one budget, or with per.caller for
+/* Accounts of header values that `gossamer budgets` lists for one budget, or with per.caller for
  * each of its callers. It chooses the largest. */
 #define SPENDING_VALUES_LISTED 20
 

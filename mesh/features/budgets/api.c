@@ -511,11 +511,11 @@ find_meant(struct admin_call *c, const struct listing *all, struct gs_slice limi
         found = found ? found : l;
     }
     if (!found && has_limit)
-        admin_error(c, 404, CODE_POLICY_NOT_FOUND, "gossamer limits lists the callers",
+        admin_error(c, 404, CODE_POLICY_NOT_FOUND, "gossamer budgets lists the callers",
                     "budget %.*s has no usage of the caller %.*s", GS_SLICE_FMT(limit),
                     GS_SLICE_FMT(caller));
     else if (!found)
-        admin_error(c, 404, CODE_POLICY_NOT_FOUND, "gossamer limits lists the budgets",
+        admin_error(c, 404, CODE_POLICY_NOT_FOUND, "gossamer budgets lists the budgets",
                     "this service has no budget %.*s", GS_SLICE_FMT(limit));
     return found;
 }
@@ -605,11 +605,11 @@ put_findings(struct check_lines *lines, const struct node *n)
     }
     gs_free(all.rows.items);
     if (used_up.count > 0)
-        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
+        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
                   "these budgets are used up, so their calls are refused: %s",
                   check_names_text(&used_up));
     if (nearly.count > 0)
-        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer limits",
+        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
                   "at least 80 %% of these budgets is used: %s", check_names_text(&nearly));
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
         check_put(lines, GROUP, "budget-room", CHECK_WARNING,

@@ -1,4 +1,4 @@
-/* command.c - `gossamer limits`, which shows the usage of budgets and resets it through the routes
+/* command.c - `gossamer budgets`, which shows the usage of budgets and resets it through the routes
  * of api.c. */
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
@@ -89,7 +89,7 @@ reset(struct invocation *in)
 }
 
 static const struct command reset_command = {
-    .name = "limits reset",
+    .name = "budgets reset",
     .summary = "clear the usage of a budget on all nodes",
     .help = "Clear the usage of a budget on all nodes, for one caller or for all. LIMIT is the\n"
             "name of the budget. Its window still ends at the same time.\n\n"
@@ -101,14 +101,16 @@ static const struct command reset_command = {
     .run = reset,
 };
 
-const struct command cmd_limits = {
-    .name = "limits",
+const struct command cmd_budgets = {
+    .name = "budgets",
+    .alias = "limits",
     .summary = "show how much of each budget is used, or reset it",
     .help = "Show how much of each budget the whole mesh has used, by caller. A budget is a\n"
             "RateLimit with scope: mesh. USED includes what is reserved for requests in flight,\n"
             "and what is ESTIMATED for responses without a count. A budget per user lists\n"
             "its largest ones.\n\n"
-            "gossamer limits reset SERVICE LIMIT [CALLER] clears the usage.",
+            "gossamer budgets reset SERVICE LIMIT [CALLER] clears the usage.\n"
+            "gossamer limits is another name for this command.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = show,

@@ -35,7 +35,7 @@ static const struct workload_row {
     { "every caller hangs up", ON_THREE, 1500, true, 0.25 },
 };
 
-/* As `gossamer limits` shows it; UINT64_MAX: no response. */
+/* As `gossamer budgets` shows it; UINT64_MAX: no response. */
 static uint64_t
 number_on(struct mesh *m, uint32_t node, const char *key)
 {
