@@ -20,7 +20,7 @@ cni:
 # Set this where SELinux forbids capture. Otherwise a few capabilities are enough.
 privileged: false
 
-# Before a pod's call crosses the mesh, gossamer checks that the CNI would let it through ("the knock").
+# Before a pod's call crosses the mesh, gossamer checks that the CNI would let it through.
 # With false, NetworkPolicy has no effect between meshed pods.
 networkPolicy: true
 

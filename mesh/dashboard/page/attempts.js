@@ -64,7 +64,7 @@ const PARTS = [
   ['delay', 'in a delay that a rule has injected'],
   ['lists', 'waiting for the lists of models'], ['paused', 'waiting between attempts'],
   ['bids', 'waiting for the bids of instances'], ['keys', "waiting for the keys of the token's issuer"],
-  ['queued', 'waiting for a slot of the instance'], ['knock', 'testing whether NetworkPolicy allows the connection'],
+  ['queued', 'waiting for a slot of the instance'], ['network_policy', 'testing whether NetworkPolicy allows the connection'],
   ['connect', 'waiting for a connection'], ['upload', 'sending the request body'],
   ['retried', 'in attempts that were retried'], ['service', 'waiting for the answer'],
 ];

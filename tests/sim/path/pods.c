@@ -158,7 +158,7 @@ an_open_request_waits_for_a_knock(struct mesh *m)
     q = proxy_open_ask(m->nodes[0].proxy, &(struct tap_filter){ 0 });
     mesh_until(m, proxy_open_is_ready(q));
     proxy_open_finish(q, &j);
-    expect(m, strstr(gs_buf_cstr(&list), "\"wait\":\"knock\""));
+    expect(m, strstr(gs_buf_cstr(&list), "\"wait\":\"network_policy\""));
     gs_buf_fini(&list);
     line_close(l);
 }

@@ -81,7 +81,7 @@ spec:
                 - NET_ADMIN # write rules in pods
                 - SYS_ADMIN # enter their network namespaces
                 - SYS_PTRACE # open those namespaces
-                - NET_BIND_SERVICE # knock from a low port
+                - NET_BIND_SERVICE # test NetworkPolicy from a low port
                 - DAC_OVERRIDE # write to CNI folders of another user
                 - CHOWN # these four start and stop the unprivileged proxy
                 - SETUID
