@@ -214,7 +214,7 @@ EXAMPLES = {
       to: [{ operation: { methods: [GET] } }]"""),
     "PeerAuthentication": ("require mutual TLS", "authorization", """
   mtls: { mode: STRICT }"""),
-    "RequestAuthentication": ("verify the JWTs of end users", "tokens", """
+    "RequestAuthentication": ("verify the JWTs of end users", "jwt", """
   targetRefs: [{ kind: Service, name: web }]
   jwtRules:
     - { issuer: "https://login.example.com", audiences: [web], presence: REQUIRED }"""),

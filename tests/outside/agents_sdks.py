@@ -244,7 +244,7 @@ def login(through):
                 by_name = functools.partial(python_client, allow_insecure_http=True, issuer=issuer.url)
                 for what, client, url in (("Python", python_client, forwarded), ("Python with http_proxy", by_name, "http://tools/mcp"),
                                           *((f"TypeScript {major}", functools.partial(typescript_client, major), forwarded) for major in "12")):
-                    recipe = (ROOT / "examples" / "tokens" / "mcp.yaml").read_text().replace("http://tools/mcp", url).replace(
+                    recipe = (ROOT / "examples" / "jwt" / "mcp.yaml").read_text().replace("http://tools/mcp", url).replace(
                         "https://login.example.org", f"{issuer.url}\n    jwks: '{key_set(issuer.key)}'")
                     expect("mcp.yaml gets no warning", lambda: apply(near, recipe), [], 0)
                     issuer.logins.clear()
