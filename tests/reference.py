@@ -384,7 +384,7 @@ TRAFFIC, RETRY_CAUSE = "[Service labels] [Caller labels] ", "cause(connect,refus
 LABELS = {  # The first pattern that matches a whole name applies. The values of a label are in brackets, if they are few.
     "gossamer_requests_total": "[Service labels]",
     "gossamer_responses_total": TRAFFIC + "status_code",
-    "gossamer_ended_total": TRAFFIC + "reason flag",
+    "gossamer_request_errors_total": TRAFFIC + "reason flag",
     "gossamer_service_retries_total": TRAFFIC + RETRY_CAUSE,
     "gossamer_(requests_(failed|cancelled|refused|challenged)|service_retries_denied|tcp_(connection|received|sent).*)_total": TRAFFIC,
     "gossamer_re(quest|sponse)_duration_seconds": TRAFFIC,
@@ -413,9 +413,9 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
     "gossamer_identity_expiry_timestamp_seconds": "certificate(svid,root)",
     "gossamer_issuer_fetched_timestamp_seconds": "url id",
     "gossamer_issuer_fetches_total": "url id result(ok,failed)",
-    "gossamer_last_bytes_dropped_total": "cause(memory,unread,descriptors)",
+    "gossamer_connections_truncated_total": "cause(memory,unread,descriptors)",
     "gossamer_loop_lag_seconds": "thread(worker,control,gossip)",
-    "gossamer_refused_total": "reason",
+    "gossamer_requests_unrouted_total": "reason",
     "gossamer_retries_total": RETRY_CAUSE,
     "gossamer_rollout_changed_timestamp_seconds": "rollout namespace service version "
                                                   "state(pending,running,paused,refused,ended,promoted,rolled-back)",
@@ -529,7 +529,7 @@ def errors():
     assert used == codes.keys(), f"these codes are not described, or not used: {used ^ codes.keys()}"
     reasons = [(code(row[1][0]), row[2][0] if row[2] != ["0"] else "none", code(literal(row[4])), literal(row[5]))
                for row in calls(source("include/gossamer/reasons.def"), r"^X\(")[1:]]
-    return ("## Why a request ended\n\nThe reason is a label of `gossamer_ended_total`, or of `gossamer_refused_total` if the request has reached no service.\n"
+    return ("## Why a request ended\n\nThe reason is a label of `gossamer_request_errors_total`, or of `gossamer_requests_unrouted_total` if the request has reached no service.\n"
             "The flag appears in `why` and the access log.\n"
             "[Find out why a request failed](../examples/failed-request/README.md) says what to do.\n\n" +
             table(["reason", "status", "flag", "meaning"], reasons) +

@@ -83,7 +83,7 @@ groups:
           description: Run `gossamer endpoints` on any node.
 
       - alert: GossamerUnknownHosts
-        expr: increase(gossamer_refused_total{reason="no_route"}[2m]) >= 3
+        expr: increase(gossamer_requests_unrouted_total{reason="no_route"}[2m]) >= 3
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -132,7 +132,7 @@ groups:
 
       - alert: GossamerRequestsLimited
         expr: >-
-          increase(gossamer_requests_limited_total[2m]) + increase(gossamer_mesh_connections_refused_total[2m])
+          increase(gossamer_requests_shed_total[2m]) + increase(gossamer_mesh_connections_refused_total[2m])
           + increase(gossamer_pod_connections_refused_total[2m]) + increase(gossamer_retries_no_memory_total[2m])
           + increase(gossamer_retries_too_large_total[2m]) + increase(gossamer_retries_denied_total[2m]) > 0
         for: 3m

@@ -19,7 +19,7 @@ tests:
         values: 0x19 stale 1 0x28
       - series: gossamer_gossip_members{state="dead"}
         values: 0x19 stale 1 0x28
-      - series: gossamer_refused_total{reason="no_route"}
+      - series: gossamer_requests_unrouted_total{reason="no_route"}
         values: 70x19 stale 0x29
       - series: gossamer_endpoint_ejections_total
         values: 70x19 stale 0x29
@@ -69,7 +69,7 @@ tests:
         values: 1x50
       - series: gossamer_gossip_members{state="dead"}
         values: 1x50
-      - series: gossamer_refused_total{reason="no_route"}
+      - series: gossamer_requests_unrouted_total{reason="no_route"}
         values: 0+5x50
       - series: gossamer_endpoint_ejections_total
         values: 0+5x50
@@ -81,7 +81,7 @@ tests:
         values: 0+5x50
       - series: gossamer_contained_assertions_total
         values: 0x19 1x30
-      - series: gossamer_requests_limited_total
+      - series: gossamer_requests_shed_total
         values: 0+5x50
       - series: gossamer_mesh_connections_refused_total
         values: 0+5x50

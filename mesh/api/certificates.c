@@ -146,7 +146,7 @@ metrics_identity_put(const struct node *n, struct gs_buf *o)
 
     metrics_value(o, "gossamer_key_number", "gauge", "Rotations of the mesh key.",
                   (double)keychain_number(&i->keychain));
-    metrics_value(o, "gossamer_key_handouts_malformed_total", "counter",
+    metrics_value(o, "gossamer_key_bundles_malformed_total", "counter",
                   "Invalid messages of members at the key service.",
                   (double)keydist_malformed(i->keydist));
     if (i->level == TRUST_ISSUED)

@@ -207,7 +207,7 @@ static const struct metrics_streamed families[] = {
 #include <gossamer/counts.def>
 #undef COUNT
     { "gossamer_responses_total", "counter", "Responses, by status code.", write_responses },
-    { "gossamer_ended_total", "counter",
+    { "gossamer_request_errors_total", "counter",
       "Requests that failed, were denied or hit a limit, by reason.", write_reasons },
     { "gossamer_service_retries_total", "counter", "Retries, by service and cause.",
       write_retries },
@@ -265,10 +265,10 @@ put_dropped(struct gs_buf *o)
                                                         [DROPPED_UNREAD] = "unread",
                                                         [DROPPED_DESCRIPTORS] = "descriptors" };
 
-    metrics_family(o, "gossamer_last_bytes_dropped_total", "counter",
+    metrics_family(o, "gossamer_connections_truncated_total", "counter",
                    "Connections that lost the bytes before their end to a limit of this node.");
     for (enum dropped_cause i = 0; i < DROPPED_CAUSES; i++)
-        (void)gs_buf_printf(o, "gossamer_last_bytes_dropped_total{cause=\"%s\"} %" PRIu64 "\n",
+        (void)gs_buf_printf(o, "gossamer_connections_truncated_total{cause=\"%s\"} %" PRIu64 "\n",
                             causes[i], dropped_total(i));
 }
 
@@ -284,11 +284,11 @@ put_causes(struct gs_buf *o, const struct proxy_counters *c)
     for (unsigned i = 0; i < PROXY_EJECTION_CAUSES; i++)
         metrics_series(o, "gossamer_endpoint_ejections_total", "cause",
                        proxy_ejection_cause_text(i), c->ejections[i]);
-    metrics_family(o, "gossamer_refused_total", "counter",
+    metrics_family(o, "gossamer_requests_unrouted_total", "counter",
                    "Requests refused before they reached a service, by reason.");
     for (unsigned i = 1; i < REASON_COUNT; i++)
-        metrics_series(o, "gossamer_refused_total", "reason", reason_info((enum reason)i)->name,
-                       c->refused[i]);
+        metrics_series(o, "gossamer_requests_unrouted_total", "reason",
+                       reason_info((enum reason)i)->name, c->refused[i]);
 }
 
 static uint64_t
@@ -479,8 +479,9 @@ put_model(struct node *n, struct gs_buf *o)
                   "Endpoints that are drained, or have weight 0.", (double)c.drained);
     metrics_value(o, "gossamer_endpoints_left_out", "gauge", "Endpoints beyond a limit.",
                   (double)c.left_out);
-    metrics_value(o, "gossamer_endpoints_held_total", "counter",
-                  "Times an endpoint was kept because its requests succeeded.",
+    metrics_value(o, "gossamer_endpoint_health_overrides_total", "counter",
+                  "Times that an endpoint was kept although its node counted as dead, because its "
+                  "requests succeeded.",
                   (double)c.overridden);
     metrics_value(o, "gossamer_endpoint_records_unusable_total", "counter",
                   "Records of other nodes that were ignored.", (double)c.unusable);
@@ -505,9 +506,10 @@ put_node(struct node *n, struct gs_buf *o)
                   build_commit());
     metrics_value(o, "gossamer_config_version", "gauge", "Number of the current snapshot.",
                   (double)snapshot_current(n->hub)->seq);
-    metrics_value(o, "gossamer_snapshots_live", "gauge", "Snapshots that are still in use.",
+    metrics_value(o, "gossamer_snapshots_in_use", "gauge", "Snapshots that are still in use.",
                   (double)snapshot_live_roots(n->hub));
-    metrics_value(o, "gossamer_endpoint_slots", "gauge", "Endpoint slots in use.",
+    metrics_value(o, "gossamer_endpoint_trackers", "gauge",
+                  "Endpoints whose load, latency and ejection this node tracks.",
                   (double)trackers_used(n->trackers));
     metrics_value(o, "gossamer_state_save_failures_total", "counter",
                   "Times mesh.state could not be saved.", (double)persist_failures(n->persist));

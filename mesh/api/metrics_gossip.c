@@ -41,8 +41,8 @@ put_members(struct gs_buf *o, const struct core_view *v)
     for (unsigned i = 0; i < GS_COUNT(v->counters.nodes); i++)
         metrics_series(o, name, "state", gossip_state_name((enum gossip_state)i),
                        v->counters.nodes[i]);
-    metrics_value(o, "gossamer_gossip_open", "gauge", "1: this node knows the policy of the mesh.",
-                  v->ready);
+    metrics_value(o, "gossamer_gossip_ready", "gauge",
+                  "1 if this node knows the policy of the mesh.", v->ready);
 }
 
 static void

@@ -302,7 +302,7 @@ class Gossamer(Contender):
         super().check()
         if not all(node.running() for node in self.nodes):
             sys.exit("a node has ended; --keep saves the logs")
-        if any(node.metrics("^mesh_plaintext_accepted_total") for node in self.nodes):
+        if any(node.metrics("^mesh_plaintext_connections_accepted_total") for node in self.nodes):
             sys.exit("the nodes have not used mutual TLS")
 
     def outbound(self, caller):

@@ -104,7 +104,7 @@ def churn(source, node, seconds):
         sizes.append(node.mib())
         print(f"{i} rounds: {node.mib()} MiB, source {source.mib()} MiB, "
               f"{node.proc('io', 'write_bytes') >> 20} MiB to disk, /metrics {len(node.get('/metrics')) // 1000} kB",
-              node.metrics("gossip_records|endpoint_slots"))
+              node.metrics("gossip_records|endpoint_trackers"))
     print(f"traffic: {result(clients)['results']}")
     print(f"growth in the second half: {sizes[-1] - sizes[4]:.1f} MiB")
 

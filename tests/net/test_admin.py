@@ -136,7 +136,7 @@ def test_each_request_is_counted_once(mesh):
     tools = {"service": "tools", "direction": "outbound"}
     n.wait_counter(23, "gossamer_requests_total", **tools)
     n.wait_counter(3, "gossamer_responses_total", status_code="500", **tools)
-    n.wait_counter(1, "gossamer_refused_total", reason="bad_head")
+    n.wait_counter(1, "gossamer_requests_unrouted_total", reason="bad_head")
     out, _ = n.cli("stat", "tools", "-o", "wide")
     assert "outbound" in out and "23" in out
 

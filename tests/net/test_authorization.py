@@ -144,7 +144,7 @@ def test_questions_of_others_do_not_block_confirmations(mesh):
         for _ in range(6):
             stack.enter_context(socket.create_connection(b.inbound)).sendall(
                 b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + frames)
-        wait_for("refusals", lambda: b.counter("gossamer_mesh_calls_refused_total") > 1100)
+        wait_for("refusals", lambda: b.counter("gossamer_mesh_api_requests_refused_total") > 1100)
         assert mesh.apply(a, note("a", "b"))["confirmed"] == 2
 
 

@@ -412,4 +412,4 @@ def test_it_speaks_nothing_but_http_2(nodes):
     for junk in (request(), b"\x16\x03\x01\x00\x05hello"):
         with as_member(n1) as c:
             c.send(junk).until_closed()
-    n1.wait_counter(2, "gossamer_refused_total", reason="mux_preface")
+    n1.wait_counter(2, "gossamer_requests_unrouted_total", reason="mux_preface")

@@ -139,5 +139,5 @@ def test_tokens_cannot_be_counted_in_tcp(mesh):
     with n.client() as c:
         assert c.send(http1.request("CONNECT", "llm:80")).response_head().status == 200
         assert c.ask("POST", body=b" " * 4000).status == 200
-    wait_for("the connection to end", lambda: n.counter("gossamer_exchanges_open") == 0)
+    wait_for("the connection to end", lambda: n.counter("gossamer_requests_in_flight") == 0)
     assert not any(r["used"] for r in n.api("GET", "limits")["limits"])

@@ -213,7 +213,7 @@ def test_a_client_that_leaves_ends_its_request(node, app):
         wait_for("its end", lambda: "/silent" in app.abandoned)
         app.requests.clear()
         app.abandoned.clear()
-    node.wait_counter(0, "gossamer_exchanges_open")
+    node.wait_counter(0, "gossamer_requests_in_flight")
 
 
 def test_a_client_that_half_closes_gets_its_response(node, app):
@@ -234,7 +234,7 @@ def test_a_client_that_reads_nothing_stops_no_other(node):
         assert slow.response_head().status == 200
         for _ in range(20):
             assert node.ask().status == 200
-        node.wait_counter(1, "gossamer_exchanges_open")
+        node.wait_counter(1, "gossamer_requests_in_flight")
 
 
 # ---- programs as people use them ----

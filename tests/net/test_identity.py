@@ -69,7 +69,7 @@ def test_each_refusal_has_its_counter_and_one_log_line(shared, node, tmp_path):
     }
     for reason, attempt in attempts.items():
         assert (attempt()[1], attempt()[1]) == (b"", b""), reason
-        node.wait_counter(2, "gossamer_refused_total", reason="tls_" + reason)
+        node.wait_counter(2, "gossamer_requests_unrouted_total", reason="tls_" + reason)
         assert len(node.logged("tls.refused", reason="tls_" + reason)) == 1
 
 

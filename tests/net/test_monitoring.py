@@ -131,7 +131,7 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     assert n.ask("POST", "/raw", body=b"{}").status == 200
     app.raw = b"not HTTP\r\n\r\n"
     assert n.ask("POST", "/raw", body=b"{}").status == 502
-    n.wait_counter(1, "gossamer_ended_total", flag="UPE")  # the other node has detected it
+    n.wait_counter(1, "gossamer_request_errors_total", flag="UPE")  # the other node has detected it
     n.wait_counter(2, "gossamer_requests_total")
     with n.client() as c:
         c.send(request(target="/hold", host="tools"))

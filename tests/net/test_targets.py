@@ -187,7 +187,7 @@ def test_an_upload_that_a_service_refuses_is_ended(mesh):
     with socket.create_connection(n.outbound) as s:
         s.sendall(http1.head("POST /v1/upload HTTP/1.1", [("Host", "llm"), ("Content-Length", 4)]) + b"ab")
         assert s.recv(1000).startswith(b"HTTP/1.1 413")
-        wait_for("its end", lambda: n.counter("gossamer_exchanges_open") == 0)
+        wait_for("its end", lambda: n.counter("gossamer_requests_in_flight") == 0)
 
 
 def test_a_list_may_fail_after_its_service_has_changed(mesh):

@@ -148,8 +148,8 @@ def run(stack, seconds):
     began = time.monotonic()
     transfer(host, 1_000_000_000, lambda: (rotate(), here.take_over(), there.take_over()))
     print(f"ok    1 GB in each direction, across a rotation and two reloads, in {time.monotonic() - began:.0f} s")
-    assert sessions() == first and here.counter("gossamer_mesh_plaintext_accepted_total") == 0
-    assert there.counter("gossamer_mesh_plaintext_accepted_total") == 0
+    assert sessions() == first and here.counter("gossamer_mesh_plaintext_connections_accepted_total") == 0
+    assert there.counter("gossamer_mesh_plaintext_connections_accepted_total") == 0
 
 
 def main():

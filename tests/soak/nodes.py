@@ -257,7 +257,7 @@ class Cluster:
             now = metrics(n)
             now["descriptors"] = len(descriptors(n.process.pid)) - self.idle[n.name][1] - now["mesh_open_connections"]
             now["busy upstream connections"] = now["upstream_open_connections"] - now["upstream_idle_connections"]
-            limits = {"tcp_open_connections": 0, "exchanges_open": 0, "mirror_requests_open": 0, "queued_bytes": 0,
+            limits = {"client_open_connections": 0, "requests_in_flight": 0, "mirror_requests_in_flight": 0, "queued_bytes": 0,
                       "instance_active_requests": 0, "instance_waiting_requests": 0,
                       "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40,
                       "buffer_bytes": BUFFER_MB * 2**20 * 3 / 8}  # idle connections may keep that much
