@@ -130,7 +130,7 @@ confirmation_json(struct json_out *j, const struct edit *e, const struct edit_co
     json_ku64(j, "asked", written + confirm_asked(c->others));
     json_ku64(j, "confirmed", (written && c->confirmed) + confirm_confirmed(c->others));
     json_kdouble(j, "ms", c->ms);
-    json_karr(j, "laggards");
+    json_karr(j, "unconfirmed");
     if (!c->confirmed)
         survey_put_missing(j, gs_slice_str(e->node->config->node), c->why);
     for (size_t at = 0; confirm_next_lagging(c->others, &at, &name, &why);)

@@ -324,7 +324,7 @@ api_invites(struct node *n, struct admin_call *c, const struct admin_request *r 
         put_terms(j, *e);
         json_ku64(j, "alive", alive[*e - k->invites.entries.items]);
         json_kbool(j, "offline", (*e)->is_offline);
-        put_time(j, "made", (*e)->made_ms);
+        put_time(j, "created", (*e)->made_ms);
         put_time(j, "expires", (*e)->expires_ms);
         put_time(j, "ended", (*e)->ended_ms);
         json_obj_end(j);

@@ -105,9 +105,9 @@ print_result(struct change *c)
 /* Reports the nodes that have not confirmed the change in time, and returns the exit code. With
  * --no-wait, those are no error. */
 static int
-check_laggards(const struct change *c)
+check_unconfirmed(const struct change *c)
 {
-    const struct tree *list = tree_list(c->ask->root, "laggards");
+    const struct tree *list = tree_list(c->ask->root, "unconfirmed");
 
     if (c->no_wait || list->count == 0)
         return CLI_GOOD;
@@ -137,5 +137,5 @@ change_request(struct change *c, const char *method, const char *path, struct gs
         return code;
     if (!ask_print_json(c->ask))
         print_result(c);
-    return check_laggards(c);
+    return check_unconfirmed(c);
 }

@@ -146,7 +146,7 @@ list_invites(struct invocation *in)
         { "STATE", "state" },
         { "ALIVE", "alive" },
         { "NODES", "nodes" },
-        { "AGE", "made", LIST_AGE },
+        { "AGE", "created", LIST_AGE },
         { "EXPIRES IN", "expires", LIST_UNTIL },
         { "OFFLINE", "offline", LIST_TEXT, LIST_WIDE },
         { "SITE", "site", LIST_TEXT, LIST_IF_ANY },

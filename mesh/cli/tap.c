@@ -40,7 +40,7 @@ print_text(const struct tree *r)
                  tree_text_or(r, "flag", "-"), list_ms_text(&arena, tree_number(r, "ms")));
     if (is_tcp)
         (void)printf("%s received=%s sent=%s", tree_text(r, "open") ? " still open" : "",
-                     tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));
+                     tree_text_or(r, "received_bytes", "0"), tree_text_or(r, "sent_bytes", "0"));
     for (size_t i = 0; i < GS_COUNT(more); i++) {
         if (tree_text(r, more[i]))
             (void)printf(" %s=%s", more[i], tree_text(r, more[i]));

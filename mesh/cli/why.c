@@ -386,7 +386,7 @@ print_request(struct ask *a, const struct tree *r)
     print_parts(&a->arena, r);
     if (tree_is(r, "method", "CONNECT") && tree_is(r, "status", "200"))
         cli_printf("    received %s bytes from the client, sent %s\n",
-                   tree_text_or(r, "received", "0"), tree_text_or(r, "sent", "0"));
+                   tree_text_or(r, "received_bytes", "0"), tree_text_or(r, "sent_bytes", "0"));
     if (tree_is(r, "direction", "outbound") && tree_text(r, "host") &&
         (why || tree_text(r, "retried")))
         print_hint(&a->arena, r);

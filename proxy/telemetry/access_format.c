@@ -393,9 +393,9 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
     }
     put_number(out, KEY("ms"), e->total_us, 3);
     if (e->responded_ns > 0)
-        put_number(out, KEY("first_ms"), e->first_us, 3);
-    put_number(out, KEY("received"), e->received, 0);
-    put_number(out, KEY("sent"), e->sent, 0);
+        put_number(out, KEY("first_byte_ms"), e->first_us, 3);
+    put_number(out, KEY("received_bytes"), e->received, 0);
+    put_number(out, KEY("sent_bytes"), e->sent, 0);
     if (e->state != ACCESS_ENDED)
         PUT(out, KEY("open") "true");
     if (e->account)

@@ -152,7 +152,7 @@ def test_a_template_survives_the_ban_of_another_invite(mesh):
     stolen = a.cli("invite", "a4", "--expires", "2d")[0]
     assert "--key" in "".join(cli("invite", "a5", "--key", mesh.key, "--expires", "2d", code=2))
     listed = {i["name"]: i for i in a.json("invites")["invites"]}
-    assert listed["agents"]["expires"] is None and listed["a4"]["expires"] - listed["a4"]["made"] == 2 * 86400
+    assert listed["agents"]["expires"] is None and listed["a4"]["expires"] - listed["a4"]["created"] == 2 * 86400
 
     assert "These invites end: a4." in a.cli("keys", "ban", "a4")[0]
     assert [line.split()[:2] for line in a.cli("invites")[0].splitlines()[1:]] == [["a4", "ended"], ["agents", "open"]]

@@ -64,7 +64,7 @@ def test_a_change_is_confirmed_by_all(three, tmp_path):
     for n in three.nodes:
         (tmp_path / "x.yaml").write_bytes(documents(note("hello", f"from {n.name}")))
         doc = n.json("apply", "-f", str(tmp_path / "x.yaml"))
-        assert (doc["asked"], doc["confirmed"], doc["laggards"]) == (3, 3, [])
+        assert (doc["asked"], doc["confirmed"], doc["unconfirmed"]) == (3, 3, [])
         assert {text(x, "hello") for x in three.nodes} == {f"from {n.name}"}
     assert "3 of 3 nodes" in three.nodes[0].cli("delete", "Note", "hello")[0]
     assert {text(x, "hello") for x in three.nodes} == {None}
@@ -86,7 +86,7 @@ def test_a_node_that_does_not_confirm_is_named(three, tmp_path):
     out, _ = n1.cli("apply", "-f", str(tmp_path / "x.yaml"), "--timeout", "100ms", "-o", "json", code=4)
     n3.signal("CONT")
     doc = json.loads(out)
-    assert doc["confirmed"] < doc["asked"] == 3 and "n3" in [x["node"] for x in doc["laggards"]]
+    assert doc["confirmed"] < doc["asked"] == 3 and "n3" in [x["node"] for x in doc["unconfirmed"]]
     wait_for("n3 to have it", lambda: text(n3, "late") == "x")
     three.wait_members()
 

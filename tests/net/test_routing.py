@@ -121,7 +121,7 @@ def test_apply_files(node, tmp_path):
                                                                  ("VirtualService", "active")}
     assert len({o["version"].partition(".")[2] for o in doc["applied"]}) == 1
     assert [o["kind"] for o in doc["skipped"]] == ["Service"]
-    assert (doc["asked"], doc["confirmed"], doc["laggards"]) == (1, 1, [])
+    assert (doc["asked"], doc["confirmed"], doc["unconfirmed"]) == (1, 1, [])
     assert versions(node) == {"v2"}
     doc = node.json("apply", "-f", str(tmp_path))
     assert {o["state"] for o in doc["applied"]} == {"unchanged"}

@@ -311,7 +311,7 @@ def test_an_open_connection_is_visible(shared, pair):
 
     def logged():
         lines = (shared.folder / "access").read_text().split("\n")[:-1]
-        return [r.get("open") for r in map(json.loads, lines) if r["sent"] == 1234]
+        return [r.get("open") for r in map(json.loads, lines) if r["sent_bytes"] == 1234]
 
     wait_for("both lines of the access log", lambda: (shared.folder / "access").exists() and logged() == [True, None])
     assert row()["open_connections"] == 0 and row()["connection_mean_ms"] > 0

@@ -67,7 +67,7 @@ def apply(rng, node, nodes):
     result = json.loads(run(node, "apply", "-f", "-", "-o", "json", codes=(0, 4),
                             stdin=documents(note("soak", str(rng.random())))))
     steady = {n.name for n in nodes if before.get(n.name) is n.process and not n.starting}
-    assert not (late := [row for row in result["laggards"] if row["node"] in steady]), late
+    assert not (late := [row for row in result["unconfirmed"] if row["node"] in steady]), late
 
 
 def command(rng, nodes, name):

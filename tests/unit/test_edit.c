@@ -105,7 +105,7 @@ a_dry_run_lists_the_changes(void **state)
                       "\"version\":null,\"state\":\"changed\",\"warnings\":[{\"code\":\"GS0201\","
                       "\"message\":\"late\",\"file\":\"a.yaml\",\"line\":21,\"column\":5}]}],"
                       "\"skipped\":[],\"warnings\":[],\"dry_run\":true,"
-                      "\"asked\":0,\"confirmed\":0,\"ms\":1.5,\"laggards\":[]}");
+                      "\"asked\":0,\"confirmed\":0,\"ms\":1.5,\"unconfirmed\":[]}");
     gs_problems_fini(&e.problems);
 }
 
@@ -121,7 +121,7 @@ files_without_policy_objects_are_accepted(void **state)
     gs_problems_init(&e.problems);
     assert_answer(&e, "{\"applied\":[],\"skipped\":[{\"apiVersion\":\"v1\",\"kind\":\"Service\","
                       "\"name\":\"tools\",\"line\":3}],\"warnings\":[],\"asked\":0,"
-                      "\"confirmed\":0,\"ms\":1.5,\"laggards\":[]}");
+                      "\"confirmed\":0,\"ms\":1.5,\"unconfirmed\":[]}");
     gs_problems_fini(&e.problems);
 }
 

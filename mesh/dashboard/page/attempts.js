@@ -98,8 +98,8 @@ export function requestDetails(request, kept = []) {
     ['Request id', request.id],
     ['Trace', request.trace],
     ['Recorded by', `${request.at} (${request.direction})`],
-    ['First byte', request.first_ms !== undefined && duration(request.first_ms)],
-    ['Size', `${bytes(request.received ?? 0)} from the caller, ${bytes(request.sent ?? 0)} to it`],
+    ['First byte', request.first_byte_ms !== undefined && duration(request.first_byte_ms)],
+    ['Size', `${bytes(request.received_bytes ?? 0)} from the caller, ${bytes(request.sent_bytes ?? 0)} to it`],
     ['Model', request.model
       && `${request.model}: ${count(request.input_tokens, 'token')} in, ${count(request.output_tokens, 'token')} out`],
     ['MCP tool', request.tool],

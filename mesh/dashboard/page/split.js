@@ -161,7 +161,7 @@ export class SplitEditor {
     const level = response.confirmed === response.asked ? 'ok' : 'degraded';
     return h('div.change', { 'data-key': 'result' },
       h('p', status(level, `${title}. Confirmed by ${nodes} in ${duration(response.ms)}.`)),
-      response.laggards.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
+      response.unconfirmed.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
       warningsOf(response),
       endsRollout && h('p', 'The rollout has ended.', undo && ' Undo restores the route, but does not resume the rollout.'),
       undo && h('div.buttons', h('button', { onclick: () => this.#run(() => this.#undo()) }, 'Undo')));
