@@ -427,6 +427,20 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
 }
 
 
+# The metrics that examples/install/stability.md promises: those that an operator needs for alerts,
+# dashboards and scaling. Any other metric is internal, and so a new one is until it is added here.
+STABLE_METRICS = re.compile(r"""process_.* | istio_.* | gossamer_(
+    requests?_.* | responses?_.* | tcp_.* | retries_.* | service_.* | authz_total
+    | llm_(cost|duration|time_to_first|token|estimated|relayed|uncounted|unpriced).*
+    | budget_(allowed|used) | instance_.* | mcp_items_hidden_total | rollout_.*
+    | build_info | ready | nodes | services | old_processes | config_reloads_total
+    | endpoints(_drained|_ejected|_unreachable)? | endpoint_ejections_total | gossip_members
+    | identity_.* | issuer_.* | policy_security_conflicts | state_save_failures_total
+    | buffer_.* | client_.* | connections_.* | (mesh|pod)_connections_refused_total
+    | loop_lag_seconds | contained_assertions_total | access_log_.* | spans_(dropped|rejected)_total
+)""", re.X)
+
+
 def labels_of(metric):
     labels = next((text for pattern, text in LABELS.items() if re.fullmatch(pattern, metric)), "")
     return ", ".join(f"[{group}](#{anchor(group)})" if group else code(name) + f" ({values.replace(',', ', ')})" * bool(values)
@@ -453,12 +467,23 @@ def metrics():
     assert not named - found.keys(), f"these metrics are declared in an unknown way: {named - found.keys()}"
     scaled = [name for name in found if re.match(r"gossamer_.*_((milli|micro|nano|kilo|mega)[a-z]+|[mun]s)(_|$)", name)]
     assert not scaled, f"promtool accepts only seconds and bytes as units: {scaled}"
+    stable = {name for name in found if STABLE_METRICS.fullmatch(name)}
+    istio = {name for name in found if name.startswith("istio_")}
+    monitoring = "".join(path.read_text() for path in (ROOT / "examples/monitoring").glob("*.*"))
+    unpromised = set(re.findall(r"gossamer_\w+", monitoring)) & found.keys() - stable
+    assert not unpromised, f"our own alerts or dashboards use internal metrics: {unpromised}"
+    sections = (
+        ("`/metrics`", "These metrics [stay stable](../examples/install/stability.md), so you can build alerts and dashboards on them.",
+         stable - istio),
+        ("Internal metrics", "These are also in `/metrics`. They help to find the cause of a problem, but they describe how "
+         "gossamer works inside.\nSo any version may rename or remove them.", found.keys() - stable),
+        ("`/metrics/istio`", "These are stable too.", istio))
     return ("Each node serves its own metrics on its admin port, by default at `http://127.0.0.1:4191/metrics`.\n"
             "[Monitor a mesh](../examples/monitoring/README.md) explains which of them to watch.\n\n"
             "If a label has few values, they are in brackets behind it. A histogram also has the label `le`. The values of `reason` and `flag` for requests\n"
             "are on the page of [errors](errors.md#why-a-request-ended). The metrics of a service appear with its first request, and rare ones with their first event.\n" +
-            "".join(f"\n## `{path}`\n\n" + table(["metric", "type", "labels", "meaning"], (found[n] for n in sorted(found) if n.startswith(prefix)))
-                    for path, prefix in (("/metrics", ("gossamer_", "process_")), ("/metrics/istio", "istio_"))) +
+            "".join(f"\n## {title}\n\n{about}\n\n" + table(["metric", "type", "labels", "meaning"], (found[n] for n in sorted(names)))
+                    for title, about, names in sections) +
             "".join(f"\n## {title}\n\n{about}\n\n" + table(["label", "meaning"], (
                 (", ".join(map(code, names.split())), meaning) for names, meaning in labels.items()))
                 for title, (about, labels) in LABEL_SETS.items()))
