@@ -129,7 +129,7 @@ const struct command cmd_invite = {
             "such limit. A machine that has joined stays. gossamer keys ban NAME ends the invite.\n"
             "The new node is in this node's site. For another site, write NAME@SITE.\n\n"
             "    gossamer invite a4 --runs shop/web,shop/cache > a4.key\n"
-            "    sudo gossamer install --key a4.key    # on the new machine",
+            "    sudo gossamer install --join 10.0.0.1 --key a4.key    # on the new machine",
     .operands = { "NAME", 1, 1 },
     CLI_OPTIONS(invite_options),
     .shared = CLI_ONLY_SOCKET,

@@ -1,5 +1,9 @@
 /* install.c - `gossamer install`: sets up the systemd service from the binary alone. It uses the
- * paths of the Debian package, so the package can replace it later. */
+ * paths of the Debian package, so the package can replace it later. With --start or --join, it also
+ * starts the node and waits until that is ready.
+ *
+ * Start reading at install(). It checks the options and the key before it changes anything, so a
+ * command that is refused leaves the machine as it was. */
 #include <errno.h>
 #include <libgen.h>
 #include <limits.h>
@@ -7,12 +11,15 @@
 #include <spawn.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
+#include <termios.h>
 #include <unistd.h>
 
+#include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/limits/policy.h>
 
 #include "mesh/cli/command.h"
+#include "mesh/config/schema.h"
 #include "mesh/host/keys.h"
 #include "mesh/install/texts.h"
 
@@ -22,9 +29,22 @@
 #define SYSUSERS "/usr/lib/sysusers.d/gossamer.conf"
 /* If this file exists, gossamer was installed from its package. */
 #define PACKAGE "/usr/share/doc/gossamer/copyright"
+/* This folder is missing if systemd does not run, as while a machine image is being built. */
+#define SYSTEMD_RUNS "/run/systemd/system"
 #define PROGRAM_BYTES_MAX (256u << 20)
+#define READY_S 30 /* how long --start waits for the node */
+#define READY_POLL_MS 100
+#define GOSSIP_PORT ":4190" /* --join needs no port if the node uses this one */
 
 struct install {
+    /* The options. Those that are texts are NULL if they were not given. */
+    const char *key_file, *join;
+    bool starts;
+
+    struct ask *ask;
+    /* The configuration file that --join asks for. It is NULL without that option, and if the file
+     * already has those addresses. */
+    const char *yaml;
     struct gs_buf program;
     struct config_keys keys; /* read from the file of --key; zeroed without it */
     bool replaces_invite;
@@ -43,20 +63,30 @@ fail(const char *action, const char *path)
     return false;
 }
 
+#define WORDS(...) ((const char *const[]){ __VA_ARGS__, NULL })
+
+/* Runs a program to its end. If the program fails, it prints the reason itself. */
 static bool
-run(const char *program, const char *argument)
+run(const char *const *argv)
 {
-    char *const argv[] = { (char *)(uintptr_t)program, (char *)(uintptr_t)argument, NULL };
     pid_t pid;
     int status;
 
     (void)fflush(stdout);
-    errno = posix_spawnp(&pid, program, NULL, NULL, argv, environ);
+    errno = posix_spawnp(&pid, argv[0], NULL, NULL, (char *const *)(uintptr_t)argv, environ);
     if (errno != 0 || waitpid(pid, &status, 0) < 0)
-        return fail("run", program);
-    if (status != 0)
-        (void)cli_fail(CLI_REFUSED, NULL, "%s %s failed", program, argument);
+        return fail("run", argv[0]);
     return status == 0;
+}
+
+static bool
+print_problems(const struct gs_problems *problems)
+{
+    GS_BUF_LOCAL(text, 65536);
+
+    cli_problems_print(problems, &text);
+    (void)fputs(gs_buf_cstr(&text), stderr);
+    return false;
 }
 
 /* ---- files ---- */
@@ -104,7 +134,7 @@ put_user(struct install *in)
 {
     const struct passwd *user;
 
-    if (!run("systemd-sysusers", "gossamer.conf"))
+    if (!run(WORDS("systemd-sysusers", "gossamer.conf")))
         return false;
     if (!(user = getpwnam(GS_SERVICE_USER)))
         return fail("find the user", GS_SERVICE_USER);
@@ -119,15 +149,45 @@ static bool
 read_keys(const char *path, struct config_keys *out)
 {
     GS_PROBLEMS_LOCAL(problems);
-    GS_BUF_LOCAL(text, 65536);
+
+    return config_load_keys(path, out, &problems) == GS_E_OK || print_problems(&problems);
+}
+
+/* Reads a key or an invite that the user pastes into the terminal, and does not show it. An invite
+ * begins with a comment, so the input ends with the first line that is neither that nor empty. */
+static bool
+ask_for_key(const struct termios *terminal, struct config_keys *out)
+{
+    struct termios hidden = *terminal;
+    char line[CONFIG_KEY_FILE_BYTES_MAX];
+    GS_PROBLEMS_LOCAL(problems);
+    ssize_t len;
     gs_err e;
 
-    e = config_load_keys(path, out, &problems);
-    if (e != GS_E_OK) {
-        cli_problems_print(&problems, &text);
-        (void)fputs(gs_buf_cstr(&text), stderr);
-    }
-    return e == GS_E_OK;
+    hidden.c_lflag &= ~(tcflag_t)ECHO;
+    (void)tcsetattr(STDIN_FILENO, TCSANOW, &hidden);
+    (void)fputs("Paste the mesh key, and press Enter: ", stderr);
+    do
+        len = read(STDIN_FILENO, line, sizeof(line));
+    while (len > 0 && (line[0] == '#' || line[0] == '\n'));
+    /* Discard any further lines, because the shell would run them, and keep them in its history. */
+    (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, terminal);
+    (void)fputs("\n", stderr);
+    e = config_parse_keys(gs_slice(line, len > 0 ? (size_t)len : 0), "--key", out, &problems);
+    explicit_bzero(line, sizeof(line));
+    return e == GS_E_OK || print_problems(&problems);
+}
+
+static bool
+read_new_key(const char *path, struct config_keys *out)
+{
+    struct termios terminal;
+
+    if (strcmp(path, "-") != 0)
+        return read_keys(path, out);
+    if (tcgetattr(STDIN_FILENO, &terminal) == 0)
+        return ask_for_key(&terminal, out);
+    return read_keys("/dev/stdin", out);
 }
 
 /* Checks that the new key does not conflict with the one at `path`. A mesh key that is overwritten
@@ -154,9 +214,9 @@ agrees_with(struct install *in, const char *path, const char *hint)
 }
 
 static bool
-take_key(struct install *in, const char *path)
+take_key(struct install *in)
 {
-    if (!read_keys(strcmp(path, "-") == 0 ? "/dev/stdin" : path, &in->keys))
+    if (!read_new_key(in->key_file, &in->keys))
         return false;
     if (gs_file_exists(CONFIG_SYSTEM_KEY))
         return agrees_with(in, CONFIG_SYSTEM_KEY,
@@ -211,7 +271,190 @@ give_key(struct install *in)
     return true;
 }
 
+/* ---- the addresses to join ---- */
+
+/* Loads the configuration as the service will, so without the variables of this shell. Unless
+ * `join` is NULL, it takes the place of gossip.join. Returns NULL after it has printed errors. */
+static struct config *
+load_config(const char *join)
+{
+    const struct config_flag flag = { "--join", "gossip.join", join };
+    const struct config_opts opts = { .flags = &flag, .flag_count = join ? 1 : 0 };
+    GS_PROBLEMS_LOCAL(problems);
+    struct config *c = NULL;
+
+    if (config_load(&opts, &c, &problems) != GS_E_OK)
+        (void)print_problems(&problems);
+    return c;
+}
+
+/* Returns gossip.join as one line of YAML. */
+static const char *
+join_text(const struct config *c, struct gs_arena *arena)
+{
+    GS_BUF_LOCAL(text, 65536);
+
+    if (c->gossip.join.count == 0)
+        return "[]";
+    value_print(&schema_get("gossip.join")->value, &c->gossip.join, &text);
+    return gs_arena_strdup(arena, gs_buf_slice(&text));
+}
+
+/* Checks --join, and sets in->yaml. The package brings a default file that has only comments, so we
+ * add the addresses to that one. A file that someone has changed stays as it is. */
+static int
+plan_join(struct install *in, const struct config *present, const struct config *wanted)
+{
+    struct gs_arena *arena = &in->ask->arena;
+    const char *list = join_text(wanted, arena);
+
+    if (wanted->gossip.join.count == 0)
+        return cli_fail(CLI_USAGE, "to create a mesh, run: sudo gossamer install --start",
+                        "--join needs the address of a machine of the mesh");
+    if (!in->key_file && !present->gossip.key_file && !gs_file_exists(CONFIG_SYSTEM_KEY))
+        return cli_fail(CLI_USAGE,
+                        "add --key -, and paste what sudo gossamer keys export prints on a member",
+                        "--join needs the key of the mesh");
+    if (strcmp(list, join_text(present, arena)) == 0)
+        return CLI_GO_ON;
+    if (gs_file_exists(CONFIG_SYSTEM_FILE) &&
+        !gs_file_has(CONFIG_SYSTEM_FILE, gs_slice_str(install_yaml)))
+        return cli_fail(CLI_REFUSED,
+                        gs_arena_printf(arena,
+                                        "set gossip.join to %s in that file, and repeat "
+                                        "this command",
+                                        list),
+                        CONFIG_SYSTEM_FILE " has other settings, and install never replaces them");
+    in->yaml = gs_arena_printf(arena, "%s\ngossip:\n  join: %s\n", install_yaml, list);
+    return CLI_GO_ON;
+}
+
+/* Checks what --start and --join need. */
+static int
+plan_start(struct install *in)
+{
+    struct config *present, *wanted = NULL;
+    int code = CLI_GO_ON;
+
+    if (!gs_file_exists(SYSTEMD_RUNS))
+        return cli_fail(CLI_REFUSED, "without systemd, start the node with: gossamer run",
+                        "cannot start the service, because systemd does not run here");
+    if (!(present = load_config(NULL)))
+        return CLI_REFUSED;
+    in->ask->socket = gs_arena_strdup(&in->ask->arena, gs_slice_str(present->admin.socket));
+    if (in->join)
+        code = (wanted = load_config(in->join)) ? plan_join(in, present, wanted) : CLI_USAGE;
+    config_free(wanted);
+    config_free(present);
+    return code;
+}
+
+static bool
+put_config(struct install *in)
+{
+    if (!in->yaml && gs_file_exists(CONFIG_SYSTEM_FILE))
+        return true;
+    return put(in, CONFIG_SYSTEM_FILE, gs_slice_str(in->yaml ? in->yaml : install_yaml), 0644);
+}
+
+/* ---- starting the node ---- */
+
+static bool
+wait_until_ready(struct ask *a)
+{
+    uint64_t until_ns = gs_clock_ns() + READY_S * UINT64_C(1000000000);
+    struct gs_why why;
+
+    while (ask_try(a, "GET", "/ready", GS_SLICE_NONE, ASK_MS, &why) != GS_E_OK ||
+           a->status != 200) {
+        if (gs_clock_ns() >= until_ns)
+            return false;
+        (void)usleep(READY_POLL_MS * 1000);
+    }
+    return true;
+}
+
+/* Prints the commands that add another machine to the mesh of this node. */
+static void
+print_how_to_join(const struct tree *self, struct gs_arena *arena)
+{
+    struct gs_slice address = gs_slice_str(tree_text_or(self, "address", "ADDRESS"));
+
+    if (gs_slice_ends(address, GS_SLICE(GOSSIP_PORT)))
+        address.len -= strlen(GOSSIP_PORT);
+    (void)printf("\nTo add a machine, print the mesh key here:\n"
+                 "    sudo gossamer keys export\n"
+                 "Then run this on the other machine, and paste the key:\n"
+                 "    sudo gossamer install --join %s --key -\n",
+                 cli_quote(arena, gs_arena_strdup(arena, address)));
+}
+
+static int
+print_started(const struct install *in)
+{
+    struct ask *a = in->ask;
+    int code = ask_node(a, "GET", "/api/v1/members", GS_SLICE_NONE, ASK_MS);
+    const struct tree *self = NULL;
+    unsigned alive = 0;
+
+    if (code != CLI_GO_ON)
+        return code;
+    GS_VEC_EACH_POINTER(const struct tree, member, tree_list(a->root, "members")) {
+        alive += tree_is(member, "state", "alive");
+        if (tree_is(member, "self", "true"))
+            self = member;
+    }
+    /* A node can be ready without having joined, for example if it has earlier created a mesh of
+     * its own with the same key. `check` finds such causes. */
+    if (in->join && alive == 1)
+        code = run(WORDS(PROGRAM, "check")) ? CLI_GOOD : CLI_REFUSED;
+    else
+        (void)printf("node %s is ready, %u node%s alive\n", tree_text_or(self, "name", "?"), alive,
+                     alive == 1 ? " is" : "s are");
+    if (code == CLI_REFUSED)
+        return code;
+    if (alive == 1 && !in->keys.invite)
+        print_how_to_join(self, &a->arena);
+    (void)puts("\nTo add a service that listens on this machine, and call it from any machine:\n"
+               "    sudo gossamer register web 127.0.0.1:8080\n"
+               "    curl http://web/");
+    return CLI_GOOD;
+}
+
+/* Starts the node and its capture, now and at each boot. If they run already, they get the present
+ * binary and configuration, in a way that fails no request. */
+static int
+start(const struct install *in)
+{
+    if (!run(WORDS("systemctl", "enable", "--quiet", "gossamer", "gossamer-capture")))
+        return CLI_REFUSED;
+    if (!run(WORDS("systemctl", "reload-or-restart", "gossamer"))) {
+        (void)run(WORDS(PROGRAM, "check", "--pre"));
+        return cli_fail(CLI_REFUSED, "sudo journalctl -u gossamer -e", "the node has not started");
+    }
+    if (!run(WORDS("systemctl", "restart", "gossamer-capture")))
+        return cli_fail(CLI_REFUSED, "sudo journalctl -u gossamer-capture -e",
+                        "the node runs, but its capture has not started");
+    (void)puts("started gossamer and gossamer-capture");
+    (void)fflush(stdout);
+    if (wait_until_ready(in->ask))
+        return print_started(in);
+    (void)run(WORDS(PROGRAM, "check"));
+    return cli_fail(CLI_TIMEOUT, "fix the cause above, and run: sudo gossamer install --start",
+                    "the node is not ready after %d s; it goes on trying", READY_S);
+}
+
 /* ---- the command ---- */
+
+static void
+warn_of_own_unit(void)
+{
+    (void)fflush(stdout);
+    if (gs_file_bytes(OWN_UNIT) > 0)
+        (void)fputs("warning: " OWN_UNIT " hides the unit of this version\n"
+                    "  hint: sudo rm " OWN_UNIT " && sudo systemctl reenable gossamer\n",
+                    stderr);
+}
 
 static void
 print_next(const struct install *in)
@@ -221,14 +464,10 @@ print_next(const struct install *in)
     if (in->changes == 0)
         (void)puts("nothing changed");
     (void)fflush(stdout);
-    if (gs_file_bytes(OWN_UNIT) > 0)
-        (void)fputs("warning: " OWN_UNIT " hides the unit of this version\n"
-                    "  hint: sudo rm " OWN_UNIT " && sudo systemctl reenable gossamer\n",
-                    stderr);
     /* If the service's user does not own the runtime folder, the systemd unit is not running. */
     if (stat(CONFIG_SYSTEM_RUNTIME, &st) != 0 || st.st_uid != in->uid)
-        (void)fputs("Next, edit " CONFIG_SYSTEM_FILE
-                    " and run: sudo systemctl enable --now gossamer gossamer-capture\n",
+        (void)fputs("To create a mesh, run: sudo gossamer install --start\n"
+                    "To join one, run: sudo gossamer install --join ADDRESS --key -\n",
                     stderr);
     else if (in->changes > 0)
         (void)fputs("To update the running node, run: sudo systemctl reload gossamer && "
@@ -237,63 +476,73 @@ print_next(const struct install *in)
 }
 
 static int
-install(struct install *in, const char *key)
+install(struct install *in)
 {
     bool packaged = gs_file_exists(PACKAGE);
     struct gs_why why;
+    int code;
 
     if (gs_file_read("/proc/self/exe", GS_FILE_REGULAR, &in->program, &why) != GS_E_OK)
         return cli_fail(CLI_REFUSED, NULL, "/proc/self/exe %s", why.text);
     if (packaged && !gs_file_has(PROGRAM, gs_buf_slice(&in->program)))
         return cli_fail(CLI_REFUSED, "upgrade the package, or first run: sudo apt remove gossamer",
                         PROGRAM " belongs to the Debian package");
-    if (key && !take_key(in, key))
+    if (in->starts && (code = plan_start(in)) != CLI_GO_ON)
+        return code;
+    if (in->key_file && !take_key(in))
         return CLI_REFUSED;
     (void)umask(022);
     if (!packaged && !put_files(in))
         return CLI_REFUSED;
-    if (!put_user(in) || !put_key(in) || !give_key(in))
-        return CLI_REFUSED;
-    if (!gs_file_exists(CONFIG_SYSTEM_FILE) &&
-        !put(in, CONFIG_SYSTEM_FILE, gs_slice_str(install_yaml), 0644))
+    if (!put_user(in) || !put_key(in) || !give_key(in) || !put_config(in))
         return CLI_REFUSED;
     (void)mkdir(CONFIG_SYSTEM_SERVICES, 0755); /* may fail, because the node also runs without it */
-    /* Reload the units only if systemd runs. It does not while a machine image is being built. */
-    if (!packaged && gs_file_exists("/run/systemd/system") && !run("systemctl", "daemon-reload"))
+    if (!packaged && gs_file_exists(SYSTEMD_RUNS) && !run(WORDS("systemctl", "daemon-reload")))
         return CLI_REFUSED;
+    warn_of_own_unit();
+    if (in->starts)
+        return start(in);
     print_next(in);
     return CLI_GOOD;
 }
 
-static const char *key_file;
+static struct install given;
 
 static const struct cli_option options[] = {
-    { 0, "key", CLI_TEXT, &key_file, "FILE",
+    { 0, "start", CLI_SWITCH, &given.starts, NULL, "start the node, and wait until it is ready" },
+    { 0, "join", CLI_TEXT, &given.join, "ADDRESS,...",
+      "join the mesh of these machines; implies --start" },
+    { 0, "key", CLI_TEXT, &given.key_file, "FILE",
       "also install this mesh key or invite; - is standard input" },
 };
 
 static int
 run_install(struct invocation *in)
 {
-    struct install state = { 0 };
     int code;
 
     if (geteuid() != 0)
         return cli_fail(CLI_REFUSED, cli_hint_root(&in->ask.arena), "only root can install");
-    gs_buf_init(&state.program, PROGRAM_BYTES_MAX);
-    code = install(&state, key_file);
-    config_keys_fini(&state.keys);
-    gs_buf_fini(&state.program);
+    given.ask = &in->ask;
+    given.starts = given.starts || given.join;
+    gs_buf_init(&given.program, PROGRAM_BYTES_MAX);
+    code = install(&given);
+    config_keys_fini(&given.keys);
+    gs_buf_fini(&given.program);
     return code;
 }
 
 const struct command cmd_install = {
     .name = "install",
-    .summary = "install this binary as a systemd service",
+    .summary = "set up the systemd service, and create or join a mesh",
     .help = "Install this binary as " PROGRAM ", with its user, its systemd units and a\n"
-            "default configuration. It starts nothing, and never replaces a configuration or\n"
-            "a key. Run it from a newer binary to upgrade. With the Debian package, you only\n"
-            "need it for --key.",
+            "default configuration, unless the Debian package has done that. It never replaces\n"
+            "a key, or a configuration that you have changed. To upgrade, run a newer binary.\n\n"
+            "Only --start and --join start the node and its capture, also at each boot. They\n"
+            "reload a node that runs, and exit with 4 if it is not ready after 30 s.\n\n"
+            "    sudo gossamer install --start                    # the first machine, 10.0.0.1\n"
+            "    sudo gossamer keys export                        # prints its mesh key\n"
+            "    sudo gossamer install --join 10.0.0.1 --key -    # any other; paste the key",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = run_install,

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""Unmodified programs call services by name, on three machines with systemd that are set up as in the tutorial.
+"""Unmodified programs call services by name, on three machines with systemd that are set up as in the how-to.
 
 Machine a has the clients. Machines b and c have the services, and c is also the DNS server of all three.
 """
 import argparse
+import concurrent.futures
 import contextlib
 import json
 import pathlib
@@ -114,16 +115,19 @@ def prepare_machines():
                systemd-run -q python3 -m http.server -d /opt 8000""", key.encode())
 
 
+def join_at_once(addresses, key):
+    """Runs the same command on all machines at once, because each waits for the others."""
+    command = f"umask 077; cat >gossip.key; gossamer install --join {','.join(addresses.values())} --key gossip.key"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        return list(pool.map(lambda m: sh(m, f"{command} && rm gossip.key", key.encode()), addresses))
+
+
 def install(package):
-    """The commands of examples/machines/README.md."""
+    """The commands of examples/systemd/README.md."""
     for m in ADDRESSES:
         sh(m, "cat >gossamer.deb; apt-get install -y ./gossamer.deb", package.read_bytes())
     key = sh("a", "gossamer keys generate")
-    for m in ADDRESSES:
-        sh(m, "umask 077; cat >gossip.key; gossamer install --key gossip.key && rm gossip.key", key.encode())
-        sh(m, f"echo 'gossip: {{ join: [{', '.join(ADDRESSES.values())}] }}' >/etc/gossamer/gossamer.yaml")
-    for m in ADDRESSES:
-        sh(m, "systemctl enable --now gossamer gossamer-capture")
+    join_at_once(ADDRESSES, key)
     for name, (machines, user, start, port, options) in SERVICES.items():
         unit = UNIT.format(user=user, start=start, instance=f"{name} 127.0.0.1:{port}", options=options)
         for m in machines:
