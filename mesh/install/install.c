@@ -440,7 +440,7 @@ start(const struct install *in)
     if (wait_until_ready(in->ask))
         return print_started(in);
     (void)run(WORDS(PROGRAM, "check"));
-    return cli_fail(CLI_TIMEOUT, "fix the cause above, and run: sudo gossamer install --start",
+    return cli_fail(CLI_TIMEOUT, "fix the cause above, and repeat this command",
                     "the node is not ready after %d s; it goes on trying", READY_S);
 }
 
