@@ -110,6 +110,13 @@ function unknownText({ unknown }) {
   return `The total may lack calls whose usage is unknown: ${list(unknown.map((row) => `${row.request} (${row.calls})`))}`;
 }
 
+// The mesh keeps the cost of a node that has crashed, and lacks at most its last calls. That gap
+// remains after the node is back, so it is a remark below the total, and not a missing node.
+function gapRemark({ missing }) {
+  const gaps = missing.map(({ node, why }) => `Node ${node} ${why}`);
+  return gaps.length > 0 && h('p.more.gaps', `${list(gaps, 3)}.`);
+}
+
 function figureRow({ total, cost: days, currency }) {
   const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
   return h('dl.figures',
@@ -146,14 +153,16 @@ export function costView() {
     if (!days.data) return loading();
     if (days.data.cost.length === 0) {
       return h('section.panel', empty('No calls to models in this period',
-        days.data.unknown?.length > 0 ? unknownText(days.data) : 'Only calls that pass through a node are counted.'));
+        days.data.unknown?.length > 0 ? unknownText(days.data) : 'Only calls that pass through a node are counted.'),
+      gapRemark(days.data));
     }
     const [callers, models, users] = largest.data ?? [];
     const title = costOf(days.data.total) > 0 ? 'Cost by day' : 'Tokens by day';
     return [
       h('section.panel', { 'data-key': 'figures' }, figureRow(days.data),
         days.data.unknown?.length > 0 && h('p.more', unknownText(days.data)),
-        days.data.tiers?.length > 0 && h('p.more', tierText(days.data))),
+        days.data.tiers?.length > 0 && h('p.more', tierText(days.data)),
+        gapRemark(days.data)),
       panel(title, { note: 'Days are in UTC' },
         h('div.charts.days', h('figure', h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))),
       largest.data && h('div.columns', { 'data-key': 'largest' },

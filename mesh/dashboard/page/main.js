@@ -93,7 +93,9 @@ function header() {
 function missingNodes() {
   const missing = new Map();
   const responses = [...feeds].filter((f) => f.current).flatMap((f) => f.data ?? []);
-  for (const m of responses.flatMap((r) => r.missing ?? [])) if (m.node) missing.set(m.node, m.why);
+  // The totals of cost do include the nodes that are missing; see gapRemark() in cost.js.
+  const surveys = responses.filter((r) => !Array.isArray(r.cost));
+  for (const m of surveys.flatMap((r) => r.missing ?? [])) if (m.node) missing.set(m.node, m.why);
   for (const m of currentMembers()) if (m.state === 'dead') missing.set(m.name, 'is dead');
   return missing;
 }

@@ -67,7 +67,9 @@ function causePanel(service, requests, total) {
   ].filter(Boolean).join('. ');
   const requestsLink = (cause) => link(['requests'],
     { ns: service.namespace, service: service.service, q: cause.endpoint });
-  const note = total && failures(total) === 0 ? 'No caller got a failure' : counted;
+  // `requests` reach a few seconds further back than `total`, so they may have a failure that it lacks.
+  const allSucceeded = total && failures(total) === 0 && requests.every((r) => levelOf(r) !== 'failing');
+  const note = allSucceeded ? 'No caller got a failure' : counted;
   if (causes.length === 0 && failures(total) === 0) return null;
   return panel('What failed', { class: failures(total) > 0 ? 'causes failing' : 'causes degraded', note },
     table([
@@ -212,8 +214,10 @@ function routePanel(service, rows) {
   ]);
 }
 
-function versionPanel(service, versions, total) {
-  const share = ({ row }) => (row?.requests && total ? percent(Math.min(row.requests / total.requests, 1)) : null);
+// The shares use the sum of these rows, because the page's total may be of a later period.
+function versionPanel(service, versions) {
+  const requests = [...versions.values()].reduce((sum, row) => sum + (row?.requests ?? 0), 0);
+  const share = ({ row }) => (row?.requests ? percent(row.requests / requests) : null);
   return trafficPanel('Versions', versions, [
     { title: 'Version', cell: ({ name }) => h('strong', name || 'none') },
     ...trafficColumns(() => service.protocol),
@@ -350,7 +354,7 @@ export function serviceView(namespace = '', name = '') {
       chartPanel(service),
       h('div.columns', { 'data-key': 'traffic' },
         byProvider.size > 0 && providerPanel(service, byProvider),
-        [...versions.keys()].some(Boolean) && versionPanel(service, versions, total),
+        [...versions.keys()].some(Boolean) && versionPanel(service, versions),
         policy.data && split.draw(service, objects, instances),
         routes.some((row) => row.route !== 'other') && routePanel(service, routes),
         tools.length > 0 && toolPanel(service, tools),
