@@ -69,19 +69,26 @@ on_ended(struct calls *c, const char *error)
 
 /* ---- HTTP, A2A, gRPC and models ---- */
 
+static struct field
+optional_field(const char *name, const char *value)
+{
+    return (struct field){ gs_slice_str(name), gs_slice_str(value), .dropped = !value[0] };
+}
+
 struct gs_slice
 agent_ask(struct agent_message *m, struct gs_loop *loop, const char *service,
-          const char *traceparent)
+          const struct agent_context *context)
 {
     *m = (struct agent_message){
         .head = { .method = GS_SLICE("POST"),
                   .authority = gs_slice_str(service),
                   .path = GS_SLICE(AGENT_PATH),
                   .fields = m->fields,
-                  .count = traceparent[0] ? 3 : 2 },
+                  .count = GS_COUNT(m->fields) },
         .fields = { { GS_SLICE("content-type"), GS_SLICE("application/json") },
                     { GS_SLICE("a2a-version"), GS_SLICE("1.0") },
-                    { GS_SLICE("traceparent"), gs_slice_str(traceparent) } },
+                    optional_field("traceparent", context->traceparent),
+                    optional_field("baggage", context->baggage) },
     };
     (void)snprintf(m->body, sizeof(m->body),
                    "{\"message\":{\"messageId\":\"%016llx\",\"role\":\"ROLE_USER\","
@@ -124,7 +131,8 @@ start_request(struct calls *c, enum kind k, const char *service)
         { GS_SLICE("content-type"),
           gs_slice_str(k == KIND_GRPC ? "application/grpc" : "application/json"),
           .dropped = k == KIND_HTTP },
-        { GS_SLICE("traceparent"), gs_slice_str(c->traceparent), .dropped = !c->traceparent[0] },
+        optional_field("traceparent", c->context.traceparent),
+        optional_field("baggage", c->context.baggage),
     };
     struct fetch_options o = { .loop = c->o->loop,
                                .protocol = k == KIND_GRPC ? FETCH_HTTP2 : FETCH_HTTP1,
@@ -142,7 +150,7 @@ start_request(struct calls *c, enum kind k, const char *service)
     struct agent_message message;
 
     if (k == KIND_A2A) {
-        o.body = agent_ask(&message, o.loop, service, c->traceparent);
+        o.body = agent_ask(&message, o.loop, service, &c->context);
         o.request = message.head;
     } else if (k == KIND_GRPC) {
         o.request.path = GS_SLICE("/demo.Search/Find");

@@ -14,10 +14,17 @@ struct calls_options {
     struct cli_texts services; /* "NAME", "a2a:NAME", "grpc:NAME", "model:NAME", "tcp:NAME:PORT" */
 };
 
+/* The headers that an agent passes on from its request to each of its calls, as OpenTelemetry does.
+ * Each may be empty. */
+struct agent_context {
+    char traceparent[56];
+    char baggage[64]; /* names the end user, as in "user.id=alice" */
+};
+
 struct calls {
     const struct calls_options *o;
     void (*done)(struct calls *c); /* called once, from the loop */
-    char traceparent[56];  /* of the incoming request, passed on to each call; may be empty */
+    struct agent_context context;
     struct gs_buf results; /* the responses so far, as a JSON list */
     char failure[160];     /* why a call has failed; empty if none has */
     /* Private to agent.c. */
@@ -35,14 +42,14 @@ struct calls {
 
 struct agent_message {
     struct head head;
-    struct field fields[3];
+    struct field fields[4];
     char body[160];
 };
 
-/* Fills *m with the question that all agents ask. Returns its body. traceparent may be empty. */
+/* Fills *m with the question that all agents ask. Returns its body. *m points into *context. */
 struct gs_slice agent_ask(struct agent_message *m, struct gs_loop *loop, const char *service,
-                          const char *traceparent);
+                          const struct agent_context *context);
 
-void agent_start(struct calls *c); /* set o, done and traceparent first */
+void agent_start(struct calls *c); /* set o, done and context first */
 /* Call it only before agent_start(), or after `done` was called. */
 void agent_fini(struct calls *c);

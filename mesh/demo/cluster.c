@@ -24,6 +24,7 @@
 #define LOG_SHOWN_BYTES 2000
 #define WORDS_MAX 16
 #define LINE_BYTES 512
+#define MODEL "--role=model --context=2000"
 #define TOOLS "--call=grpc:search --call=tcp:store:6379 --call=model:model"
 
 /* The services of the demo, and the nodes that run them. They are placed so that any node may fail
@@ -36,8 +37,8 @@ static const struct cluster_app apps[CLUSTER_APPS] = {
     { "specialist", "v2", "protocol: http", 9003, 9012, "2356789", "--latency=0 " TOOLS },
     { "search", "v1", "protocol: grpc", 9004, 0, "125", "--latency=2ms --role=tool" },
     { "store", "v1", "protocol: tcp\n  port: 6379", 9005, 0, "1", "--role=store" },
-    { "model", "primary-llm", NULL, 9006, 0, "", "--latency=8ms --role=model" },
-    { "model", "backup-llm", NULL, 9007, 0, "", "--latency=14ms --role=model" },
+    { "model", "primary-llm", NULL, 9006, 0, "", "--latency=8ms " MODEL, "acme-ai" },
+    { "model", "backup-llm", NULL, 9007, 0, "", "--latency=14ms " MODEL, "globex-ai" },
 };
 
 /* ---- files ---- */
@@ -131,8 +132,10 @@ put_services(const struct cluster *c, unsigned node, struct gs_buf *out)
 {
     (void)gs_buf_put_str(out, "external:\n- name: model\n  targets:");
     for (unsigned i = 0; i < CLUSTER_APPS; i++) {
-        if (!apps[i].declared)
-            put_address(c, out, "\n  - http://", CLUSTER_OUTSIDE, apps[i].port);
+        if (!apps[i].provider)
+            continue;
+        (void)gs_buf_printf(out, "\n  - name: %s", apps[i].provider);
+        put_address(c, out, "\n    url: http://", CLUSTER_OUTSIDE, apps[i].port);
     }
     (void)gs_buf_put_str(out, "\nservices:\n");
     for (unsigned i = c->nodes; i < c->count; i++) {

@@ -37,6 +37,7 @@ struct cluster_app { /* one version of one service */
     const char *nodes;
     /* The command-line options with which `gossamer demo serve` runs this app. */
     const char *options;
+    const char *provider; /* the name of a model provider, whose `version` names its model */
 };
 
 struct cluster_process {

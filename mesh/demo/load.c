@@ -74,6 +74,19 @@ count_response(struct load_count *c, int version, bool backup, const char *failu
     GS_ASSERT(c->completed + c->failed <= c->offered);
 }
 
+/* Chooses the end user of a request. Some are listed several times, so that their costs differ. */
+static struct agent_context
+choose_user(struct gs_rng *rng)
+{
+    static const char *const users[] = { "alice", "alice", "alice", "alice", "bob",
+                                         "bob",   "bob",   "carol", "carol", "dave" };
+    struct agent_context context = { .traceparent = "" };
+
+    (void)snprintf(context.baggage, sizeof(context.baggage), "user.id=%s",
+                   users[gs_rng_below(rng, GS_COUNT(users))]);
+    return context;
+}
+
 /* Sends one message to the sample agent "triage", which calls the agent "specialist". Returns the
  * version of the specialist that took part, or 0 if the request failed. The version is in triage's
  * response, because that includes the responses of all services behind triage. */
@@ -81,8 +94,9 @@ static int
 ask(const struct load_client *c, bool *backup, char *failure, size_t size)
 {
     struct gs_why why = { "" };
+    struct agent_context context = choose_user(&c->loop->rng);
     struct agent_message m;
-    struct gs_slice question = agent_ask(&m, c->loop, "triage", "");
+    struct gs_slice question = agent_ask(&m, c->loop, "triage", &context);
     struct cli_answer answer;
     const char *body;
     int version = 0;

@@ -9,7 +9,7 @@
  *
  * Signals break the service on purpose. After SIGUSR1, every role but the store fails its requests,
  * while health checks still pass. After SIGALRM, an agent responds 200, but with a failed task.
- * SIGUSR2 repairs both. */
+ * After SIGURG, its tasks complete, but with lower scores. SIGUSR2 repairs all three. */
 #include <signal.h>
 #include <unistd.h>
 
@@ -43,7 +43,8 @@ struct serve {
     struct calls_options calls;
     /* The status to respond with now, and the one of --status, which SIGUSR2 restores. */
     uint32_t status, configured;
-    bool fails_tasks;
+    uint32_t context_tokens;
+    bool fails_tasks, scores_low;
     uint64_t latency_ms, requests;
 };
 
@@ -135,16 +136,31 @@ write_body(const struct call *c, unsigned status, struct gs_buf *out)
     (void)gs_buf_put_str(out, "\n");
 }
 
+/* Rates a completed task, as a real agent's validator would: about 0.9, or 0.4 after SIGURG. */
+static struct field
+score_field(const struct call *c, unsigned status, char text[static 8])
+{
+    struct serve *s = c->serve;
+    unsigned percent = (s->scores_low ? 35 : 85) + (unsigned)gs_rng_below(&s->loop->rng, 11);
+    bool has_completed = status == 200 && is_message(c) && !c->calls.failure[0];
+
+    (void)snprintf(text, 8, "0.%02u", percent % 100);
+    return (struct field){ GS_SLICE("x-gossamer-score"), gs_slice_str(text),
+                           .dropped = !has_completed };
+}
+
 static void
 respond(struct call *c, unsigned status)
 {
+    char score[8];
     struct field fields[] = { { GS_SLICE("content-type"), GS_SLICE("application/json") },
-                              { GS_SLICE("retry-after"), GS_SLICE("2") } };
+                              { GS_SLICE("retry-after"), GS_SLICE("2"), .dropped = status != 429 },
+                              score_field(c, status, score) };
     struct head h = { .status = status,
                       .phrase =
                           gs_slice_str(status_phrase(status) ? status_phrase(status) : "Error"),
                       .fields = fields,
-                      .count = status == 429 ? 2 : 1,
+                      .count = GS_COUNT(fields),
                       .framing = c->is_head ? FRAMING_NONE : FRAMING_LENGTH,
                       .has_length = true };
     struct side *to = c->client;
@@ -196,6 +212,7 @@ send_token(struct call *c)
 {
     static const char *const words[] = { "Your", " refund", " is", " on", " its way." };
     struct gs_loop *loop = c->serve->loop;
+    unsigned context = c->serve->context_tokens;
     bool is_last = c->events == GS_COUNT(words);
     GS_BUF_LOCAL(event, BODY_BYTES_MAX);
 
@@ -206,8 +223,10 @@ send_token(struct call *c)
     if (is_last)
         (void)gs_buf_printf(&event,
                             "\"choices\":[],\"usage\":{\"prompt_tokens\":%u,"
+                            "\"prompt_tokens_details\":{\"cached_tokens\":%u},"
                             "\"completion_tokens\":%u}}\n\ndata: [DONE]\n\n",
-                            20 + (unsigned)gs_rng_below(&loop->rng, 40), c->events + 2);
+                            context + 20 + (unsigned)gs_rng_below(&loop->rng, 40), context * 3 / 4,
+                            c->events + 2);
     else
         (void)gs_buf_printf(&event,
                             "\"choices\":[{\"index\":0,\"delta\":{\"content\":\"%s\"}}]}\n\n",
@@ -240,7 +259,7 @@ on_latency(struct gs_timer *t)
     } else if (s->role == ROLE_MODEL && !c->is_head && (s->status == 200 || c->events > 0)) {
         send_token(c);
     } else if (s->fails_tasks && is_message(c)) {
-        (void)snprintf(c->calls.failure, sizeof(c->calls.failure), "the new prompt has a bug");
+        (void)snprintf(c->calls.failure, sizeof(c->calls.failure), "the new code has a bug");
         respond(c, 200);
     } else if (s->calls.services.count == 0 || s->status != 200) {
         respond(c, s->status);
@@ -337,11 +356,20 @@ static const struct side_ops call_ops = {
     .room = side_always_room,
 };
 
+static void
+copy_field(const struct head *h, const char *name, char *out, size_t size)
+{
+    const struct field *f = head_find(h, gs_slice_str(name));
+
+    if (f)
+        (void)snprintf(out, size, "%.*s", GS_SLICE_FMT(f->value));
+}
+
 static struct side *
 begin(struct http_handler *handler, struct side *client, struct head *h)
 {
-    const struct field *trace = head_find(h, GS_SLICE("traceparent"));
     struct call *c = gs_zalloc(sizeof(*c));
+    struct agent_context *context = &c->calls.context;
 
     c->side.ops = &call_ops;
     c->client = client;
@@ -349,9 +377,8 @@ begin(struct http_handler *handler, struct side *client, struct head *h)
     c->is_head = h->is_head;
     gs_timer_init(&c->timer, on_latency);
     c->calls = (struct calls){ .o = &c->serve->calls, .done = on_called };
-    if (trace)
-        (void)snprintf(c->calls.traceparent, sizeof(c->calls.traceparent), "%.*s",
-                       GS_SLICE_FMT(trace->value));
+    copy_field(h, "traceparent", context->traceparent, sizeof(context->traceparent));
+    copy_field(h, "baggage", context->baggage, sizeof(context->baggage));
     (void)snprintf(c->path, sizeof(c->path), "%.*s", GS_SLICE_FMT(h->path));
     return &c->side;
 }
@@ -378,13 +405,14 @@ on_signal(void *arg, int signum)
     if (signum == SIGTERM || signum == SIGINT)
         _exit(CLI_GOOD); /* without waiting for calls: there is nothing to save */
     s->fails_tasks = signum == SIGALRM;
+    s->scores_low = signum == SIGURG;
     s->status = signum != SIGUSR1 ? s->configured : s->role == ROLE_MODEL ? 429 : 500;
 }
 
 static int
 run(struct serve *s)
 {
-    static const int signals[] = { SIGTERM, SIGINT, SIGUSR1, SIGUSR2, SIGALRM };
+    static const int signals[] = { SIGTERM, SIGINT, SIGUSR1, SIGUSR2, SIGALRM, SIGURG };
     struct gs_listener_events events = { on_accepted, NULL, s, 0 };
     struct gs_why why = { "" };
     int fd = gs_listen_tcp(&s->listen, false, &why);
@@ -428,6 +456,8 @@ static const struct cli_option options[] = {
       CLI_ADDRESS(1) },
     { 0, "latency", CLI_VALUE, &given.latency_ms, "TIME", "time before each response (1ms)",
       CLI_DURATION(0, 60000) },
+    { 0, "context", CLI_VALUE, &given.context_tokens, "N",
+      "as a model, bill N more input tokens, most of them cached", CLI_NUMBER(0, 1000000) },
     { 0, "status", CLI_VALUE, &given.status, "N",
       "respond with this error; " HEALTH_PATH " stays healthy", CLI_NUMBER(400, 599) },
 };
@@ -457,7 +487,7 @@ const struct command cmd_demo_serve = {
     .summary = "run only the sample service",
     .help = "Run a sample service that responds with its name and version, as JSON. As an\n"
             "agent, it also speaks A2A. SIGUSR1 makes it respond 500, or 429 as a model. SIGALRM\n"
-            "makes its tasks fail. SIGUSR2 repairs it.",
+            "makes its tasks fail, and SIGURG lowers their scores. SIGUSR2 repairs it.",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = serve,

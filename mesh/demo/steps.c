@@ -17,6 +17,7 @@
  * random. */
 #define POINTS 3
 #define AROUND_MS 500
+#define REASON_BYTES 1024
 #define EJECT_FAILURES 5 /* so many failures in a row eject an instance */
 
 /* The longest wait for a condition. If it does not hold by then, the step fails. */
@@ -200,16 +201,46 @@ static const char manifest[] =
     "    - { destination: { host: specialist, subset: v2 }, weight: 0 }\n"
     "    " RETRIES;
 
+/* Writes a manifest into the demo's folder, so that the user can read it, and apply it again. */
 static void
-apply(struct tour *t, struct result *r, struct change *out)
+write_manifest(struct tour *t, const char *name, const char *text)
 {
-    struct cluster_path file = cluster_path(&t->cluster, "specialist.yaml");
-    gs_err e = cluster_write(file.text, gs_slice_str(manifest), &t->why);
+    gs_err e =
+        cluster_write(cluster_path(&t->cluster, "%s", name).text, gs_slice_str(text), &t->why);
 
     if (e != GS_E_OK)
         tour_fail(t, e);
+}
+
+static void
+apply(struct tour *t, struct result *r, struct change *out)
+{
+    write_manifest(t, "specialist.yaml", manifest);
     tour_command(t, EDITOR, "apply -f specialist.yaml");
     post(t, EDITOR, "/api/v1/apply?name=specialist.yaml&wait=30s", manifest, r, out);
+}
+
+static const char prices[] =
+    "apiVersion: gossamer.dev/v1\n"
+    "kind: Pricing\n"
+    "metadata: { name: providers }\n"
+    "spec:\n"
+    "  currency: USD\n"
+    "  models: # for a million tokens; these prices are made up\n"
+    "  - { target: acme-ai, names: [primary-llm], input: 2.5, cachedInput: 0.25, output: 10 }\n"
+    "  - { target: globex-ai, names: [backup-llm], input: 4, cachedInput: 0.4, output: 20 }\n";
+
+/* A call gets its price when it ends, so all nodes must have the prices before the first call. */
+static void
+apply_prices(struct tour *t, struct result *r)
+{
+    struct change change;
+
+    write_manifest(t, "prices.yaml", prices);
+    tour_command(t, EDITOR, "apply -f prices.yaml");
+    post(t, EDITOR, "/api/v1/apply?name=prices.yaml&wait=30s", prices, r, &change);
+    report_add(r, "priced_on", change.confirmed, IS, t->cluster.nodes);
+    tour_print(t, "  %u nodes have the prices of the two model providers.\n", change.confirmed);
 }
 
 /* ---- requests ---- */
@@ -264,6 +295,7 @@ meet(struct tour *t, struct result *r, unsigned unused)
                "  %u nodes found each other in %.0f ms. All instances of the services were healthy "
                "after %.0f ms.\n",
                t->cluster.nodes, met_ms, ready_ms);
+    apply_prices(t, r);
 }
 
 static void
@@ -598,8 +630,9 @@ has_ended(struct tour *t, unsigned arg GS_UNUSED)
     return rollout_is_on(&t->cluster, "promoted rolled-back ended") == t->cluster.nodes;
 }
 
-static void
-print_reason(struct tour *t)
+/* Returns why the nodes have ended the rollout. */
+static const char *
+rollout_reason(const struct tour *t, char out[static REASON_BYTES])
 {
     struct gs_why why;
     const struct tree *all;
@@ -607,11 +640,20 @@ print_reason(struct tour *t)
 
     (void)query(&a, &t->cluster, EDITOR, "GET", "/api/v1/rollouts", GS_SLICE_NONE, &why);
     all = tree_list(a.root, "rollouts");
-    for (struct gs_slice part,
-         rest = gs_slice_str(all->count > 0 ? tree_text_or(all->items[0], "reason", "") : "");
-         rest.len > 0 && gs_slice_cut(&rest, ';', &part);)
-        tour_print(t, "    %.*s\n", GS_SLICE_FMT(gs_slice_trim(part)));
+    (void)snprintf(out, REASON_BYTES, "%s",
+                   all->count > 0 ? tree_text_or(all->items[0], "reason", "") : "");
     (void)ask_close(&a, CLI_GOOD);
+    return out;
+}
+
+static void
+print_reason(const struct tour *t)
+{
+    char text[REASON_BYTES];
+    struct gs_slice part, rest = gs_slice_str(rollout_reason(t, text));
+
+    while (rest.len > 0 && gs_slice_cut(&rest, ';', &part))
+        tour_print(t, "    %.*s\n", GS_SLICE_FMT(gs_slice_trim(part)));
 }
 
 /* Starts a rollout to v2, and sends requests until the nodes have promoted v2 or rolled it back.
@@ -669,8 +711,26 @@ release_bad(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     print_load(t, &c);
 }
 
-/* Rolls out v2 without its bug. The rollout's steps send large shares of the requests to v2, for
- * two reasons. First, the steps end sooner. Second, a slow machine may stall one instance for a
+/* Rolls out v2 with a worse prompt. No request fails, so only the scores can reveal that. v2 gets
+ * half of the requests, for the same reasons as in release_good(). */
+static void
+release_prompt(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
+{
+    char reason[REASON_BYTES];
+    struct load_count c;
+
+    tour_print(t, "  Now v2 has a new prompt. Its tasks complete, but their x-gossamer-score is "
+                  "lower.\n");
+    signal_v2(t, SIGURG);
+    tour_command(t, EDITOR, "rollout start specialist --to v2 --steps 50");
+    roll_out(t, r, ", steps: [50]", "rolled-back", &c);
+    signal_v2(t, SIGUSR2);
+    report_add(r, "for_score", strstr(rollout_reason(t, reason), "mean score") != NULL, IS, 1);
+    add_load(t, r, &c);
+}
+
+/* Rolls out v2 with its old prompt. The rollout's steps send large shares of the requests to v2,
+ * for two reasons. First, the steps end sooner. Second, a slow machine may stall one instance for a
  * moment, and the rollout must not conclude that v2 hangs. With a large share, that conclusion
  * would need more stalled requests than the demo's clients ever have in flight. */
 static void
@@ -683,6 +743,42 @@ release_good(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     add_load(t, r, &c);
 }
 
+/* ---- a preview of security policy ---- */
+
+static const char search_policy[] =
+    "apiVersion: security.istio.io/v1\n"
+    "kind: AuthorizationPolicy\n"
+    "metadata: { name: search }\n"
+    "spec:\n"
+    "  targetRefs: [{ kind: Service, name: search }]\n"
+    "  rules:\n"
+    "  - from: [{ source: { principals: [cluster.local/ns/default/sa/triage] } }]\n";
+
+/* Tries a policy that names the wrong agent. The nodes test it against the calls of the earlier
+ * steps, so this step needs no requests of its own. */
+static void
+preview(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
+{
+    struct gs_why why = { "" };
+    double tested, denied;
+    struct ask a;
+
+    write_manifest(t, "search.yaml", search_policy);
+    tour_command(t, EDITOR, "apply --dry-run -f search.yaml    # only triage may search");
+    if (!query(&a, &t->cluster, EDITOR, "POST", "/api/v1/apply?name=search.yaml&dry_run=true",
+               gs_slice_str(search_policy), &why))
+        (void)snprintf(r->failure, sizeof(r->failure), "%s", why.text);
+    GS_VEC_EACH_POINTER(const struct tree, warning, tree_list(a.root, "warnings"))
+        tour_print(t, "    %s\n", tree_text_or(warning, "message", ""));
+    tested = tree_number(tree_at(a.root, "preview.tested"), "calls");
+    denied = tree_number(tree_at(a.root, "preview.denied"), "calls");
+    (void)ask_close(&a, CLI_GOOD);
+    report_add(r, "tested", tested, MEASURED, 0);
+    report_add(r, "denied", denied, AT_LEAST, 1);
+    tour_print(t, "  The policy has forgotten the specialist. Nothing was changed, so no call "
+                  "failed.\n");
+}
+
 /* ---- an agent that loops ---- */
 
 static const char budget[] = "apiVersion: gossamer.dev/v1\n"
@@ -692,7 +788,7 @@ static const char budget[] = "apiVersion: gossamer.dev/v1\n"
                              "  host: model\n"
                              "  scope: mesh\n"
                              "  limits:\n"
-                             "  - { name: triage, caller: triage, tokens: 1000, reset: daily }\n";
+                             "  - { name: triage, caller: triage, tokens: 20000, reset: daily }\n";
 
 /* Calls the model again and again through the outbound port of the agent p, so that the calls count
  * as that agent's. It stops at the first failure or after COUNTED calls, and returns the last
@@ -700,9 +796,12 @@ static const char budget[] = "apiVersion: gossamer.dev/v1\n"
 static unsigned
 loop_as(struct tour *t, const struct cluster_process *p, unsigned *calls)
 {
+    struct field user = { GS_SLICE("baggage"), GS_SLICE("user.id=dave") };
     const struct head chat = { .method = GS_SLICE("POST"),
                                .authority = GS_SLICE("model"),
-                               .path = GS_SLICE("/v1/chat/completions") };
+                               .path = GS_SLICE("/v1/chat/completions"),
+                               .fields = &user,
+                               .count = 1 };
     struct cli_answer answer = { 200 };
     struct gs_addr port = addresses_get(&t->cluster.addresses, p->node, p->app->outbound);
 
@@ -720,8 +819,6 @@ loop_as(struct tour *t, const struct cluster_process *p, unsigned *calls)
 static void
 stop_loop(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
-    gs_err e =
-        cluster_write(cluster_path(&t->cluster, "budget.yaml").text, gs_slice_str(budget), &t->why);
     struct change change;
     struct load_count c;
     const struct cluster_process *triage = &t->cluster.processes[t->cluster.nodes];
@@ -729,9 +826,8 @@ stop_loop(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 
     while (strcmp(triage->app->service, "triage") != 0)
         triage++;
-    if (e != GS_E_OK)
-        tour_fail(t, e);
-    tour_command(t, EDITOR, "apply -f budget.yaml    # triage may use 1000 tokens a day");
+    write_manifest(t, "budget.yaml", budget);
+    tour_command(t, EDITOR, "apply -f budget.yaml    # triage may use 20,000 tokens a day");
     post(t, EDITOR, "/api/v1/apply?name=budget.yaml&wait=30s", budget, r, &change);
     load_start(&t->load, RATE);
     status = loop_as(t, triage, &calls);
@@ -797,7 +893,9 @@ const struct step steps[TOUR_STEPS] = {
     { "partition", "The network splits the mesh in two, and heals", partition, 0 },
     { "rotate", "The mesh key and all certificates are replaced under load", rotate, 0 },
     { "release-bad", "A bad release is rolled back automatically", release_bad, 0 },
-    { "release-good", "The bug is fixed, and the next release is promoted", release_good, 0 },
+    { "release-prompt", "A worse prompt is rolled back for its score", release_prompt, 0 },
+    { "release-good", "Both faults are fixed, and the next release is promoted", release_good, 0 },
+    { "preview", "A preview shows which calls a policy would deny", preview, 0 },
     { "budget", "An agent loops, and its budget stops it", stop_loop, 0 },
     { "provider", "The first model provider starts to respond 429", limit_provider, 0 },
 };

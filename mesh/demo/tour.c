@@ -218,6 +218,7 @@ stay(struct tour *t)
     tour_print(t, "\nThe mesh and its clients keep running until you press Ctrl-C. Try:\n");
     tour_command(t, 1, "edges");
     tour_command(t, 1, "stat model");
+    tour_command(t, 1, "cost --by user");
     tour_command(t, 1, "why");
     tour_command(t, 1, "rollout status specialist");
     tour_command(t, 1, "split specialist v1=50 v2=50");

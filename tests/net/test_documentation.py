@@ -196,8 +196,8 @@ def test_guides_use_commands_that_exist():
     """Every command line in a code block, by its command and its long options."""
     commands = ["".join(found) for found in re.findall(r"^  (\w+) |; (\w+) reverses it|; see also (\w+)", cli("--help")[0], re.M)]
     for path in GUIDES:
-        for line in re.findall(r"^(?:\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
-            words = line.partition("#")[0].partition(" -- ")[0].split()  # the rest is a command for `exec`
+        for line in re.findall(r"^(?:\w*\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
+            words = line.partition("#")[0].partition(" | ")[0].partition(" -- ")[0].split()  # the rest is another command
             assert words[0] in commands, (path, line)
             command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") or words[:2] in (["budgets", "reset"], ["authz", "suggest"]) else words[:1]
             options = {w for w in words if w.startswith("--")} - {"--help"}
@@ -296,7 +296,7 @@ def broken_promises(steps):
 def test_the_demo_keeps_its_promises(demo):
     p = demo("--auto", "--json")
     steps = json.loads(p.communicate()[0])["demo"]
-    assert len(steps) == 13 and all(step["promised"] for step in steps)
+    assert len(steps) == 15 and all(step["promised"] for step in steps)
     assert not broken_promises(steps)
     assert all(step["held"] for step in steps)
     assert p.returncode == 0
@@ -307,13 +307,18 @@ def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
     socket = json.loads(p.stdout.readline())["nodes"][0]["socket"]
 
     def edges():
-        return {(e["caller"], e["service"]) for e in json.loads(cli("edges", "-o", "json", "--socket", socket)[0])["edges"]}
+        rows = json.loads(cli("edges", "-o", "json", "--socket", socket)[0])["edges"]
+        return {(e["caller"], e["service"]) for e in rows if e["requests"] > 0}
 
     expected = {("node/n1", "triage"), ("default/triage", "specialist"),
                 *(("default/specialist", tool) for tool in ("search", "store", "model"))}
     try:
         wait_for("all edges", lambda: edges() >= expected)
         assert edges() == expected
+        cost = json.loads(cli("cost", "--by", "user", "--since", "2d", "-o", "json", "--socket", socket)[0])
+        assert cost["total"]["cost"] > 0 and cost["total"]["unpriced_tokens"] == 0
+        assert all(row["user"] for row in cost["cost"])
+        assert "acme-ai" in cli("endpoints", "model", "--socket", socket)[0]
         for command in ("services", "endpoints", "members", "stat", "edges", "edges --watch", "get", "authz",
                         "compare specialist", "keys rotate --dry-run", "get vs specialist --history"):
             lines = cli(*command.split(), "--socket", socket)[0].splitlines()
@@ -351,7 +356,7 @@ def test_the_demo_serves_its_dashboard_at_the_given_address(demo):
 def test_the_demo_ends_cleanly(demo):
     p = demo("--auto", "--nodes", "3")
     assert p.stdout.readline().startswith("http://127.")
-    assert any("[2/13]" in line for line in p.stdout)
+    assert any("[2/15]" in line for line in p.stdout)
     p.send_signal(signal.SIGINT)
     p.communicate()
     assert p.returncode == 1

@@ -192,6 +192,22 @@ def test_the_cost_of_a_banned_invite_and_of_an_unknown_path(page, mesh):
         assert page.texts("[data-key='Banned invites'] td") == ["n2", "1.1k", "0.12"] and page.texts("[data-key=Cost] dd") == ["0.010"]
 
 
+def test_a_gap_in_cost_is_a_remark_and_no_missing_node(page, mesh):
+    llm = [{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}]
+    first, second = mesh.node(external=llm), mesh.node(external=llm)
+    mesh.apply(first, pricing(SMALL, LARGE))
+    assert ask(second, "small").status == 200
+    wait_for("the call", lambda: first.json("cost", "--since", "2d")["total"]["calls"] == 1)
+    second.kill()
+    second.start()
+    with dashboard_of(first, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait("#header", "2 of 2 nodes alive")
+        page.go("#/cost?days=30d")
+        page.wait(".gaps", "Node n2 has sent no final report")
+        page.wait("#notices:empty")
+
+
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
     good, bad = mesh.app("v1"), mesh.app("v2")
     node = mesh.node([service("tools", v1=good, v2=bad)],
@@ -437,7 +453,7 @@ def test_the_graph_has_exactly_the_edges_of_the_demo(page, demo):
     """It runs before the other tests of the demo, whose own requests add an edge."""
     calls = {"node/n1 > default/triage", "default/triage > default/specialist", "default/specialist > default/search",
              "default/specialist > default/store", "default/specialist > default/model"}
-    providers = {f"default/model > default/model/{s['address']}" for s in demo.services if s["service"] == "model"}
+    providers = {f"default/model > default/model/{name}" for name in ("acme-ai", "globex-ai")}
     page.open(demo.url)
     wait_for("the edges", lambda: edges_of(page) == calls | providers, 0.1)
     assert calls == {"{caller} > {namespace}/{service}".format(**e) for e in ask_demo(demo, "edges")["edges"]}
@@ -491,9 +507,9 @@ def test_a_failing_version_appears_and_nothing_moves(page, demo):
 
 def test_a_provider_that_responds_with_429_appears(page, demo):
     page.open(demo.url)
-    (provider, ) = demo.set_failing("model", "primary-llm")
+    demo.set_failing("model", "primary-llm")
     page.wait(".edge .label", "got 429")
-    page.click(".problem", provider["address"])
+    page.click(".problem", "acme-ai")
     page.wait(".causes tbody tr", "429")
     page.wait("figcaption", "time to first token")
     page.wait(".panel td", "backup-llm")
@@ -533,6 +549,14 @@ def test_the_numbers_are_those_of_stat(page, demo):
     command = page.texts("#footer code")[0].split()[1:]
     assert [r["requests"] for r in ask_demo(demo, *command)["stat"]] == [
         r["requests"] for r in ask_demo(demo, "stat", "triage", *period)["stat"]]
+
+
+def test_the_demo_has_prices_and_users(page, demo):
+    page.open(demo.url)
+    page.go("#/cost?days=30d")
+    page.wait("[data-key=Users] tbody tr", "alice")
+    page.wait("[data-key=Cost] dd", "USD")
+    assert "no price" not in page.texts("#view")[0] and page.texts(".notice") == []
 
 
 def test_a_killed_node_appears(page, demo):
