@@ -17,6 +17,7 @@ const KNOWN = new Map(Object.entries({
   'budget.used_up': (e) => ['failing', `${spenderOf(e)} has used up ${budgetOf(e)}`],
   'budget.many': (e) => ['degraded', `More users are running out of ${budgetOf(e)}`],
   'member.up': (e) => ['ok', `Node ${e.name} is alive`],
+  'member.alive': (e) => ['ok', `Node ${e.name} responds again`],
   'member.suspect': (e) => ['degraded', `Node ${e.name} does not respond`],
   'member.down': (e) => ['failing', `Node ${e.name} is dead`],
   'member.left': (e) => ['idle', `Node ${e.name} left the mesh`],
