@@ -61,7 +61,7 @@ def type_command(machine, command, pasted=""):
 def is_as_printed(output, printed):
     """On the page, "..." stands for any lines. Blanks, rates and durations may differ."""
     def words(text):
-        return " ".join(re.sub(r"(?<=%) +[\d.]+|[\d.]+ m?s\b", " N", text).split())
+        return " ".join(re.sub(r"(?<=%) +\S+|[\d.]+ m?s\b", " N", text).split())
 
     return re.fullmatch(".*".join(re.escape(words(part)) for part in printed.split("...")), words(output))
 
