@@ -219,7 +219,7 @@ def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
     node.take_over()
     with dashboard_of(node, page) as dashboard:
         page.open(dashboard.url)
-        page.wait(".calm")
+        page.wait(".problem", "in the last hour")
         page.click(".step.failing")
         page.wait(".when", "min ago")
         page.click(".problem.failing", "tools")
