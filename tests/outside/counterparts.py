@@ -141,7 +141,7 @@ def npm(*packages):
 
 def small_model(layers=0):
     """A file in llama.cpp's format. `layers` cuts the model to that many."""
-    name, converter = "HuggingFaceTB/SmolLM2-135M-Instruct", HERE / "agents_model.py"
+    name, converter = "HuggingFaceTB/SmolLM2-135M-Instruct", HERE / "agents" / "model.py"
     model = _cached("model", f"{name} {layers} {converter.read_text()}")
     if not model.exists():
         _run(python(AGENT_PACKAGES), converter, name, model.with_suffix(".part"), str(layers))

@@ -1,7 +1,7 @@
 """An agent and a client with version 0.3 of the A2A SDK, which cannot share a Python with version 1.
 
-    agents_a2a03.py serve PORT
-    agents_a2a03.py call FILE PROXIES       PROXIES is JSON: {caller: {node: URL}}; it prints the outcomes that were not expected
+    a2a03.py serve PORT
+    a2a03.py call FILE PROXIES       PROXIES is JSON: {caller: {node: URL}}; it prints the outcomes that were not expected
 """
 import asyncio
 import contextlib
@@ -20,7 +20,7 @@ from a2a.server.request_handlers import DefaultRequestHandler
 from a2a.server.tasks import InMemoryTaskStore, TaskUpdater
 from a2a.utils import new_task
 
-from agents_witness import Witness
+from witness import Witness
 
 
 class Executor(AgentExecutor):

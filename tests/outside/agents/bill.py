@@ -12,8 +12,6 @@ import subprocess
 import sys
 import uuid
 
-sys.path.append(sys.path.pop(0))  # otherwise agents.py of this folder would hide the Agents SDK
-
 import anthropic
 import openai
 from agents import Agent, Runner
@@ -21,9 +19,11 @@ from google import genai
 from langchain_openai import ChatOpenAI
 from pydantic_ai import Agent as PydanticAgent
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+
 import counterparts
-import agents_account
-from agents_account import MODELS, bill, money, start_provider
+import account
+from account import MODELS, bill, money, start_provider
 from kube import lab
 from kube.lab import expect, report
 from lib import gossamer
@@ -131,10 +131,10 @@ def check_by_model(mesh, node):
     """A limit by model cannot read Codex's socket."""
     apply_budgets(mesh, node, {"name": "by-model", "cost": 2, "per": {"header": "x-gateway-model-name"}})
     report("Codex falls back to HTTP", (text := outcome(codex)) == "Hello", text)
-    agents_account.more_input = 300000
+    account.more_input = 300000
     report("a long context gets its answer", (text := outcome(anthropic_stream)) == "Hello", text)
     check_money(node, "a long context")
-    error, agents_account.more_input = [outcome(anthropic_stream) for _ in range(2)][-1], 0
+    error, account.more_input = [outcome(anthropic_stream) for _ in range(2)][-1], 0
     report("a budget of money stops it", "a cost of 2 a month, per x-gateway-model-name m" in error, error[-160:])
 
 

@@ -1,4 +1,4 @@
-"""agents_clients.py [--newest] [NAME...]: real clients with their defaults, under `gossamer exec`. clients/README.md explains the checks.
+"""clients.py [--newest] [NAME...]: real clients with their defaults, under `gossamer exec`. ../clients/README.md explains the checks.
 
 Installing needs the registries, but several clients upload telemetry by default. So this script first installs them,
 and then starts itself again in a network without a route out, with their commands as its argument."""
@@ -7,15 +7,18 @@ import dataclasses
 import functools
 import json
 import os
+import pathlib
 import re
 import subprocess
 import sys
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+
 import counterparts
-import agents_ollama
-from agents_account import MODELS, bill, money, start_provider
-from agents_caller import Caller
-from agents_languages import Go, Java, Python, Shell, TypeScript, first_example
+import ollama_checks
+from account import MODELS, bill, money, start_provider
+from caller import Caller
+from languages import Go, Java, Python, Shell, TypeScript, first_example
 from kube import lab
 from kube.lab import expect, report
 from lib import gossamer
@@ -97,8 +100,8 @@ def install(name, is_newest):
     if client.calls_agent:
         commands["server"] = TypeScript(versions(A2A, TypeScript.newest)).command((PROGRAMS / "greeter.mts").read_text())
     if name == "ollama":
-        commands["server"] = [counterparts.conda(*versions(agents_ollama.OLLAMA, counterparts.newest_conda)) / "bin" / "ollama"]
-        counterparts.small_model(agents_ollama.LAYERS)
+        commands["server"] = [counterparts.conda(*versions(ollama_checks.OLLAMA, counterparts.newest_conda)) / "bin" / "ollama"]
+        counterparts.small_model(ollama_checks.LAYERS)
     return commands
 
 
@@ -150,7 +153,7 @@ def check_all(installed):
     if installed:
         check_with_provider(installed)
     if ollama:
-        agents_ollama.check(ollama)
+        ollama_checks.check(ollama)
     print(f"{lab.results.count(True)} passed, {lab.results.count(False)} failed")
     return int(False in lab.results)
 

@@ -1,12 +1,12 @@
 #!/usr/bin/python3
-"""Installs the SDKs, and runs the other agents_*.py with them. All parts together take about 25 minutes.
+"""Installs the SDKs, and runs the other scripts of this folder with them. All parts together take about 25 minutes.
 
     tutorial          the commands of examples/tutorial print what that page shows
     how-tos           the same for the how-tos about providers, budgets, cost, MCP, A2A, limits, authorization and least privilege
     system            the agents of examples/agents on three nodes: `stat` shows what their callers saw
     system:SCENARIO   one scenario of that part; `system:help` lists them
     bill              Codex, three frameworks and three SDKs: a budget equals the provider's account, and stops each; LiteLLM as a target; needs npm
-    clients           the same for frameworks in four languages under `gossamer exec`, and for two Ollamas; see clients/README.md
+    clients           the same for frameworks in four languages under `gossamer exec`, and for two Ollamas; see ../clients/README.md
     clients:NAME      one client of that part; `clients:help` lists them
     --newest          runs `clients`, or those that you name, in their newest versions, and also the first example of each README
     errors, silence   the first target fails, hangs or stalls; after 20 calls, 95 of 100 must succeed
@@ -21,8 +21,11 @@
 
 The parts errors, silence, tokens and conversations need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
 """
+import pathlib
 import subprocess
 import sys
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 
 import counterparts
 
@@ -32,7 +35,7 @@ PAGES = {"tutorial": ["tutorial"], "how-tos": ["providers", "budgets", "cost", "
 
 def run(packages, script, args, wrapper=()):
     try:
-        return subprocess.call([*wrapper, counterparts.python(packages), "-B", counterparts.HERE / script, *args])
+        return subprocess.call([*wrapper, counterparts.python(packages), "-B", counterparts.HERE / "agents" / script, *args])
     except counterparts.Missing as e:
         print(f"SKIPPED {e}")
         return 77
@@ -43,15 +46,15 @@ system = [part for part in parts if part.partition(":")[0] == "system"]
 clients = [part for part in parts if part.partition(":")[0] in ("clients", "--newest")]
 others = [part for part in parts if part not in (*system, *clients, *PAGES, "bill")]
 if others or not parts:
-    statuses.append(run(counterparts.AGENT_PACKAGES, "agents_scenarios.py", others))
+    statuses.append(run(counterparts.AGENT_PACKAGES, "scenarios.py", others))
 if "bill" in parts or not parts:
-    statuses.append(run(counterparts.BILL_PACKAGES, "agents_bill.py", []))
+    statuses.append(run(counterparts.BILL_PACKAGES, "bill.py", []))
 if clients or not parts:
-    statuses.append(run(counterparts.BILL_PACKAGES, "agents_clients.py", [part.removeprefix("clients:") for part in clients if part != "clients"]))
+    statuses.append(run(counterparts.BILL_PACKAGES, "clients.py", [part.removeprefix("clients:") for part in clients if part != "clients"]))
 for part, packages in ("tutorial", counterparts.SYSTEM_PACKAGES), ("how-tos", counterparts.BILL_PACKAGES):
     if part in parts or not parts:
-        statuses.append(run(packages, "agents_pages.py", PAGES[part], counterparts.PRIVATE))
+        statuses.append(run(packages, "pages.py", PAGES[part], counterparts.PRIVATE))
 if system or not parts:
     scenarios = [] if "system" in system else [part.partition(":")[2] for part in system]
-    statuses.append(run(counterparts.SYSTEM_PACKAGES, "agents_system.py", scenarios))
+    statuses.append(run(counterparts.SYSTEM_PACKAGES, "system.py", scenarios))
 sys.exit(min(filter(None, statuses), default=0))  # a failure wins over a skipped part

@@ -1,4 +1,4 @@
-"""agents_model.py NAME FILE [LAYERS]: downloads a SmolLM2 model, and writes it in llama.cpp's format.
+"""model.py NAME FILE [LAYERS]: downloads a SmolLM2 model, and writes it in llama.cpp's format.
 llama.cpp's own converter needs PyTorch, and is not in its package.
 LAYERS keeps only the first layers. Such a model writes nonsense, but it reads a prompt much faster."""
 import json

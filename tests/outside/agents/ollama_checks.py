@@ -9,7 +9,7 @@ import subprocess
 import threading
 
 import counterparts
-from agents_caller import Caller, started
+from caller import Caller, started
 from kube import lab
 from kube.lab import expect, report
 from lib import gossamer

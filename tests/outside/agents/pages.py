@@ -1,10 +1,10 @@
-"""agents_pages.py PAGE...: types the commands of pages of the manual into a shell, and compares the output with the page.
+"""pages.py PAGE...: types the commands of pages of the manual into a shell, and compares the output with the page.
 
 A command is a line that begins with "$ " in a fenced block, and the lines below it are its output. Each of those lines must
 appear in the real output, although with other numbers and ids. A lone 0 must stay 0, because it often means "nothing has failed".
 A command must exit with 0, unless its comment is "# exits with 1".
 
-The pages use the default ports on 127.0.0.1, so agents.py runs this script under ../net/private.py. The shell's user is not root.
+The pages use the default ports on 127.0.0.1, so main.py runs this script under tests/net/private.py. The shell's user is not root.
 """
 import contextlib
 import os
@@ -16,7 +16,9 @@ import subprocess
 import sys
 import tempfile
 
-import counterparts  # noqa: F401 (it adds ../net to the path)
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+
+import counterparts  # noqa: F401 (it adds tests/net to the path)
 from kube import lab
 from kube.lab import report
 from lib.wait import BIN, ROOT

@@ -6,6 +6,7 @@ import concurrent.futures
 import contextlib
 import functools
 import os
+import pathlib
 import subprocess
 import sys
 import time
@@ -17,11 +18,13 @@ import httpx2
 import mcp
 import openai
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+
 import counterparts
-import agents_provider as scripted
-import agents_rules
-import agents_sdks
-from agents_provider import Provider, error, fails
+import provider as scripted
+import rules
+import sdks
+from provider import Provider, error, fails
 from kube import lab
 from kube.lab import expect, report
 from lib import gossamer
@@ -233,7 +236,7 @@ def conversations():
 
 def tool_server(*arguments):
     host = new_address()
-    spawn(sys.executable, counterparts.HERE / "agents_tool.py", host, str(PORT), *arguments)
+    spawn(sys.executable, counterparts.HERE / "agents" / "tool.py", host, str(PORT), *arguments)
     return f"{host}:{PORT}"
 
 
@@ -291,9 +294,9 @@ def tools():
 
 
 def tool_rules():
-    agents_rules.check_sdk(tool_server("good"), through)
-    agents_rules.check_old_transport(tool_server("good", "sse"), through)
-    agents_rules.check_unreadable()
+    rules.check_sdk(tool_server("good"), through)
+    rules.check_old_transport(tool_server("good", "sse"), through)
+    rules.check_unreadable()
 
 
 @contextlib.contextmanager
@@ -354,8 +357,8 @@ def budget():
 
 PARTS = {"errors": errors, "silence": silence, "tokens": tokens, "replies": replies, "conversations": conversations, "budget": budget, "mcp": tools,
          "tool-rules": tool_rules}
-PARTS["mcp-sdks"] = functools.partial(agents_sdks.rules, through)
-PARTS["mcp-login"] = functools.partial(agents_sdks.login, through)
+PARTS["mcp-sdks"] = functools.partial(sdks.rules, through)
+PARTS["mcp-login"] = functools.partial(sdks.login, through)
 
 
 def main(names):

@@ -1,14 +1,15 @@
 """The manual's recipes for MCP, as its files have them, with the SDKs for Python, TypeScript and Go.
 
-agents_sdks.py HOST PORT TRANSPORT is the server in Python. node/ and go/mcp have the others.
+sdks.py HOST PORT TRANSPORT is the server in Python. ../node and ../go/mcp have the others.
 """
 import asyncio
 import contextlib
 import functools
 import http.server
 import json
-import shutil
 import os
+import pathlib
+import shutil
 import subprocess
 import sys
 import threading
@@ -22,8 +23,10 @@ from mcp.server.mcpserver import MCPServer
 from mcp.server.transport_security import TransportSecuritySettings
 from starlette.responses import PlainTextResponse
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+
 import counterparts
-from agents_rules import code_of, policy
+from rules import code_of, policy
 from kube.lab import expect
 from lib import gossamer
 from lib.addresses import new_address

@@ -1,6 +1,6 @@
 """Runs examples/agents on three nodes, with two instances of each agent, and compares `stat` with what the callers saw.
 
-The callers are the customers in this process, and the agents themselves. agents_witness.py records what their SDKs report.
+The callers are the customers in this process, and the agents themselves. witness.py records what their SDKs report.
 There is one customer for each binding of A2A, with and without streams. Each has its own name in the mesh, and so its own row
 in `stat`, because otherwise a wrong figure for one of them could hide behind the others.
 """
@@ -11,6 +11,7 @@ import dataclasses
 import itertools
 import json
 import os
+import pathlib
 import secrets
 import socket
 import statistics
@@ -26,8 +27,10 @@ from a2a import types
 from a2a.client import ClientCallContext, ClientConfig
 from a2a.helpers import new_text_message
 
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
+
 import counterparts
-from agents_witness import EXAMPLE, Witness, status_of
+from witness import EXAMPLE, Witness, status_of
 from kube import lab
 from kube.lab import report
 from lib import gossamer
@@ -98,7 +101,7 @@ class System:
         elif name == "tools":
             command = [sys.executable, EXAMPLE / "tools.py", port]
         else:
-            command = [sys.executable, counterparts.HERE / "agents_witness.py", self.file, node.name, name, port, *options]
+            command = [sys.executable, counterparts.HERE / "agents" / "witness.py", self.file, node.name, name, port, *options]
         env = {k: v for k, v in environment().items() if not k.startswith("OPENAI_") and k not in ("PROMPT", "MODEL")}
         args = [BIN, "exec", "--socket", node.socket, "--as", name, "--port", port, "--label", f"version={version}", "--", *command]
         process = subprocess.Popen(map(str, args), stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log, env={**env, **variables})
@@ -435,7 +438,7 @@ async def contexts(system):
 
 async def old_protocol(system):
     """the client of A2A 0.3 calls billing, and an agent with the SDK of that time"""
-    program = [counterparts.python(counterparts.A2A_03_PACKAGES), "-B", counterparts.HERE / "agents_a2a03.py"]
+    program = [counterparts.python(counterparts.A2A_03_PACKAGES), "-B", counterparts.HERE / "agents" / "a2a03.py"]
     instances = [system.start("legacy", node, command=[*program, "serve"]) for node in system.nodes[:2]]
     system.wait(*instances)
     async with system.compared() as customers:

@@ -1,4 +1,4 @@
-"""agents_tool.py HOST PORT good|crashes [TRANSPORT]: an MCP server."""
+"""tool.py HOST PORT good|crashes [TRANSPORT]: an MCP server."""
 import sys
 
 from mcp.server.mcpserver import Context, MCPServer

@@ -1,6 +1,6 @@
-"""Records what the SDKs report to their callers, as lines of JSON in one file. agents_system.py compares that with `stat`.
+"""Records what the SDKs report to their callers, as lines of JSON in one file. system.py compares that with `stat`.
 
-    agents_witness.py FILE NODE NAME PORT [crashes]
+    witness.py FILE NODE NAME PORT [crashes]
 
 runs the agent NAME of examples/agents, and records its calls and the turns that it serves. The agent also obeys three words in a
 question, which no example should have: it works "slowly", needs a "login", or raises an exception on "garbage".
@@ -13,7 +13,7 @@ import runpy
 import sys
 import time
 
-EXAMPLE = pathlib.Path(__file__).resolve().parents[2] / "examples" / "agents"
+EXAMPLE = pathlib.Path(__file__).resolve().parents[3] / "examples" / "agents"
 SLOWLY_S = 2
 
 
@@ -101,7 +101,7 @@ class Watched:
 
 
 def main(file, node, name, port, crashes=False):
-    sys.path[0] = str(EXAMPLE)  # instead of this folder, whose agents.py would hide the Agents SDK
+    sys.path[0] = str(EXAMPLE)  # instead of this folder, which also has a model.py
     import common
     import mcp
     import openai
