@@ -1,6 +1,6 @@
 # commands.sh - the command `./run bench`. ./run reads this file, and provides its variables and
 # functions. Package lists are unquoted on purpose, so that the shell splits them.
-# shellcheck shell=sh disable=SC2086,SC2154
+# shellcheck shell=sh disable=SC2034,SC2086,SC2154
 
 bench_usage() {
     cat <<'END'

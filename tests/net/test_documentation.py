@@ -236,14 +236,39 @@ def test_the_yaml_in_a_page_is_valid(page, tmp_path):
             cli("config", "show", "-c", str(path))
 
 
+# ---- ./run ----
+
+
+def run_without_tools(tmp_path, *args):
+    """./run finds neither apt nor a compiler, so a command that would build exits with 77."""
+    for tool in {"cat", "dirname"} - set(os.listdir(tmp_path)):
+        (tmp_path / tool).symlink_to(shutil.which(tool))
+    return subprocess.run([ROOT / "run", *args], env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+
+
+def test_the_help_of_run_fits_one_screen_and_names_each_command(tmp_path):
+    text = run_without_tools(tmp_path, "help").stdout
+    assert len(text.splitlines()) <= 24 and max(map(len, text.splitlines())) <= 100
+    listed = {name for names in re.findall(r"^  (\w+(?:, \w+)*)", text, re.M) for name in names.split(", ")}
+    assert listed == {"bench", "outside", *re.findall(r"^cmd_(\w+)\(", (ROOT / "run").read_text(), re.M)}
+
+
+@pytest.mark.parametrize("command", ["bench", "outside"])
+def test_run_knows_each_name_in_the_help_of(command, tmp_path):
+    names = re.findall(r"^  (\S+)", run_without_tools(tmp_path, command, "help").stdout, re.M)
+    assert len(names) > 20
+    for name in names:
+        assert run_without_tools(tmp_path, command, name).returncode == 77, name
+    p = run_without_tools(tmp_path, command, "nonsense")
+    assert p.returncode == 2 and "'nonsense'" in p.stderr
+
+
 # ---- other machines ----
 
 
 @pytest.mark.parametrize("command", ["demo", "test", "dist", "deb", "image"])
 def test_without_apt_run_prints_the_container_commands_of_the_guides(command, tmp_path):
-    for tool in ("cat", "dirname"):
-        (tmp_path / tool).symlink_to(shutil.which(tool))
-    p = subprocess.run([ROOT / "run", command], env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+    p = run_without_tools(tmp_path, command)
     printed = re.findall(r"^  (docker .*)", p.stderr, re.M)
     assert p.returncode == 77 and len(printed) == 2, p.stderr
     for guide in (ROOT / "README.md", EXAMPLES / "container" / "README.md"):

@@ -2,6 +2,59 @@
 # functions. Package lists are unquoted on purpose, so that the shell splits them.
 # shellcheck shell=sh disable=SC2086,SC2154
 
+outside_usage() {
+    cat <<'END'
+usage: ./run outside NAME [ARGUMENT...]
+
+These tests use the real programs of other projects. tests/outside/README.md explains each one.
+
+  agents [PART...]       real SDKs, frameworks, llama.cpp and Ollama; --newest tries new versions
+  grpc [PART...]         gRPC's interoperability cases in Go and Java, grpcio and grpcurl
+  h2spec                 the HTTP/2 conformance cases
+  manifests CHECKOUT...  compare with Istio on the manifests of public repositories
+  browser [ARG...]       test the dashboard in headless Chromium; the arguments go to pytest
+  screenshot             make the README's picture of the dashboard
+  jaeger                 one trace of three services with a retry, from a real Jaeger
+  prometheus             Flagger's queries, answered by a real Prometheus
+  nginx                  requests from outside follow a split, through a real nginx
+  databases              PostgreSQL, Redis and MariaDB through two nodes, and 1 GB each way
+  patroni                clients follow the primary of a real Patroni cluster
+  rollouts               bad and good releases on five nodes, while the deciding node is killed
+  faults [ARG...]        seven nodes under partitions, crashes, full disks and wrong clocks
+  rotation MODE          3 minutes of load while certificates change: mesh, files, spiffe, upgrade
+  upgrade-bill --previous BINARY
+                         a rolling upgrade under load counts each call to a model exactly once
+  systemd ARG...         reload or restart the nodes on your test machines, under load
+  arm64 [ARG...]         the unit tests and the simulators, cross-compiled, under qemu-user
+
+These need root:
+
+  kubernetes [PART...]   the DaemonSet on a real cluster on this machine; see --help
+  transparent [PART...]  calls by name on three small virtual machines with systemd
+  parity [PATTERN]       real clients and servers, with and without the mesh, also in pods
+  stacks                 etcd, MongoDB, Temporal and S3 on their way to least privilege
+  hangs [PART...]        threads that hang under systemd, a throttled node, a frozen disk
+  container              build the Containerfile with Docker and podman, and run the demo
+  compose                run examples/compose with docker compose, on Docker and podman
+  release [PART...]      build a release, and follow the page Install with its files
+  stock [12|13]...       install, capture, reload and reboot on Debian's own kernels
+  memory                 unread downloads under a memory limit, on Debian's own kernel
+  modules                capture pods on Debian's own kernel, without two of its modules
+END
+}
+
+# Builds the program, and installs what all these tests need.
+prepare() { # prepare PACKAGE...
+    ensure $build_packages $test_packages "$@"
+    build_program
+}
+
+start() { # start SCRIPT [ARGUMENT...]: does not return
+    script=$1
+    shift
+    GOSSAMER_BIN=$build/gossamer exec /usr/bin/python3 -B "$here/tests/outside/$script" "$@"
+}
+
 outside_arm64() { # outside_arm64 [ARGUMENT...]: the arguments select tests, as for meson test
     need_apt './run outside arm64'
     if [ "$native" = arm64 ]; then
@@ -38,105 +91,108 @@ outside_release() {
     need_apt './run outside release'
     ensure $test_packages debootstrap curl
     build_dir build
-    GOSSAMER_BIN=$build/gossamer exec /usr/bin/python3 -B "$here/tests/outside/release.py" "$@"
+    start release.py "$@"
+}
+
+outside_manifests() {
+    build_program
+    exec python3 -B "$here/tests/outside/manifests.py" --gossamer "$build/gossamer" "$@"
 }
 
 cmd_outside() {
-    case ${1:-} in
-    arm64 | container | release | stock) # these need no build/gossamer
-        name=$1
-        shift
-        "outside_$name" "$@"
-        ;;
-    esac
-    ensure $build_packages
-    build_dir build
-    configure && compile gossamer
-    script=
-    case ${1:-} in
-    grpc)
-        script=interop.py # grpc.py would hide the Python package
-        ensure python3-venv iproute2
+    name=${1:-help}
+    [ $# -eq 0 ] || shift
+    case $name in
+    arm64 | container | manifests | release | stock) "outside_$name" "$@" ;;
+    h2spec | jaeger | nginx | prometheus | rotation | systemd)
+        prepare
+        start "$name.py" "$@"
         ;;
     agents)
-        script=agents/main.py
-        ensure python3-venv
-        ;;
-    rollouts)
-        script=rollouts.py
-        ensure python3-venv
-        ;;
-    hangs)
-        script=hangs.py
-        ensure debootstrap iproute2 e2fsprogs nghttp2-client
+        prepare python3-venv
+        start agents/main.py "$@"
         ;;
     browser)
-        script=browser.py
-        ensure $test_packages $browser_packages
+        prepare $browser_packages
         configure_tests && compile tests/libclock_shift.so
-        ;;
-    faults)
-        script=faults.py
-        ensure $test_packages
-        configure_tests && compile tests/libclock_shift.so
-        ;;
-    screenshot)
-        script=screenshot.py
-        ensure $browser_packages fonts-inter pngquant
-        ;;
-    parity)
-        script=parity.py
-        ensure python3-venv iproute2 nftables curl ca-certificates
-        compile gossamer-cni
-        ;;
-    stacks)
-        script=stacks.py
-        ensure python3-venv python3-yaml iproute2
-        ;;
-    patroni)
-        script=patroni_cluster.py # patroni.py would hide the Python package
-        ensure python3-yaml
+        start browser.py "$@"
         ;;
     compose)
-        script=compose.py
-        ensure debootstrap podman runc netavark aardvark-dns iptables iproute2 python3-venv curl
+        prepare debootstrap podman runc netavark aardvark-dns iptables python3-venv curl
+        start compose.py "$@"
         ;;
-    upgrade-bill) script=upgrade_bill.py ;;
-    h2spec | jaeger | nginx | prometheus | rotation | systemd) script=$1.py ;;
-    esac
-    if [ "$script" ]; then
-        shift
-        ensure $test_packages
-        GOSSAMER_BIN=$build/gossamer exec /usr/bin/python3 -B "$here/tests/outside/$script" "$@"
-    fi
-    if [ "${1:-}" = transparent ]; then
-        shift
-        ensure debootstrap iproute2 musl-tools python3-venv
-        BUILD_DIR=$build/package "$here/run" deb
-        GOSSAMER_BIN=$build/gossamer exec /usr/bin/python3 -B "$here/tests/outside/transparent.py" \
-            --package "$build"/package/gossamer_*.deb "$@"
-    fi
-    if [ "${1:-}" = memory ]; then
-        ensure debootstrap qemu-system-x86 e2fsprogs
+    databases) # it names the servers to install, because apt would start them
+        build_program
+        GOSSAMER_BIN=$build/gossamer exec python3 -B "$here/tests/outside/databases.py" "$@"
+        ;;
+    faults)
+        prepare
+        configure_tests && compile tests/libclock_shift.so
+        start faults.py "$@"
+        ;;
+    grpc)
+        prepare python3-venv
+        start interop.py "$@" # grpc.py would hide the Python package
+        ;;
+    hangs)
+        prepare debootstrap e2fsprogs nghttp2-client
+        start hangs.py "$@"
+        ;;
+    kubernetes)
+        prepare ca-certificates python3-venv
+        compile gossamer-cni
+        start kubernetes.py "$@"
+        ;;
+    memory)
+        prepare debootstrap qemu-system-x86 e2fsprogs
         have go || ensure golang-go
         CGO_ENABLED=0 go build -o "$build/outside/traffic" "$here/tests/bench/traffic.go"
         MEMORY=4096 exec "$here/tests/outside/stock" "$here/tests/outside/guest/memory.sh" \
             "$build/gossamer" "$build/outside/traffic"
-    fi
-    if [ "${1:-}" = modules ]; then
-        ensure debootstrap qemu-system-x86 e2fsprogs
+        ;;
+    modules)
+        prepare debootstrap qemu-system-x86 e2fsprogs
         compile gossamer-cni
         BUILD_DIR=$build exec "$here/tests/outside/modules"
-    fi
-    if [ "${1:-}" = kubernetes ]; then
-        shift
-        ensure ca-certificates python3-venv python3-cryptography python3-jwt
+        ;;
+    parity)
+        prepare python3-venv curl ca-certificates
         compile gossamer-cni
-        GOSSAMER_BIN=$build/gossamer exec /usr/bin/python3 -B "$here/tests/outside/kubernetes.py" "$@"
-    fi
-    if [ "${1:-}" = databases ]; then # it names the servers to install, because apt would start them
-        shift
-        GOSSAMER_BIN=$build/gossamer exec python3 -B "$here/tests/outside/databases.py" "$@"
-    fi
-    exec python3 -B "$here/tests/outside/manifests.py" --gossamer "$build/gossamer" "$@"
+        start parity.py "$@"
+        ;;
+    patroni)
+        prepare python3-yaml
+        start patroni_cluster.py "$@" # patroni.py would hide the Python package
+        ;;
+    rollouts)
+        prepare python3-venv
+        start rollouts.py "$@"
+        ;;
+    screenshot)
+        prepare $browser_packages fonts-inter pngquant
+        start screenshot.py "$@"
+        ;;
+    stacks)
+        prepare python3-venv python3-yaml
+        start stacks.py "$@"
+        ;;
+    transparent)
+        prepare debootstrap musl-tools python3-venv
+        BUILD_DIR=$build/package "$here/run" deb
+        start transparent.py --package "$build"/package/gossamer_*.deb "$@"
+        ;;
+    upgrade-bill)
+        prepare
+        start upgrade_bill.py "$@"
+        ;;
+    help | --help | -h) outside_usage ;;
+    *)
+        # The name `manifests` may be left out before its options and checkouts.
+        if [ -d "$name" ] || [ "${name#--}" != "$name" ]; then
+            outside_manifests "$name" "$@"
+        fi
+        say "unknown test '$name'; ./run outside help lists them"
+        exit 2
+        ;;
+    esac
 }
