@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 import tarfile
+import tempfile
 import urllib.error
 import urllib.request
 
@@ -53,6 +54,46 @@ def copy(tmp_path):
         return folder, host
 
     return make
+
+
+def test_the_readme_has_at_most_1000_words():
+    assert len((ROOT / "README.md").read_text().split()) <= 1000
+
+
+def test_the_readme_puts_an_agent_on_the_mesh_and_releases_a_canary(tmp_path):
+    """Its commands as printed, without root and on the default ports. Only the provider's URL differs."""
+    if not shutil.which("curl"):
+        pytest.skip("curl is not installed: the README's commands were not tested")
+    page = (ROOT / "README.md").read_text()
+    commands = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
+    commands = commands.replace("https://api.openai.com", "http://127.0.0.1:9000")
+    # The reader lets each program start.
+    commands = re.sub(r"(?m)^gossamer run .*&$", r"\g<0>\nuntil gossamer endpoints llm; do sleep 0.05; done &>/dev/null", commands)
+    commands = re.sub(r"(?m)^gossamer exec .*--port (\d+) .*&$",
+                      r"\g<0>\nuntil gossamer endpoints | grep ':\1 .* healthy'; do sleep 0.05; done >/dev/null", commands)
+    script = f"""python3 agent.py 9000 &
+until curl -s -d x 127.0.0.1:9000; do sleep 0.05; done >/dev/null
+{commands}
+gossamer cost
+until gossamer explain GET http://triage/ | grep ' 5.0 %.* v2'; do sleep 0.05; done
+until curl -sS --proxy 127.0.0.1:4140 http://triage/ | grep 9002; do :; done
+{re.search(r"`(kill [^`]*)`", page)[1]}
+wait"""
+    shutil.copy(ROOT / "tests/net/readme_agent.py", tmp_path / "agent.py")
+    (tmp_path / "gossamer").symlink_to(BIN)
+    private = [sys.executable, "-B", ROOT / "tests/net/private.py", "--pids"]
+    user = ["unshare", "--map-user=1000", "--map-group=1000"]
+    if subprocess.run([*private, *user, "sh", "-c", '[ -z "$GOSSAMER_NOT_PRIVATE" ]'], capture_output=True).returncode:
+        pytest.skip("there are no namespaces here: the README's commands were not tested")
+    with tempfile.TemporaryDirectory() as home:  # tmp_path is too long for the node's socket
+        p = subprocess.run([*private, "timeout", "--foreground", str(DEADLINE_S), *user, "bash", "-ec", script],
+                           cwd=tmp_path, capture_output=True, text=True,
+                           env={"PATH": f"{tmp_path}:/usr/bin:/bin", "HOME": home, "OPENAI_API_KEY": "real",
+                                "GOSSAMER_ABORT": "1"})
+    assert p.returncode == 0 and not re.search(r"(?i)error|warn", p.stderr), p.stdout + p.stderr
+    assert re.findall(r'"port": (\d+), "answer": "Bearer real"', p.stdout) == ["9001", "9002"], p.stdout
+    assert re.search(r"^default/triage +llm +1 +0 ", p.stdout, re.M), p.stdout
+    assert re.search(r"^default/triage +1 +7 ", p.stdout, re.M), p.stdout  # its calls and input tokens
 
 
 def test_the_canary_example(copy, tmp_path):
