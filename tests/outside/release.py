@@ -34,9 +34,10 @@ def one(pattern):
 
 def steps(*headings):
     """A script with the commands of these sections. Only the address of the files differs from the page."""
-    sections = [PAGE.split(f"\n## {heading}\n")[1].split("\n## ")[0] for heading in ("Prepare the download", *headings)]
-    first, *rest = (block for section in sections for block in re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S))
-    return f'set -e; unset no_proxy NO_PROXY http_proxy; cd "$(mktemp -d)"\n{first}files=http://127.0.0.1:8099\n{"".join(rest)}'
+    definitions = re.search(r"^repository=.*\nfiles=.*\nget\(\).*\n", PAGE, re.M)[0]  # each form needs these lines
+    sections = [PAGE.replace(definitions, "").split(f"\n## {heading}\n")[1].split("\n## ")[0] for heading in headings]
+    commands = "".join(block for section in sections for block in re.findall(r"^```sh\n(.*?)^```", section, re.M | re.S))
+    return f'set -e; unset no_proxy NO_PROXY http_proxy; cd "$(mktemp -d)"\n{definitions}files=http://127.0.0.1:8099\n{commands}'
 
 
 @contextlib.contextmanager
