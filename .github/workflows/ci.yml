@@ -1,4 +1,7 @@
-# This workflow has not been run on GitHub yet. The script that it calls has been run on Debian 12.
+# This workflow has not been run on GitHub yet. Its stages have been run on Debian 12, on one machine.
+#
+# Each job runs some stages of .ci/run. A pull request gets the tests, lint, ASan and ten seconds for
+# each fuzz target. A merge and a release get all stages.
 name: CI
 
 on:
@@ -12,8 +15,18 @@ permissions:
 
 jobs:
   ci:
+    name: ${{ matrix.stages }}
+    strategy:
+      fail-fast: false
+      matrix:
+        # lint follows kubernetes, which installs Helm. lint then compares the manifests with the chart.
+        stages: >-
+          ${{ fromJSON(github.event_name == 'pull_request'
+          && '["test lint", "asan", "fuzz"]'
+          || '["test oracles", "asan", "fuzz", "tsan", "kubernetes lint", "sim analyzer",
+          "promtool h2spec browser soak", "packages", "debian12", "debian13"]') }}
     runs-on: ubuntu-latest
-    timeout-minutes: 90 # .ci/run stops by itself after 85 minutes
+    timeout-minutes: 95 # .ci/run stops by itself after 90 minutes
     container:
       image: debian:12
       # Some stages create namespaces and mounts. --init reaps the processes that tests orphan.
@@ -25,9 +38,11 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run ${{ github.event_name == 'pull_request' && 'quick' || '' }}
+      - run: .ci/run job ${{ matrix.stages }}
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: logs
-          path: build-ci/*.log
+          name: logs of ${{ matrix.stages }}
+          path: |
+            build-ci/*.log
+            build-asan/crashes/
