@@ -204,7 +204,8 @@ def test_a_stopped_node_is_restarting(mesh):
 
 
 def test_leave(mesh):
-    n1, n2 = mesh.node(), mesh.node()
+    mesh.node()
+    n2 = mesh.node()
     assert n2.json("node", "leave")["left"] is True
     n2.wait()
     mesh.wait_members(n2="left")

@@ -15,7 +15,6 @@ from lib.gossamer import manifest, service
 from lib.kube import ApiServer, kube_service
 from lib.tcp import connect
 from lib.wait import BIN, DEADLINE_S, wait_for
-from test_providers import Corporate
 
 pytestmark = pytest.mark.skipif(not private.MARK.exists(), reason="these need private namespaces: " +
                                 os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"))

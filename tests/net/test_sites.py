@@ -7,7 +7,7 @@ from lib.gossamer import service
 from lib.http1 import Client
 from lib.issuer import Issuer, secure
 from lib.kube import ApiServer, kube_node, kube_service
-from lib.wait import BIN, DEADLINE_S, environment, wait_for
+from lib.wait import BIN, environment, wait_for
 from test_between_nodes import OK, answer, frame
 from test_budgets import budget, call
 from test_kubernetes import answers, cluster_of, direct, findings, objects
@@ -215,7 +215,8 @@ def test_the_label_of_a_service_exports_it_for_the_vms_too(mesh, join):
     web = kube_service("web", selector=None)
     west_api.put(kube_node("n1"), web, direct("west", 201))
     east_api.put(kube_node("n2"), direct("east", 202))
-    west, east = join("west", kubernetes=west_api.config()), join("east", kubernetes=east_api.config())
+    west = join("west", kubernetes=west_api.config())
+    join("east", kubernetes=east_api.config())
     join("east", exported(service("web", v1=mesh.app("far"))))
     vm = join("west")
     answers(vm, "west", status=201)

@@ -69,7 +69,8 @@ def measure(mesh, host):
                     nodes[1].ask(host="web"), nodes[1].ask(host="web", fields=[("canary", "1")])
                 wait_for("the scrape", lambda: query(host, 'sum(istio_requests_total{reporter="destination"})') == [total], 0.2)
                 time.sleep(2)
-                begun = time.time() - 1 if total == 8 else begun
+                if total == 8:
+                    begun = time.time() - 1
             window = f"{int((time.time() - begun) * 1000)}ms"
             found = {(name, target): query(host, q % {"target": target, "window": window})
                      for name, q in (("success", SUCCESS), ("p99 ms", DURATION)) for target in ("web", "web-primary")}
