@@ -31,6 +31,7 @@ These need root:
 
   kubernetes [PART...]   the DaemonSet on a real cluster on this machine; see --help
   transparent [PART...]  calls by name on three small virtual machines with systemd
+  tutorial               follow examples/machines as printed, on two such machines
   parity [PATTERN]       real clients and servers, with and without the mesh, also in pods
   stacks                 etcd, MongoDB, Temporal and S3 on their way to least privilege
   hangs [PART...]        threads that hang under systemd, a throttled node, a frozen disk
@@ -176,10 +177,10 @@ cmd_outside() {
         prepare python3-venv python3-yaml
         start stacks.py "$@"
         ;;
-    transparent)
+    transparent | tutorial)
         prepare debootstrap musl-tools python3-venv
         BUILD_DIR=$build/package "$here/run" deb
-        start transparent.py --package "$build"/package/gossamer_*.deb "$@"
+        start "$name.py" --package "$build"/package/gossamer_*.deb "$@"
         ;;
     upgrade-bill)
         prepare
