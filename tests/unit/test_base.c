@@ -1,6 +1,7 @@
 /* test_base.c - errors, assertions, state machines, randomness, addresses, lists, histograms. */
 #include "panics.h"
 
+#include <math.h>
 #include <netinet/in.h>
 
 #include <gossamer/base/addr.h>
@@ -353,11 +354,45 @@ addresses_sort_by_port_first(void **state)
     assert_true(gs_addr_cmp_port_first(&a, &b) < 0 && gs_addr_cmp(&a, &b) > 0);
 }
 
+static void
+min_max_and_cmp_evaluate_their_arguments_once(void **state)
+{
+    int a = 1, b = 5;
+
+    (void)state;
+    assert_int_equal(GS_MIN(a++, b++), 1);
+    assert_int_equal(GS_MAX(a++, b++), 6);
+    assert_int_equal(GS_CMP(a++, b++), -1);
+    assert_int_equal(a, 4);
+    assert_int_equal(b, 8);
+}
+
+static void
+min_max_and_cmp_accept_mixed_types_and_nesting(void **state)
+{
+    struct {
+        unsigned bits : 3;
+    } field = { 5 };
+    _Atomic uint32_t shared = 7;
+    uint64_t large = UINT64_MAX;
+
+    (void)state;
+    assert_int_equal(GS_MAX(GS_MIN(large, 9), GS_MIN(shared, field.bits)), 9);
+    assert_int_equal(GS_CMP(large, shared), 1);
+    assert_int_equal(GS_CMP(field.bits, 5), 0);
+    assert_int_equal(sizeof(GS_MIN(1, large)), sizeof(large));
+    assert_true(GS_MAX(1, 1.5) == 1.5);
+    assert_true(GS_MIN(1.0, NAN) == 1.0 && GS_MAX(1.0, NAN) == 1.0);
+    assert_true(isnan(GS_MIN(NAN, 1.0)) && isnan(GS_MAX(NAN, 1.0)));
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(addresses_sort_by_port_first),
+        cmocka_unit_test(min_max_and_cmp_evaluate_their_arguments_once),
+        cmocka_unit_test(min_max_and_cmp_accept_mixed_types_and_nesting),
         cmocka_unit_test(test_err),
         cmocka_unit_test(test_fsm),
         cmocka_unit_test(test_panic_prints_recent_state_changes),

@@ -29,12 +29,29 @@ extern void (*gs_on_panic)(const char *file, int line, const char *what);
 #define GS_UNREACHABLE(what) gs_panic(__FILE__, __LINE__, "unreachable: " what)
 
 #define GS_COUNT(a) (sizeof(a) / sizeof((a)[0]))
-/* These evaluate one of their arguments twice. */
-#define GS_MIN(a, b) ((b) < (a) ? (b) : (a))
-#define GS_MAX(a, b) ((b) > (a) ? (b) : (a))
-/* Returns -1, 0 or 1, as qsort() expects. It evaluates both arguments twice. To break a tie, write
+
+/* GS_MIN, GS_MAX and GS_CMP evaluate each argument once, so they are not constant expressions.
+ * The smaller or larger value has the type of `condition ? a : b`. If either is NaN, it is a. */
+#define GS_MIN(a, b) GS_WITH_PAIR(GS_PAIR_MIN, a, b, __COUNTER__)
+#define GS_MAX(a, b) GS_WITH_PAIR(GS_PAIR_MAX, a, b, __COUNTER__)
+/* Returns -1, 0 or 1, as qsort() expects. To break a tie, write
  * GS_CMP(a->rank, b->rank) ?: GS_CMP(a->id, b->id). */
-#define GS_CMP(a, b) (((a) > (b)) - ((a) < (b)))
+#define GS_CMP(a, b) GS_WITH_PAIR(GS_PAIR_CMP, a, b, __COUNTER__)
+
+/* How those three work: the arguments are copied into two variables, whose names contain the number
+ * n so that a nested call does not shadow them. Each `?:` evaluates only one argument, but converts
+ * it to the common type of both. So a size_t can be compared with a literal without a warning, and
+ * an argument may be a bit-field. */
+#define GS_PAIR_MIN(x, y) (y < x ? y : x)
+#define GS_PAIR_MAX(x, y) (y > x ? y : x)
+#define GS_PAIR_CMP(x, y) ((x > y) - (x < y))
+#define GS_PAIR_NAME(name, n) gs_pair_##name##n
+#define GS_WITH_PAIR(result, a, b, n)                                                              \
+    ({                                                                                             \
+        __auto_type GS_PAIR_NAME(x, n) = 1 ? (a) : (b);                                            \
+        __auto_type GS_PAIR_NAME(y, n) = 0 ? (a) : (b);                                            \
+        result(GS_PAIR_NAME(x, n), GS_PAIR_NAME(y, n));                                            \
+    })
 
 /* Loops in which `item` points to each `type` in turn: of an array, of a struct with the members
  * `items` and `count` (vec.h), and of such a struct whose items are pointers. They read the array
