@@ -368,10 +368,15 @@ store_is_surplus(const struct store *s, const struct gossip_record *tombstone)
 {
     const struct store_use *policy = &s->use[GOSSIP_OPERATOR]; /* it comes first in the table */
 
-    return policy->tombstones >= tombstones_max(s) &&
-           !GS_ANY(i, policy->records,
-                   is_deleted_policy(s->items[i]) &&
-                       compare_ages(&s->items[i]->current->r, tombstone) < 0);
+    if (policy->tombstones < tombstones_max(s))
+        return false;
+    for (size_t i = 0; i < policy->records; i++) {
+        const struct record *r = s->items[i];
+
+        if (is_deleted_policy(r) && compare_ages(&r->current->r, tombstone) < 0)
+            return false;
+    }
+    return true;
 }
 
 size_t

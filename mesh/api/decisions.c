@@ -221,15 +221,24 @@ decisions_put_metrics(const struct node *n, struct gs_buf *out)
 
 /* ---- warnings ---- */
 
+static bool
+restricts_callers(const struct edit *e)
+{
+    for (size_t i = 0; i < e->object_count; i++) {
+        enum policy_kind kind = e->objects[i]->kind;
+
+        if (policy_kind_is_security(kind) && kind != POLICY_REQUEST_AUTHENTICATION)
+            return true;
+    }
+    return false;
+}
+
 void
 decisions_warn(struct edit *e)
 {
     struct gs_problems *p = &e->problems;
-    bool changes_security = GS_ANY(i, e->object_count,
-                                   policy_kind_is_security(e->objects[i]->kind) &&
-                                       e->objects[i]->kind != POLICY_REQUEST_AUTHENTICATION);
 
-    if (!changes_security)
+    if (!restricts_callers(e))
         return;
     if (e->node->config->identity.mode == CONFIG_IDENTITY_OFF) {
         gs_problems_add(p, GS_SEV_WARNING, CODE_POLICY_PARTLY, NULL, 0, 0, NULL,

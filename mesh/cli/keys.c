@@ -338,9 +338,11 @@ largest_size(const struct tree *list, const char *invite)
 static bool
 has_open_invite(const struct tree *invites, const char *name)
 {
-    return GS_ANY(i, invites->count,
-                  tree_is(invites->items[i], "name", name) &&
-                      tree_is(invites->items[i], "state", "open"));
+    GS_VEC_EACH_POINTER(const struct tree, invite, invites) {
+        if (tree_is(invite, "name", name) && tree_is(invite, "state", "open"))
+            return true;
+    }
+    return false;
 }
 
 static void

@@ -54,10 +54,14 @@ same_object(enum schema_object kind, const void *a, const void *b)
 bool
 config_same_headers(const struct config_target *a, const struct config_target *b)
 {
-    return a->header_count == b->header_count &&
-           GS_ALL(i, a->header_count,
-                  gs_slice_eq(a->headers[i].name, b->headers[i].name) &&
-                      gs_slice_eq(a->headers[i].value, b->headers[i].value));
+    if (a->header_count != b->header_count)
+        return false;
+    for (size_t i = 0; i < a->header_count; i++) {
+        if (!gs_slice_eq(a->headers[i].name, b->headers[i].name) ||
+            !gs_slice_eq(a->headers[i].value, b->headers[i].value))
+            return false;
+    }
+    return true;
 }
 
 static bool

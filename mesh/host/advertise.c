@@ -53,9 +53,11 @@ static bool
 by_route(const struct interfaces *all, uint8_t family, const struct gs_addr *to, size_t count,
          struct gs_addr *out)
 {
-    return GS_ANY(i, count,
-                  to[i].family != 0 && gs_interfaces_route(&to[i], out) &&
-                      is_usable(all, family, out));
+    for (size_t i = 0; i < count; i++) {
+        if (to[i].family != 0 && gs_interfaces_route(&to[i], out) && is_usable(all, family, out))
+            return true;
+    }
+    return false;
 }
 
 static const char *

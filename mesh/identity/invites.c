@@ -214,12 +214,13 @@ bool
 invites_ban_hidden(const struct identity *i, const struct identity_rotation *r,
                    const struct trust_member *m)
 {
-    const struct invite_table *t = &i->keychain.invites;
-
-    return m->limited && !terms_are_limited(&m->terms) &&
-           GS_ANY(n, t->entries.count,
-                  gs_digest_eq(&m->terms_hash, &t->entries.items[n].terms_hash) &&
-                      invites_is_ended_by(i, r, &t->entries.items[n]));
+    if (!m->limited || terms_are_limited(&m->terms))
+        return false;
+    GS_VEC_EACH(const struct invite_entry, e, &i->keychain.invites.entries) {
+        if (gs_digest_eq(&m->terms_hash, &e->terms_hash) && invites_is_ended_by(i, r, e))
+            return true;
+    }
+    return false;
 }
 
 static void

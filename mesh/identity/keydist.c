@@ -540,9 +540,11 @@ keydist_set_seeds(struct keydist *d, const struct gs_addr *seeds, size_t count)
 static bool
 is_member_at(const struct keychain *k, const struct gs_addr *address)
 {
-    return GS_ANY(i, k->holders.count,
-                  !k->holders.items[i].member.limited &&
-                      gs_addr_eq(&k->holders.items[i].member.inbound, address));
+    GS_VEC_EACH(const struct holder, h, &k->holders) {
+        if (!h->member.limited && gs_addr_eq(&h->member.inbound, address))
+            return true;
+    }
+    return false;
 }
 
 /* Asks for the key at the seed addresses too, and not only at those of the known members, because

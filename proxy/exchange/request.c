@@ -112,10 +112,15 @@ is_only_target(const struct exchange *x)
 {
     const struct service *s = x->route.service;
 
-    return x->model && x->model->name.ptr &&
-           GS_ALL(i, s->endpoint_count,
-                  endpoint_serves(&s->endpoints[i], x->model) ==
-                      (s->endpoints[i].tracker == x->attempt.endpoint->tracker));
+    if (!x->model || !x->model->name.ptr)
+        return false;
+    GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
+        bool is_attempted = e->tracker == x->attempt.endpoint->tracker;
+
+        if (endpoint_serves(e, x->model) != is_attempted)
+            return false;
+    }
+    return true;
 }
 
 /* Providers find the cache of a conversation by these headers. They are removed with the

@@ -147,9 +147,15 @@ has_untried(const struct exchange *x, bool usable)
         return false;
     if (!s)
         s = x->route.subset;
-    return GS_ANY(i, s->count,
-                  !tried_has(&x->retries.tried, s->endpoints[i]) &&
-                      !(usable && balance_avoids(x->worker, s->endpoints[i], &x->retries.tried)));
+    for (size_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+
+        if (tried_has(&x->retries.tried, e))
+            continue;
+        if (!usable || !balance_avoids(x->worker, e, &x->retries.tried))
+            return true;
+    }
+    return false;
 }
 
 bool

@@ -318,9 +318,11 @@ has_token(struct gs_slice value, const char *word)
 static bool
 has_option(const struct head *h, const char *connection_option)
 {
-    return GS_ANY(i, h->count,
-                  h->fields[i].id == FIELD_CONNECTION &&
-                      has_token(h->fields[i].value, connection_option));
+    GS_EACH(const struct field, f, h->fields, h->count) {
+        if (f->id == FIELD_CONNECTION && has_token(f->value, connection_option))
+            return true;
+    }
+    return false;
 }
 
 static uint8_t

@@ -236,10 +236,13 @@ name_of(const struct service_calls *s, char out[static RECENT_NAME_TEXT])
 static bool
 is_name(struct gs_slice name)
 {
-    return name.len > 0 && name.len < RECENT_NAME_TEXT &&
-           !GS_ANY(i, name.len,
-                   !name.ptr[i] ||
-                       !strchr("abcdefghijklmnopqrstuvwxyz0123456789-_./*", name.ptr[i]));
+    if (name.len == 0 || name.len >= RECENT_NAME_TEXT)
+        return false;
+    for (size_t i = 0; i < name.len; i++) {
+        if (!name.ptr[i] || !strchr("abcdefghijklmnopqrstuvwxyz0123456789-_./*", name.ptr[i]))
+            return false;
+    }
+    return true;
 }
 
 /* Adds the service to the list. If that is full, it keeps those with the most bad calls, so that a

@@ -231,6 +231,16 @@ struct doubt {
     const char **lacking; /* gets the fact that a rule has asked for last */
 };
 
+static bool
+lists_only_named_methods(const struct authz_condition *on)
+{
+    GS_EACH(const struct authz_value, v, on->values, on->count) {
+        if (v->form != AUTHZ_EXACT || !gs_slice_among(v->text, SEEN_MCP_NAMED))
+            return false;
+    }
+    return true;
+}
+
 /* A nameless call has none of the three methods that have a name. That settles a condition that
  * lists only those. */
 static bool
@@ -239,9 +249,7 @@ lacks_mcp(const struct seen_call *c, const struct authz_condition *on, enum mcp_
     if (seen_is(c, SEEN_BODY, SEEN_MCP_EMPTY) || seen_is(c, SEEN_BODY, SEEN_MCP_UNREADABLE))
         return false;
     if (seen_is(c, SEEN_BODY, SEEN_MCP_NAMELESS))
-        return key == MCP_METHOD && !GS_ALL(i, on->count,
-                                            on->values[i].form == AUTHZ_EXACT &&
-                                                gs_slice_among(on->values[i].text, SEEN_MCP_NAMED));
+        return key == MCP_METHOD && !lists_only_named_methods(on);
     return key == MCP_METHOD ? !gs_slice_among(c->texts[SEEN_BODY], SEEN_MCP_NAMED)
                              : c->texts[SEEN_TOOL].len == 0;
 }

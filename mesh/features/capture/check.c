@@ -254,11 +254,14 @@ put_neighbours(struct check_lines *l)
 static bool
 is_guarded(const struct tree *guarded, const struct gs_addr *a)
 {
-    struct gs_addr g;
+    GS_VEC_EACH_POINTER(const struct tree, item, guarded) {
+        struct gs_addr g;
 
-    return GS_ANY(i, guarded->count,
-                  gs_addr_parse(&g, guarded->items[i]->text, NULL) == GS_E_OK &&
-                      g.family == a->family && gs_addr_covers(&g, a));
+        if (gs_addr_parse(&g, item->text, NULL) == GS_E_OK && g.family == a->family &&
+            gs_addr_covers(&g, a))
+            return true;
+    }
+    return false;
 }
 
 /* Returns true if other hosts can reach the instance at an address that is not guarded, and sets

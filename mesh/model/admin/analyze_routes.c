@@ -144,11 +144,13 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
 static bool
 can_respond(const struct hr_rule *rule)
 {
-    return rule->backends.place.reported || rule->filters.place.reported ||
-           GS_ANY(i, rule->backends.count,
-                  !rule->backends.items[i].weight.place.given ||
-                      rule->backends.items[i].weight.n > 0) ||
-           GS_ANY(i, rule->filters.count, rule->filters.items[i].redirect.place.given);
+    if (rule->backends.place.reported || rule->filters.place.reported)
+        return true;
+    GS_VEC_EACH(const struct hr_backend, b, &rule->backends) {
+        if (!b->weight.place.given || b->weight.n > 0)
+            return true;
+    }
+    return GS_ANY(i, rule->filters.count, rule->filters.items[i].redirect.place.given);
 }
 
 /* ---- matches that get no requests ----
@@ -267,9 +269,11 @@ check_hidden(const struct analyzing *z, struct reader *r, const struct hr_rule *
 static bool
 allows_origin(const struct hr_header *headers, size_t count)
 {
-    return GS_ANY(
-        i, count,
-        gs_slice_eq_nocase(headers[i].name.text, GS_SLICE("access-control-allow-origin")));
+    GS_EACH(const struct hr_header, h, headers, count) {
+        if (gs_slice_eq_nocase(h->name.text, GS_SLICE("access-control-allow-origin")))
+            return true;
+    }
+    return false;
 }
 
 static void
@@ -374,9 +378,11 @@ has_port_without_http(const struct analyzing *z)
 
     if (z->s->m)
         range = catalog_host(&z->s->m->catalog, z->a->hosts[0], z->a->o->ns);
-    return GS_ANY(i, range.count,
-                  (port == 0 || range.items[i]->port == port) &&
-                      !offers_carry_http(range.items[i]));
+    GS_VEC_EACH_POINTER(const struct catalog_service, s, &range) {
+        if ((port == 0 || s->port == port) && !offers_carry_http(s))
+            return true;
+    }
+    return false;
 }
 
 static bool

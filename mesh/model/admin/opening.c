@@ -83,12 +83,17 @@ add_heir(struct pruning *p, const struct policy_object *o)
 static bool
 is_changed(const struct model_change *c, const struct object *o)
 {
-    return GS_ANY(i, c->object_count,
-                  c->objects[i]->kind == o->kind && gs_slice_eq(c->objects[i]->name, o->name) &&
-                      gs_slice_eq(c->objects[i]->ns, o->ns)) ||
-           GS_ANY(i, c->delete_count,
-                  c->deletes[i].kind == o->kind && gs_slice_eq(c->deletes[i].name, o->name) &&
-                      gs_slice_eq(c->deletes[i].ns, o->ns));
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct policy_object *p = c->objects[i];
+
+        if (p->kind == o->kind && gs_slice_eq(p->name, o->name) && gs_slice_eq(p->ns, o->ns))
+            return true;
+    }
+    GS_EACH(const struct model_key, d, c->deletes, c->delete_count) {
+        if (d->kind == o->kind && gs_slice_eq(d->name, o->name) && gs_slice_eq(d->ns, o->ns))
+            return true;
+    }
+    return false;
 }
 
 static void

@@ -41,9 +41,11 @@ find_written(const struct model_change *c, struct model_key k)
 static bool
 is_deleted(const struct model_change *c, struct model_key k)
 {
-    return GS_ANY(i, c->delete_count,
-                  c->deletes[i].kind == k.kind && gs_slice_eq(c->deletes[i].name, k.name) &&
-                      gs_slice_eq(c->deletes[i].ns, k.ns));
+    GS_EACH(const struct model_key, d, c->deletes, c->delete_count) {
+        if (d->kind == k.kind && gs_slice_eq(d->name, k.name) && gs_slice_eq(d->ns, k.ns))
+            return true;
+    }
+    return false;
 }
 
 /* Returns the stored route without its override, or NULL if no override applies to it. */

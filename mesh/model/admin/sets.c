@@ -110,9 +110,12 @@ is_in_files(const struct manifest *files, const struct model_object *o)
         if (p->kind == o->kind && gs_slice_eq(p->name, o->name) && gs_slice_eq(p->ns, o->ns))
             return true;
     }
-    return GS_ANY(i, files->skipped_count,
-                  strcmp(files->skipped[i].kind, policy_kind_name(o->kind)) == 0 &&
-                      gs_slice_eq(gs_slice_str(files->skipped[i].name), o->name));
+    GS_EACH(const struct manifest_skipped, s, files->skipped, files->skipped_count) {
+        if (strcmp(s->kind, policy_kind_name(o->kind)) == 0 &&
+            gs_slice_eq(gs_slice_str(s->name), o->name))
+            return true;
+    }
+    return false;
 }
 
 void

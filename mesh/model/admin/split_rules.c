@@ -18,10 +18,11 @@ split_rules_has_other_host(const struct split_rules *all, const struct vs_rule *
 {
     char text[HOST_TEXT];
 
-    return GS_ANY(
-        i, r->destinations.count,
-        !gs_slice_eq(host_canonical(r->destinations.items[i].to.host.text, all->o->ns, text),
-                     all->host));
+    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
+        if (!gs_slice_eq(host_canonical(d->to.host.text, all->o->ns, text), all->host))
+            return true;
+    }
+    return false;
 }
 
 /* Returns the index of the main rule, whose weights a split always sets, or SIZE_MAX. That is the
@@ -70,9 +71,13 @@ index_of(const struct vs_rule *r, struct gs_slice subset)
 static bool
 is_within(const struct vs_rule *r, const struct vs_rule *wide)
 {
-    return GS_ALL(i, r->destinations.count,
-                  !gets_requests(r, i) ||
-                      gets_requests(wide, index_of(wide, r->destinations.items[i].to.subset.text)));
+    for (size_t i = 0; i < r->destinations.count; i++) {
+        struct gs_slice subset = r->destinations.items[i].to.subset.text;
+
+        if (gets_requests(r, i) && !gets_requests(wide, index_of(wide, subset)))
+            return false;
+    }
+    return true;
 }
 
 /* Returns true if some rule sends all its requests to a subset other than `subset`. In that case

@@ -331,9 +331,11 @@ offers_are_imported(const struct catalog_service *s)
 bool
 offers_have_far(const struct catalog_service *s)
 {
-    return GS_ANY(i, s->offers.count,
-                  s->offers.items[i]->owner->is_far &&
-                      s->offers.items[i]->owner->state != MODEL_NODE_GONE);
+    GS_VEC_EACH_POINTER(const struct catalog_offer, o, &s->offers) {
+        if (o->owner->is_far && o->owner->state != MODEL_NODE_GONE)
+            return true;
+    }
+    return false;
 }
 
 bool

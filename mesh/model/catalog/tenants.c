@@ -70,9 +70,11 @@ audience_at(struct audience a, size_t i)
 bool
 audience_has(struct audience a, struct gs_slice ns)
 {
-    return a.count == 0 || GS_ANY(i, a.count,
-                                  gs_slice_eq(a.items[i].text, GS_SLICE("*")) ||
-                                      gs_slice_eq(audience_at(a, i), ns));
+    for (size_t i = 0; i < a.count; i++) {
+        if (gs_slice_eq(a.items[i].text, GS_SLICE("*")) || gs_slice_eq(audience_at(a, i), ns))
+            return true;
+    }
+    return a.count == 0;
 }
 
 bool

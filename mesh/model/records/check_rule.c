@@ -231,9 +231,8 @@ check_replace(struct reader *r, const struct vs_replace *p)
 static bool
 sets_host(const struct vs_edits *e)
 {
-    return GS_ANY(i, e->set.count + e->add.count,
-                  is_host_header(i < e->set.count ? e->set.items[i].name
-                                                  : e->add.items[i - e->set.count].name));
+    return GS_ANY(i, e->set.count, is_host_header(e->set.items[i].name)) ||
+           GS_ANY(i, e->add.count, is_host_header(e->add.items[i].name));
 }
 
 /* Refuses a rule that both sets the Host header and rewrites the authority, as Istio does. The

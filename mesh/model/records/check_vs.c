@@ -132,10 +132,11 @@ check_hosts(struct reader *r, const struct policy_object *o)
 bool
 vs_is_for_mesh(const struct virtual_service *vs)
 {
-    return GS_ANY(i, vs->gateways.count,
-                  vs->gateways.items[i].place.reported ||
-                      gs_slice_eq(vs->gateways.items[i].text, GS_SLICE("mesh"))) ||
-           (vs->gateways.count == 0 && vs->hosts.count > 0);
+    GS_VEC_EACH(const struct policy_text, gateway, &vs->gateways) {
+        if (gateway->place.reported || gs_slice_eq(gateway->text, GS_SLICE("mesh")))
+            return true;
+    }
+    return vs->gateways.count == 0 && vs->hosts.count > 0;
 }
 
 static bool

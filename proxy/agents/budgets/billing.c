@@ -68,9 +68,12 @@ chooses_format(const struct head *h)
 static bool
 accepts_compression(const struct head *h)
 {
-    return GS_ANY(i, h->count,
-                  gs_slice_eq_nocase(h->fields[i].name, GS_SLICE("accept-encoding")) &&
-                      !gs_slice_eq_nocase(h->fields[i].value, GS_SLICE("identity")));
+    GS_EACH(const struct field, f, h->fields, h->count) {
+        if (gs_slice_eq_nocase(f->name, GS_SLICE("accept-encoding")) &&
+            !gs_slice_eq_nocase(f->value, GS_SLICE("identity")))
+            return true;
+    }
+    return false;
 }
 
 #define SIGNED_ENCODING "a signed request without Accept-Encoding: identity"

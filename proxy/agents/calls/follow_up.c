@@ -115,9 +115,14 @@ is_up(const struct endpoint *e)
 static bool
 find_in_rule(const struct exchange *x, uint64_t endpoint, struct place *out)
 {
-    return GS_ANY(i, backend_count(x),
-                  get_backend(x, i, out) &&
-                      (out->endpoint = affinity_endpoint(out->subset, endpoint)));
+    for (uint32_t i = 0; i < backend_count(x); i++) {
+        if (!get_backend(x, i, out))
+            continue;
+        out->endpoint = affinity_endpoint(out->subset, endpoint);
+        if (out->endpoint)
+            return true;
+    }
+    return false;
 }
 
 /* Looks for the endpoint in all subsets of the rule's services. After `split v2=100`, for example,

@@ -77,7 +77,9 @@ relayed_read(const struct head *h, struct relayed_list *out)
 bool
 relayed_has(const struct relayed_list *l, struct relayed_usage usage)
 {
-    return GS_ANY(i, l->count,
-                  l->usages[i] == usage.counts ||
-                      (usage.with_id != 0 && l->usages[i] == usage.with_id));
+    for (size_t i = 0; i < l->count; i++) {
+        if (l->usages[i] == usage.counts || (usage.with_id != 0 && l->usages[i] == usage.with_id))
+            return true;
+    }
+    return false;
 }

@@ -290,9 +290,13 @@ is_at_fallback(const struct exchange *x)
 {
     const struct subset *s = x->route.subset;
 
-    return GS_ANY(i, s->count,
-                  s->endpoints[i]->priority < x->attempt.endpoint->priority &&
-                      endpoint_serves(s->endpoints[i], x->model));
+    for (size_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+
+        if (e->priority < x->attempt.endpoint->priority && endpoint_serves(e, x->model))
+            return true;
+    }
+    return false;
 }
 
 /* Should another target get the request after this error? An error that blames the request usually

@@ -132,10 +132,12 @@ llm_is_signed(const struct head *h)
 bool
 llm_signs_encoding(const struct head *h)
 {
-    return GS_ANY(
-        i, h->count,
-        gs_slice_among_nocase(h->fields[i].name, "authorization signature-input signature") &&
-            gs_slice_contains(h->fields[i].value, "accept-encoding"));
+    GS_EACH(const struct field, f, h->fields, h->count) {
+        if (gs_slice_among_nocase(f->name, "authorization signature-input signature") &&
+            gs_slice_contains(f->value, "accept-encoding"))
+            return true;
+    }
+    return false;
 }
 
 /* ---- how a call is billed ---- */

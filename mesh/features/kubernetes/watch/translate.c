@@ -14,9 +14,13 @@
 static bool
 is_trusted(const struct config_names *trusted, const struct tree *t)
 {
-    return trusted && GS_ANY(i, trusted->count,
-                             strcmp(trusted->items[i], "*") == 0 ||
-                                 kube_is(t, "metadata.namespace", trusted->items[i]));
+    for (size_t i = 0; trusted && i < trusted->count; i++) {
+        const char *ns = trusted->items[i];
+
+        if (strcmp(ns, "*") == 0 || kube_is(t, "metadata.namespace", ns))
+            return true;
+    }
+    return false;
 }
 
 /* Writes a manifest up to the end of its metadata. An object of a trusted namespace is marked with
