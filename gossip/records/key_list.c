@@ -53,10 +53,11 @@ key_list_excludes(const struct gossip_record *list, const struct gossip_record *
                   uint64_t key_hash)
 {
     int order = gs_version_cmp(&r->version, &list->version);
+    bool is_covered = order < 0 || (order == 0 && r->tombstone);
     size_t count = list->value.len / KEY_LIST_ITEM_BYTES;
     char item[KEY_LIST_ITEM_BYTES];
 
-    if (list->tombstone || !is_listable(r) || order > 0 || (order == 0 && !r->tombstone))
+    if (list->tombstone || !is_listable(r) || !is_covered)
         return false;
     gs_put_be(item, key_hash, sizeof(item));
     return count == 0 || !bsearch(item, list->value.ptr, count, sizeof(item), compare);

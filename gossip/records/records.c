@@ -283,8 +283,9 @@ is_below_floor(const struct records *g, const struct version *v, const struct re
 static bool
 is_surplus(const struct records *g, const struct version *v, const struct record *r)
 {
-    return !r && v->r.class == GOSSIP_OPERATOR && v->r.tombstone && !g->is_catching_up &&
-           store_is_surplus(&g->store, &v->r);
+    bool deletes_nothing = !r && v->r.class == GOSSIP_OPERATOR && v->r.tombstone;
+
+    return deletes_nothing && !g->is_catching_up && store_is_surplus(&g->store, &v->r);
 }
 
 static void

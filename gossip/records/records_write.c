@@ -296,9 +296,9 @@ records_reboot(struct records *g, uint64_t now_ms, uint64_t above_boot)
     kept = gs_calloc(g->store.count + 1, sizeof(struct version *));
     for (size_t i = 0; i < g->store.count; i++) {
         struct version *v = g->store.items[i]->current;
+        bool is_dropped_tombstone = v->r.tombstone && (sweep || !g->store.items[i]->in_digests);
 
-        if (!records_is_own(g, &v->r) || key_list_is(&v->r) ||
-            (v->r.tombstone && (sweep || !g->store.items[i]->in_digests)))
+        if (!records_is_own(g, &v->r) || key_list_is(&v->r) || is_dropped_tombstone)
             continue;
         version_ref(v); /* replacing the record would free it */
         kept[count++] = v;

@@ -172,6 +172,13 @@ has_other_records(const struct store *s, const struct gs_id *owner, const struct
     return false;
 }
 
+/* A place of a large invite does not count for a smaller one of the same name. */
+static bool
+keeps_place(const struct member *m, const struct terms *t)
+{
+    return !m->removing && gs_slice_eq(m->terms.name, t->name) && m->terms.nodes <= t->nodes;
+}
+
 /* May this node record of a limited node be merged? A member's new terms may no longer allow some
  * of the records that it has published. The member is then removed with all its records, and joins
  * again under the new terms. */
@@ -194,10 +201,7 @@ invites_admit_node(struct gossip *g, uint64_t now_ms, const struct gossip_record
         member_evict(g, now_ms, m);
         return false;
     }
-    /* A place of a large invite does not count for a smaller one of the same name. */
-    return (m && !m->removing && gs_slice_eq(m->terms.name, t->name) &&
-            m->terms.nodes <= t->nodes) ||
-           take_place(g, now_ms, id, t);
+    return (m && keeps_place(m, t)) || take_place(g, now_ms, id, t);
 }
 
 bool

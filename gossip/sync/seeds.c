@@ -264,9 +264,10 @@ contact_members(struct gossip *g, uint64_t now_ms, size_t most)
 
     for (size_t i = 0; i / 2 < t->count && contacted < most; i++) {
         const struct member_hot *h = &t->items[(start + i) % t->count];
+        bool is_member = h->has_record && h->state != GOSSIP_LEFT;
+        bool has_turn = h->limited == (i >= t->count); /* limited ones in the second pass */
 
-        if (h->has_record && h->state != GOSSIP_LEFT && h->limited == (i >= t->count) &&
-            !is_busy(g, now_ms, &h->cold->address) &&
+        if (is_member && has_turn && !is_busy(g, now_ms, &h->cold->address) &&
             sync_start(g, now_ms, &h->cold->address, true) == GS_E_OK)
             contacted++;
     }

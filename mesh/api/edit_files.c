@@ -50,11 +50,11 @@ void
 edit_difference_json(struct json_out *j, const struct edit *e, size_t i)
 {
     const struct model_key *k = &e->outcomes[i].key;
+    /* An override that follows its route is left out, because the route shows its weights. */
+    bool follows_route = k->kind == POLICY_WEIGHT_OVERRIDE && !e->names_override;
     struct model_object stored;
 
-    /* An override that follows its route is left out, because the route shows its weights. */
-    if (!e->dry_run || e->plan || e->outcomes[i].unchanged ||
-        (k->kind == POLICY_WEIGHT_OVERRIDE && !e->names_override))
+    if (!e->dry_run || e->plan || e->outcomes[i].unchanged || follows_route)
         return;
     if (j->out->len > DIFFERENCE_BYTES_MAX) {
         json_kbool(j, "difference_left_out", true);

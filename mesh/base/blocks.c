@@ -93,11 +93,16 @@ gs_block_pool_append(struct gs_block_pool *p, struct gs_buf *b, struct gs_slice 
     return gs_buf_put_slice(b, bytes);
 }
 
+static bool
+is_better_spare(const struct gs_block_pool *p, const struct gs_buf *b)
+{
+    return b->cap > SPARE_FROM_BYTES && b->cap > p->spare.cap && b->cap <= SPARE_BYTES_MAX;
+}
+
 void
 gs_block_pool_recycle(struct gs_block_pool *p, struct gs_buf *b)
 {
-    if (!GS_ASAN && !p->frugal && b->cap > SPARE_FROM_BYTES && b->cap > p->spare.cap &&
-        b->cap <= SPARE_BYTES_MAX) {
+    if (!GS_ASAN && !p->frugal && is_better_spare(p, b)) {
         gs_buf_fini(&p->spare);
         p->spare = *b;
         gs_buf_init(b, b->max);

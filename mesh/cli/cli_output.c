@@ -49,12 +49,12 @@ yaml_string(struct gs_buf *out, struct gs_slice text)
 static void
 yaml_key(struct gs_buf *out, struct gs_slice key)
 {
-    bool plain =
-        key.len > 0 && gs_is_alnum(key.ptr[0]) && key.ptr[0] > '9' &&
-        !gs_slice_among_nocase(key, "y n yes no on off true false null") &&
+    bool starts_with_letter = key.len > 0 && gs_is_alnum(key.ptr[0]) && key.ptr[0] > '9';
+    bool is_word =
         GS_ALL(i, key.len, gs_is_alnum(key.ptr[i]) || key.ptr[i] == '_' || key.ptr[i] == '-');
+    bool is_keyword = gs_slice_among_nocase(key, "y n yes no on off true false null");
 
-    if (plain)
+    if (starts_with_letter && is_word && !is_keyword)
         (void)gs_buf_put_slice(out, key);
     else
         yaml_string(out, key);

@@ -347,10 +347,13 @@ drop_old_entries(struct invite_table *t, uint64_t wall_ms, const uint8_t *former
     for (at = t->entries.count; at-- > 0;) {
         const struct invite_entry *e = &t->entries.items[at];
         uint64_t since_ms = unused_since_ms(e, wall_ms);
+        bool is_old = since_ms < wall_ms && wall_ms - since_ms > INVITE_KEPT_DAYS * DAY_MS;
+        bool may_get_ban = e->ended_ms != 0 && !e->is_banned;
+        bool needs_room = t->bytes > INVITES_BYTES_MAX / 5;
 
-        if (since_ms < wall_ms && wall_ms - since_ms > INVITE_KEPT_DAYS * DAY_MS &&
-            (e->ended_ms == 0 || e->is_banned || t->bytes > INVITES_BYTES_MAX / 5) &&
-            memcmp(e->ca, former_ca, sizeof(e->ca)) != 0 && find_link(t, e->ca) == t->chain.count)
+        if (!is_old || (may_get_ban && !needs_room))
+            continue;
+        if (memcmp(e->ca, former_ca, sizeof(e->ca)) != 0 && find_link(t, e->ca) == t->chain.count)
             remove_entry(t, at);
     }
     while (t->bytes > INVITES_BYTES_MAX / 2 &&

@@ -81,8 +81,9 @@ find_idle(struct inbound *in, const struct in_link *rival)
         is->link->idle_streams += !is->is_tcp && conn_usage(n).idle;
     }
     GS_LIST_EACH_ENTRY(struct in_link, l, &in->links, link) {
-        if (has_place(l) && (!rival || shares_limit(l, rival)) &&
-            h2_is_resting(l->mux, l->idle_streams) &&
+        bool is_candidate = has_place(l) && (!rival || shares_limit(l, rival));
+
+        if (is_candidate && h2_is_resting(l->mux, l->idle_streams) &&
             (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
             oldest = l;
     }

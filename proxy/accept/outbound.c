@@ -364,9 +364,10 @@ outbound_refused(struct conn *from, enum reason r, const char *details, struct g
     const char *destination;
     const struct service *to = destination_of(from, &destination);
     char text[400];
+    bool may_be_other_protocol = r == REASON_BAD_HEAD || r == REASON_NOT_HTTP ||
+                                 r == REASON_HEAD_TIMEOUT || r == REASON_CLIENT_LEFT;
 
-    if (destination && (r == REASON_BAD_HEAD || r == REASON_NOT_HTTP || r == REASON_HEAD_TIMEOUT ||
-                        r == REASON_CLIENT_LEFT)) {
+    if (destination && may_be_other_protocol) {
         (void)snprintf(text, sizeof(text), "%s; if %s does not speak HTTP, give it protocol: tcp",
                        details ? details : reason_info(r)->text, destination);
         details = text;

@@ -32,6 +32,13 @@ seen_read_key(struct gs_slice key, struct seen_call *out)
     return true;
 }
 
+static bool
+can_be_read_back(const struct label *l)
+{
+    return stat_is_label(l->name) && stat_is_label(l->value) && gs_slice_find(l->name, '=') < 0 &&
+           gs_slice_find(l->name, ',') < 0 && gs_slice_find(l->value, ',') < 0;
+}
+
 /* Labels are validated where they are declared. But if one could not be read back from the key, a
  * selector would be tested against the wrong labels, so then all of them count as unknown. */
 static bool
@@ -40,9 +47,7 @@ put_labels(const struct endpoint *e, struct gs_buf *out)
     size_t start = out->len;
 
     GS_EACH(const struct label, l, e->labels, e->label_count) {
-        if (!stat_is_label(l->name) || !stat_is_label(l->value) ||
-            gs_slice_find(l->name, '=') >= 0 || gs_slice_find(l->name, ',') >= 0 ||
-            gs_slice_find(l->value, ',') >= 0 ||
+        if (!can_be_read_back(l) ||
             out->len - start + l->name.len + l->value.len + 2 > SEEN_LABELS_BYTES_MAX)
             return false;
         (void)gs_buf_printf(out, "%s%.*s=%.*s", out->len > start ? "," : "", GS_SLICE_FMT(l->name),

@@ -7,6 +7,12 @@
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/details.h"
 
+static bool
+may_go_anywhere(const struct exchange *x, const struct subset *s)
+{
+    return x->affinity.key == 0 && !s->is_sticky && !x->failover;
+}
+
 static const struct endpoint *
 choose_endpoint(struct exchange *x, const struct tried *tried)
 {
@@ -20,7 +26,7 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
         return e;
     e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
                    : balance_pick(x->worker, s, tried, &x->attempt.trial);
-    if (s->count > 1 && tried->count == 0 && x->affinity.key == 0 && !s->is_sticky && !x->failover)
+    if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s))
         e = balance_share_burst(x->worker, s, e, tried, retries, &x->attempt.trial);
     return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
 }
@@ -33,9 +39,14 @@ choose_for_pod(struct exchange *x, struct tried tried)
 {
     const struct endpoint *e;
 
-    while ((e = choose_endpoint(x, &tried)) && e->origin && x->attempt.trial.token == 0 &&
-           tried.count < TRIED_MAX && !tried_has(&tried, e) && pod_path_is_denied(x, e))
+    while ((e = choose_endpoint(x, &tried)) && e->origin) {
+        bool may_pick_again =
+            x->attempt.trial.token == 0 && tried.count < TRIED_MAX && !tried_has(&tried, e);
+
+        if (!may_pick_again || !pod_path_is_denied(x, e))
+            break;
         tried.trackers[tried.count++] = e->tracker;
+    }
     return e;
 }
 

@@ -164,8 +164,9 @@ hold_for_turn(struct exchange *x, enum wait wait, size_t bytes, hold_cb on_over,
 static bool
 lacks_body(const struct exchange *x, size_t bytes, hold_check_cb has_seen_enough)
 {
-    return bytes > 0 && !x->request_ended && x->body.kept.len <= bytes &&
-           !(has_seen_enough && has_seen_enough(x));
+    bool expects_more = bytes > 0 && !x->request_ended && x->body.kept.len <= bytes;
+
+    return expects_more && !(has_seen_enough && has_seen_enough(x));
 }
 
 struct step_result

@@ -142,6 +142,12 @@ leave_to_step(const struct route_query *q, const struct route_decision *d, bool 
     route->counts_tokens = may_go_elsewhere || (rate_traits(d->to.vhost, q->from) & RATE_TOKENS);
 }
 
+static bool
+has_several_backends(const struct route_decision *d)
+{
+    return d->action == ROUTE_FORWARD && d->rule && d->rule->backend_count >= 2;
+}
+
 /* Could STEP_TASK change which budgets apply? Suppose that a rule splits the host llm between the
  * services cheap and costly, of which costly has a budget. The weights have drawn cheap, but the
  * body continues a conversation on costly. So the request must be charged only once it is known
@@ -152,8 +158,8 @@ depends_on_task(const struct route_query *q, const struct route_decision *d,
 {
     bool has_other = false, has_budget = false;
 
-    if (d->action != ROUTE_FORWARD || !d->rule || d->rule->backend_count < 2 ||
-        route->service->kind != SERVICE_MESH || q->is_bytes || !agents_may_find_call(q->head))
+    if (!has_several_backends(d) || route->service->kind != SERVICE_MESH || q->is_bytes ||
+        !agents_may_find_call(q->head))
         return false;
     for (uint32_t i = 0; i < d->rule->backend_count; i++) {
         const struct service *s = snapshot_service(q->root, d->rule->backends[i].service);

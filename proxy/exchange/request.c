@@ -143,14 +143,19 @@ restore_session(const struct exchange *x, struct head *h, struct gs_arena *arena
     }
 }
 
+static bool
+must_read_response(const struct exchange *x)
+{
+    return x->attempt.has_key &&
+           (x->failover || x->route.counts_tokens || origin_has_key(x->attempt.endpoint->origin));
+}
+
 /* If the node has added an API key, it must read the response even if the request is signed: an
  * error may quote that key, and a budget needs the tokens in the response. */
 static bool
 wants_uncompressed(const struct exchange *x, const struct head *h)
 {
-    if ((x->wishes & REQUEST_UNCOMPRESSED_IF_SIGNED) ||
-        (x->attempt.has_key &&
-         (x->failover || x->route.counts_tokens || origin_has_key(x->attempt.endpoint->origin))))
+    if ((x->wishes & REQUEST_UNCOMPRESSED_IF_SIGNED) || must_read_response(x))
         return true;
     return (x->wishes & REQUEST_UNCOMPRESSED) && !llm_is_signed(h);
 }

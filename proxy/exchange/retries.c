@@ -29,8 +29,9 @@ retries_newest_subset(const struct exchange *x, const struct service **service)
     if (x->root == x->worker->root && instead.len == 0)
         return NULL;
     s = snapshot_service(x->worker->root, previous->id);
-    if (!s || (s == previous && instead.len == 0) || !same_service(s, previous) ||
-        s->kind != previous->kind)
+    if (!s || (s == previous && instead.len == 0))
+        return NULL;
+    if (!same_service(s, previous) || s->kind != previous->kind)
         return NULL;
     at = service_subset(s, instead.len > 0 ? instead : x->route.subset->name);
     now = at < s->subset_count ? subset_variant(&s->subsets[at], x->route.subset->selector) : NULL;
@@ -62,8 +63,9 @@ retries_may_enter(const struct exchange *x, const struct service *s)
 
     if (same_service(s, now))
         return s->kind == now->kind;
-    return now->kind == SERVICE_MESH && s->kind == SERVICE_MESH && !x->route.has_node_key &&
-           (x->limits || !(adds_budget(x, now) || adds_budget(x, s)));
+    if (now->kind != SERVICE_MESH || s->kind != SERVICE_MESH || x->route.has_node_key)
+        return false;
+    return x->limits || !(adds_budget(x, now) || adds_budget(x, s));
 }
 
 /* This is the only function that changes the service of an exchange. */

@@ -596,8 +596,7 @@ check_host(struct head *h, const struct facts *f, struct gs_why *why)
 static struct gs_slice
 requested_protocol(const struct head *h, const struct facts *f)
 {
-    if (!f->upgrade || h->minor == 0 || h->is_head || h->framing == FRAMING_CHUNKED ||
-        h->length > 0)
+    if (!f->upgrade || h->minor == 0 || h->is_head || head_has_body(h))
         return GS_SLICE_NONE;
     if (!has_option(h, "upgrade") || has_token(f->upgrade->value, "h2c"))
         return GS_SLICE_NONE;

@@ -40,8 +40,9 @@ build(const struct worker *w)
         for (uint32_t k = 0; k < pods_in(root->services[i]); k++) {
             const struct endpoint *e = &root->services[i]->endpoints[k];
             struct pod_target *t = gs_map_find(&d->by_ip, key_of(&e->addr));
+            bool is_taken = t && t->endpoint->tier <= e->tier;
 
-            if (e->origin || e->is_limited || e->is_far || (t && t->endpoint->tier <= e->tier))
+            if (e->origin || e->is_limited || e->is_far || is_taken)
                 continue;
             if (!t)
                 (void)gs_map_put(&d->by_ip, key_of(&e->addr), t = &d->targets[--count]);

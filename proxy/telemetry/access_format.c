@@ -53,8 +53,9 @@ access_masked_path(struct gs_slice path, char out[static ACCESS_TEXT_MAX])
         char c = path.ptr[i];
         size_t equals = name > 0 && secret == len ? equals_at(path, i) : 0;
         bool starts = c == '?' || c == ';' || c == '#';
+        bool is_in_secret_of_query = secret != len && in_query;
 
-        if (c == '&' || (starts && (secret == len || !in_query)) || (c == '/' && !in_query)) {
+        if (c == '&' || (starts && !is_in_secret_of_query) || (c == '/' && !in_query)) {
             name = c == '/' ? 0 : i + 1;
             secret = len;
             in_query = in_query || c == '?' || c == '#';

@@ -28,6 +28,12 @@ struct tried {
 /* clang-format off */
 #define MODEL_UNLISTED { .name = { "", 0 } }
 /* clang-format on */
+/* Is the endpoint a target that lists its APIs, but not the API of the request for `m`? */
+static inline bool
+endpoint_lacks_api(const struct endpoint *e, const struct named_model *m)
+{
+    return m->api && e->origin && e->origin->apis && !(e->origin->apis & m->api);
+}
 /* May a request for the model `m` go to this endpoint? A request without a model, such as one for a
  * file, may go to any target that speaks its API. A target that lists the model gets it in any API,
  * because it may be a gateway that translates. If the model is unreadable, or m is NULL, the
@@ -43,8 +49,7 @@ endpoint_serves(const struct endpoint *e, const struct named_model *m)
         return serving_may_have_more(&e->serving);
     if (e->serving.models && m && m->name.ptr)
         return !serving_is_unread(&e->serving) && serving_has_model(e->serving.models, m->name);
-    if (m && m->api && e->origin && e->origin->apis && !(e->origin->apis & m->api) &&
-        !(rest.len > 0 && m->name.ptr))
+    if (m && endpoint_lacks_api(e, m) && !(rest.len > 0 && m->name.ptr))
         return false;
     if (rest.len == 0 || (m && !m->unreadable && !m->name.ptr))
         return true;

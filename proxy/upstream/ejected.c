@@ -257,8 +257,9 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
     if (c.local.count > 0 && tried_unreachable_node(w, tried))
         return better(w, s, &c.local);
     e = c.usable.count > 0 ? better(w, s, &c.usable) : c.next_cooling;
-    if (c.next_ejected && tried->count == 0 &&
-        cooling_until_ms(w, c.next_ejected, tried->head) == 0 &&
+    if (!c.next_ejected || tried->count > 0)
+        return e;
+    if (cooling_until_ms(w, c.next_ejected, tried->head) == 0 &&
         may_try_early(w, policy, e, c.next_ejected) &&
         outlier_trial_start(&context, worker_tracker(w, c.next_ejected), true, trial))
         return c.next_ejected;

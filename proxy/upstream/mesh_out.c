@@ -324,6 +324,7 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
     uint64_t connect_ms = w->root->settings.connect_ms, heard_ms = h2_heard_ms(l->mux);
     uint64_t limit_ms = connect_ms > REACH_SILENT_MS ? connect_ms : REACH_SILENT_MS;
     bool is_awaited = l->peer->asked_ms != 0, was_early = l->waited_ms < limit_ms / 2;
+    bool has_open_alarm;
 
     if (l->pinged_ms != 0 && heard_ms >= l->pinged_ms) {
         l->pinged_ms = 0;
@@ -333,8 +334,9 @@ test_link(struct link *l, uint64_t passed_ms, uint64_t node_heard_ms)
     if (heard_ms == 0 || !h2_running(l->mux) ||
         (l->pinged_ms != 0 && l->silence == MESH_SILENCE_CERTAIN))
         return LINK_SETTLED;
-    if (is_awaited && !(l->pinged_ms != 0 && l->alarmed_ms != 0) &&
-        w->loop->now_ms - heard_ms >= REACH_TICK_MS && lacks_ack(l)) {
+    has_open_alarm = l->pinged_ms != 0 && l->alarmed_ms != 0;
+    if (is_awaited && !has_open_alarm && w->loop->now_ms - heard_ms >= REACH_TICK_MS &&
+        lacks_ack(l)) {
         ping(l); /* its response shows when the link works again */
         /* If the node is reachable at each alarm, the alarms before have proved false. */
         l->peer->alarms += raise_alarm(l, MESH_SILENCE_BRIEF);
@@ -608,8 +610,9 @@ mesh_out_close_idle(struct mesh_out *o)
         l->idle_streams = 0;
     pool_each_idle_stream(o->worker->upstream.pool, count_idle_stream);
     GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all) {
-        if (!l->is_limited && !l->is_evicted && h2_is_resting(l->mux, l->idle_streams) &&
-            (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
+        bool may_close = !l->is_limited && !l->is_evicted && h2_is_resting(l->mux, l->idle_streams);
+
+        if (may_close && (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
             oldest = l;
     }
     if (!oldest)

@@ -81,6 +81,7 @@ judge_timeouts(const struct recent_step steps[static RECENT_STEPS])
 {
     struct recent_verdict v = { .trouble = RECENT_TIMEOUTS };
     uint32_t count = 0, oldest_s = 0;
+    bool recurs;
 
     for (uint32_t age = 0; age < RECENT_STEPS && (v.calls < RECENT_CALLS || age <= STEPS(RECENT_S));
          age++) {
@@ -91,8 +92,8 @@ judge_timeouts(const struct recent_step steps[static RECENT_STEPS])
         v.age_s = count++ == 0 ? oldest_s : v.age_s;
         v.bad += steps[age].cancelled;
     }
-    if (count >= RECUR_STEPS && oldest_s - v.age_s >= RECUR_S && v.age_s <= CURRENT_S &&
-        100 * v.bad >= TROUBLED_PERCENT * v.calls)
+    recurs = count >= RECUR_STEPS && oldest_s - v.age_s >= RECUR_S;
+    if (recurs && v.age_s <= CURRENT_S && 100 * v.bad >= TROUBLED_PERCENT * v.calls)
         v.result = 2 * v.bad >= v.calls && v.age_s <= RECENT_S ? CHECK_ERROR : CHECK_WARNING;
     return v;
 }

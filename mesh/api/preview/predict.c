@@ -139,6 +139,17 @@ has_other_tokens(const struct predictor *p, const struct place *at)
     return false;
 }
 
+static bool
+has_other_rules(struct predictor *p, const struct place *at)
+{
+    bool opens_or_closes = !at->admitting.policy_count != !at->admitting_after.policy_count;
+    bool denies_more = at->new_denials.policy_count + at->lost_permissions.policy_count > 0;
+
+    return opens_or_closes || denies_more ||
+           select_rules(&at->before, AUTHZ_DENY, &at->after, &p->arena).policy_count > 0 ||
+           select_rules(&at->after, AUTHZ_ALLOW, &at->before, &p->arena).policy_count > 0;
+}
+
 static void
 compare_rulesets(struct predictor *p, struct place *at)
 {
@@ -147,11 +158,7 @@ compare_rulesets(struct predictor *p, struct place *at)
     at->lost_permissions = select_rules(&at->before, AUTHZ_ALLOW, &at->after, &p->arena);
     at->has_other_tokens = has_other_tokens(p, at);
     at->is_affected =
-        at->has_other_tokens || !at->before.strict != !at->after.strict ||
-        !at->admitting.policy_count != !at->admitting_after.policy_count ||
-        at->new_denials.policy_count + at->lost_permissions.policy_count > 0 ||
-        select_rules(&at->before, AUTHZ_DENY, &at->after, &p->arena).policy_count > 0 ||
-        select_rules(&at->after, AUTHZ_ALLOW, &at->before, &p->arena).policy_count > 0;
+        at->has_other_tokens || !at->before.strict != !at->after.strict || has_other_rules(p, at);
 }
 
 /* ---- endpoints ---- */

@@ -29,6 +29,13 @@
 
 /* ---- the table ---- */
 
+bool
+seen_query_includes(const struct seen_query *q, struct gs_slice ns, struct gs_slice service)
+{
+    return (q->ns.len == 0 || gs_slice_eq(q->ns, ns)) &&
+           (q->service.len == 0 || gs_slice_eq(q->service, service));
+}
+
 static void
 add_call(void *arg, const struct seen_call *c)
 {
@@ -38,8 +45,7 @@ add_call(void *arg, const struct seen_call *c)
     GS_BUF_LOCAL(key, SEEN_KEY_BYTES_MAX);
 
     if (endpoints_key_parse(c->texts[SEEN_SERVICE], &service, NULL) != GS_E_OK ||
-        (s->query.ns.len > 0 && !gs_slice_eq(s->query.ns, service.ns)) ||
-        (s->query.service.len > 0 && !gs_slice_eq(s->query.service, service.name)))
+        !seen_query_includes(&s->query, service.ns, service.name))
         return;
     seen_put_key(c, &key);
     if (!(sum = gs_map_find(&s->by_key, gs_buf_slice(&key)))) {

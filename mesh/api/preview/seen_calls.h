@@ -19,6 +19,8 @@ struct seen_query {
     void (*done)(void *arg); /* called once, from the loop */
     void *arg;
 };
+/* Does the query ask about this service? An empty namespace or service in the query matches all. */
+bool seen_query_includes(const struct seen_query *q, struct gs_slice ns, struct gs_slice service);
 
 struct seen_missing { /* a node whose records are lacking */
     const char *node, *why;

@@ -471,9 +471,7 @@ add_uncalled(struct suggestion *s)
         size_t count = s->callees.count;
         struct callee *to;
 
-        if ((q->ns.len > 0 && !gs_slice_eq(q->ns, v->ns)) ||
-            (q->service.len > 0 && !gs_slice_eq(q->service, v->name)) ||
-            cluster_is_pod_service(v->name, v->port) ||
+        if (!seen_query_includes(q, v->ns, v->name) || cluster_is_pod_service(v->name, v->port) ||
             GS_ALL(i, v->endpoint_count, v->endpoints[i].origin || v->endpoints[i].is_far))
             continue;
         to = get_callee(s, v->ns, v->name);

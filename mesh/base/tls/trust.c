@@ -279,9 +279,10 @@ trust_has_place(const struct trust *t, const struct gs_id *node, const struct tr
 {
     const struct trust_member *m = trust_find(t, node);
 
-    return m && m->limited && m->live &&
-           ((gs_slice_eq(m->terms.name, gs_slice_str(g->name)) && m->terms.nodes <= g->nodes) ||
-            gs_digest_eq(&m->terms_hash, &g->terms));
+    if (!m || !m->limited || !m->live)
+        return false;
+    return (gs_slice_eq(m->terms.name, gs_slice_str(g->name)) && m->terms.nodes <= g->nodes) ||
+           gs_digest_eq(&m->terms_hash, &g->terms);
 }
 
 /* Several invites can have the same name, for example after a group was enlarged from 3 to 5 nodes.

@@ -20,6 +20,12 @@
 
 /* ---- who the keepers are ---- */
 
+static bool
+can_be_keeper(const struct roster_node *r)
+{
+    return gossip_is_live(r->state) && (r->features & META_KEEPS) && !terms_are_limited(&r->terms);
+}
+
 /* Finds the lowest id above k->highest that can be a keeper, and raises k->highest to it. Returns
  * an unused item if there is none. */
 static struct keeper
@@ -29,8 +35,7 @@ next_candidate(struct keepers *k)
     struct gs_addr address;
 
     for (size_t at = 0; k->node->peers.calls && roster_next(k->node->peers.members, &at, &r);) {
-        if (memcmp(&r->id, &k->highest, sizeof(r->id)) > 0 && gossip_is_live(r->state) &&
-            (r->features & META_KEEPS) && !terms_are_limited(&r->terms) &&
+        if (memcmp(&r->id, &k->highest, sizeof(r->id)) > 0 && can_be_keeper(r) &&
             r->is_in_other_site == k->is_beyond_site &&
             gs_addr_parse(&address, r->inbound, NULL) == GS_E_OK) {
             k->highest = r->id;
@@ -247,6 +252,14 @@ keepers_on_event(struct keepers *k, const struct gossip_event *e)
 
 /* ---- keeping ---- */
 
+static bool
+may_report(const struct keepers *k, const struct roster_node *sender, const struct admin_request *r)
+{
+    bool is_in_scope = !sender->is_in_other_site || k->topic->spans_sites;
+
+    return is_in_scope && terms_are_limited(&sender->terms) == !!r->limited;
+}
+
 /* Any full node takes reports, because the sender's list of members may differ from ours. A process
  * that is about to end takes none, because it might not pass them on. */
 void
@@ -272,8 +285,7 @@ keepers_serve(struct keepers *k, struct admin_call *c, const struct admin_reques
     report.heard = epoch == k->epoch ? heard : 0;
     cursor_put_be(&report.response, k->epoch, 8);
     cursor_put_be(&report.response, 0, 8);
-    if (sender && (!sender->is_in_other_site || k->topic->spans_sites) &&
-        terms_are_limited(&sender->terms) == !!r->limited && k->topic->take(k, &report)) {
+    if (sender && may_report(k, sender, r) && k->topic->take(k, &report)) {
         (void)gs_put_be(report.response.ptr + 8, report.heard, 8);
         admin_reply(c, 200, "application/octet-stream", &report.response);
     } else {

@@ -160,9 +160,10 @@ follow_own_clock(struct mesh_clock *c)
 static bool
 is_settled(const struct mesh_clock *c)
 {
-    return c->is_compared && !has_jumped(c) &&
-           (c->correction_ms == 0 || c->survey ||
-            c->node->loop->now_ms < c->asked_ms + CORRECTED_REFRESH_MS);
+    bool is_refresh_due = c->correction_ms != 0 && !c->survey &&
+                          c->node->loop->now_ms >= c->asked_ms + CORRECTED_REFRESH_MS;
+
+    return c->is_compared && !has_jumped(c) && !is_refresh_due;
 }
 
 void

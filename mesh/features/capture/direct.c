@@ -81,8 +81,9 @@ is_instance(const struct service *s, const struct endpoint *e)
 {
     struct endpoints_key of;
 
-    return e->local && !e->origin && endpoints_key_parse(e->service, &of, NULL) == GS_E_OK &&
-           of.port == s->port && gs_slice_eq(of.name, s->name) && gs_slice_eq(of.ns, s->ns);
+    if (!e->local || e->origin || endpoints_key_parse(e->service, &of, NULL) != GS_E_OK)
+        return false;
+    return of.port == s->port && gs_slice_eq(of.name, s->name) && gs_slice_eq(of.ns, s->ns);
 }
 
 static void

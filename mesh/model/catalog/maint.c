@@ -102,15 +102,20 @@ maint_node(const struct maint_set *s, struct gs_slice name)
 }
 
 static bool
-has_address(const struct catalog_instance *i, const struct gs_addr *wanted)
+names_address(struct gs_slice host, const struct gs_addr *wanted)
 {
     struct gs_addr named;
 
-    return gs_addr_eq(wanted, &i->addr) ||
-           (i->external && host_instance(i->external->origin.text, &named) &&
-            gs_addr_eq(wanted, &named)) ||
-           (i->external && host_instance(i->external->origin.name, &named) &&
-            gs_addr_eq(wanted, &named));
+    return host_instance(host, &named) && gs_addr_eq(wanted, &named);
+}
+
+static bool
+has_address(const struct catalog_instance *i, const struct gs_addr *wanted)
+{
+    if (gs_addr_eq(wanted, &i->addr))
+        return true;
+    return i->external && (names_address(i->external->origin.text, wanted) ||
+                           names_address(i->external->origin.name, wanted));
 }
 
 bool

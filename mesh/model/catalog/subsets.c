@@ -91,10 +91,12 @@ has_arrived(const struct objects *s, const struct object *route, const struct us
     gs_pulse_beat();
     for (size_t i = 0; i < s->count; i++) {
         const struct object_version *v = s->items[i]->latest;
+        bool is_rule = s->items[i]->kind == POLICY_DESTINATION_RULE;
+        bool is_held_back = s->items[i]->needed_by != NULL;
 
-        if (s->items[i]->kind == POLICY_DESTINATION_RULE && !s->items[i]->needed_by && v &&
-            v->object && gs_slice_eq(v->hosts[0], u->host) &&
-            object_has_subset(&v->object->dr, u->subset))
+        if (!is_rule || is_held_back || !v || !v->object)
+            continue;
+        if (gs_slice_eq(v->hosts[0], u->host) && object_has_subset(&v->object->dr, u->subset))
             return true;
     }
     return false;
@@ -121,8 +123,9 @@ mark_rules_of(struct objects *s, const struct object *route, const struct object
     gs_pulse_beat();
     for (struct use u = { NULL }; next_use(v, &u);) {
         const struct object *rule = objects_defining(s, route->ns, u.host, u.subset);
+        bool loses_subset = rule && is_changing_rule(rule) && !keeps_subset(rule, u.subset);
 
-        if (rule && is_changing_rule(rule) && !keeps_subset(rule, u.subset) &&
+        if (loses_subset &&
             (gs_slice_eq(rule->ns, route->ns) || !policy_is_of_tenant(v->object, route->root_ns)))
             objects_find(s, rule->key)->needed_by = route;
     }

@@ -149,8 +149,9 @@ is_word(struct gs_slice s)
 {
     for (size_t i = 0; i < s.len; i++) {
         char c = s.ptr[i];
+        bool is_lower = c >= 'a' && c <= 'z', is_digit = c >= '0' && c <= '9';
 
-        if ((c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '-')
+        if (!is_lower && !is_digit && c != '-')
             return false;
     }
     return s.len > 0 && s.len <= PROTOCOL_MAX;

@@ -93,8 +93,9 @@ get_backend(const struct exchange *x, uint32_t i, struct place *out)
         return true;
     then = snapshot_service(x->first_root ?: x->root, b->service);
     out->service = snapshot_service(x->root, b->service);
-    if (!then || !out->service || !same_service(then, out->service) ||
-        b->subset >= then->subset_count || !retries_may_enter(x, out->service))
+    if (!then || !out->service || !same_service(then, out->service))
+        return false;
+    if (b->subset >= then->subset_count || !retries_may_enter(x, out->service))
         return false;
     subset = service_subset(out->service, then->subsets[b->subset].name);
     if (subset >= out->service->subset_count)
@@ -375,7 +376,7 @@ static bool
 search_on(struct exchange *x, struct search *s)
 {
     struct place next;
-    bool has_next, is_left_out = has_closed_service(x);
+    bool has_next, has_asked_all, is_left_out = has_closed_service(x);
 
     note_asked(s, x->attempt.endpoint->hash);
     if (s->chosen != 0 && s->chosen != x->attempt.endpoint->hash) {
@@ -396,8 +397,8 @@ search_on(struct exchange *x, struct search *s)
         steps_restart(x, STEP_PICK);
         return true;
     }
-    if (x->call->request.is_doubtful || (!has_next && !is_left_out && !s->has_gap &&
-                                         x->retries.attempts == 1 && !is_home_away(x, s)))
+    has_asked_all = !has_next && !is_left_out && !s->has_gap && x->retries.attempts == 1;
+    if (x->call->request.is_doubtful || (has_asked_all && !is_home_away(x, s)))
         return false;
     exchange_fail(x, REASON_NO_ENDPOINT,
                   gs_arena_printf(&x->arena, "%u instances do not have the task, but %s; try again",

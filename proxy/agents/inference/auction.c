@@ -164,6 +164,7 @@ cheapest(struct auction *a)
     count_turn(a);
     GS_EACH(struct bidder, b, a->bidders, a->count) {
         double cost, chance = pick_chance(x->worker, x->route.subset, b->endpoint);
+        bool wins_at_any_cost;
 
         /* The errors of other calls must not take a conversation away from its cache. But a bid
          * may be false, so the error rate still counts if the instance keeps refusing. */
@@ -176,7 +177,8 @@ cheapest(struct auction *a)
         /* An instance that hangs looks idle once its callers have given up. */
         cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) *
                (1 + hang_load(x, b->endpoint)) / (b->endpoint->weight * chance);
-        if (!best || (best->sits_out && !b->sits_out) || cost < best_cost ||
+        wins_at_any_cost = !best || (best->sits_out && !b->sits_out);
+        if (wins_at_any_cost || cost < best_cost ||
             (cost == best_cost && bid_wins_tie(&b->bid, &best->bid, x->placement->claim.model))) {
             best = b;
             best_cost = cost;

@@ -95,6 +95,16 @@ is_json(const struct head *response)
                                   GS_SLICE("application/json"));
 }
 
+/* In the mesh, a path that only resembles a provider's is usually that of another application. But
+ * a service with a budget of tokens may well be a gateway that has a provider's paths. */
+static bool
+may_call_model(const struct exchange *x, enum llm_path path)
+{
+    if (path == LLM_PATH_MODEL || (path == LLM_PATH_PROVIDER && x->route.counts_tokens))
+        return true;
+    return !x->route.egress && (api_holds_for(x->route.service) || x->route.is_inner);
+}
+
 void
 llm_on_request(struct exchange *x)
 {
@@ -105,12 +115,7 @@ llm_on_request(struct exchange *x)
      * a caller could disguise the path of a model call. */
     if (x->route.counts_tokens)
         request_wish(x, REQUEST_UNCOMPRESSED);
-    if (path == LLM_PATH_OTHER)
-        return;
-    /* In the mesh, a path that only resembles a provider's is usually that of another application.
-     * But a service with a budget of tokens may well be a gateway that has a provider's paths. */
-    if (path != LLM_PATH_MODEL && !(path == LLM_PATH_PROVIDER && x->route.counts_tokens) &&
-        (x->route.egress || (!api_holds_for(x->route.service) && !x->route.is_inner)))
+    if (path == LLM_PATH_OTHER || !may_call_model(x, path))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
     /* If the path only suggests that this is a model call, llm_on_body() normally decides by the
@@ -395,10 +400,18 @@ static bool
 is_stream_of_provider(const struct exchange *x)
 {
     const struct service *s = x->route.service;
+    bool serves_models;
 
-    return s->kind == SERVICE_TARGETS ||
-           ((s->has_models || (x->body.has_prompt && x->llm->tokens.is_list)) &&
-            api_path_of(x->head.path)->operation);
+    if (s->kind == SERVICE_TARGETS)
+        return true;
+    serves_models = s->has_models || (x->body.has_prompt && x->llm->tokens.is_list);
+    return serves_models && api_path_of(x->head.path)->operation;
+}
+
+static bool
+runs_in_background(const struct exchange *x, const struct api_path *p)
+{
+    return (p->traits & API_BACKGROUND) && x->body.facts && x->body.facts->is_background;
 }
 
 /* Notices a successful POST to a provider on a path that is in no block of apis.def, which may be a
@@ -410,18 +423,18 @@ notice_unknown(struct exchange *x, const struct head *h)
     const struct api_path *p = api_path_of(x->head.path);
     const struct origin *o = x->attempt.endpoint->origin;
     uint64_t has_models = habit_of(x, GS_SLICE("has models"));
+    bool suggests_provider;
 
     if (p->kind >= LLM_PATH_PROVIDER && is_watching(x) && x->llm->is_model)
         *place_of(x, has_models) = has_models;
     /* The node knows this path, but the usage comes only with a later poll, which it ignores. */
-    if ((p->traits & API_BACKGROUND) && x->body.facts && x->body.facts->is_background &&
-        !head_is_event_stream(h) && !x->attempt.is_inner)
+    if (runs_in_background(x, p) && !head_is_event_stream(h) && !x->attempt.is_inner)
         cost_count_unknown(x);
     if (p->end.len > 0 || x->call || x->attempt.is_inner ||
         !gs_slice_eq(x->head.method, GS_SLICE("POST")))
         return;
-    if (o && !o->apis && !x->body.has_prompt && !x->route.counts_tokens &&
-        *place_of(x, has_models) != has_models)
+    suggests_provider = !o || o->apis || x->body.has_prompt || x->route.counts_tokens;
+    if (!suggests_provider && *place_of(x, has_models) != has_models)
         return;
     cost_count_unknown(x);
     watch(x);

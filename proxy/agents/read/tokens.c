@@ -330,6 +330,13 @@ is_place_of(enum scope s, int field, bool is_at_root)
     return s == SCOPE_USAGE && field != USAGE_CACHED;
 }
 
+static bool
+is_inside_usage(const struct tokens_document *d)
+{
+    return d->depth - 1 < GS_COUNT(d->scopes) &&
+           (d->scopes[d->depth - 1] == SCOPE_USAGE || d->scopes[d->depth - 1] == SCOPE_DETAILS);
+}
+
 static void
 end_number(struct tokens *t)
 {
@@ -341,9 +348,7 @@ end_number(struct tokens *t)
     if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
         d->blames_request = true;
     /* This count is in an object inside the usage, or with LiteLLM inside its details. */
-    if (d->key == KEY_HOUR_WRITE && d->depth - 1 < GS_COUNT(d->scopes) &&
-        (d->scopes[d->depth - 1] == SCOPE_USAGE || d->scopes[d->depth - 1] == SCOPE_DETAILS) &&
-        d->number <= UINT32_MAX)
+    if (d->key == KEY_HOUR_WRITE && is_inside_usage(d) && d->number <= UINT32_MAX)
         t->hour_written = GS_MAX(t->hour_written, (uint32_t)d->number);
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
         d->step[field == USAGE_OUTPUT ? TOKENS_OUTPUT : TOKENS_INPUT] += (uint32_t)d->number;

@@ -79,11 +79,13 @@ has_pod(const struct search *s, const struct tree *selector, uint16_t port)
             const struct endpoint *e = &v->endpoints[k];
             bool is_pod = (cluster_is_pod_service(v->name, v->port) && e->local) ||
                           label_find(e->labels, e->label_count, GS_SLICE(WORKLOAD_NAME_LABEL));
+            bool is_selected;
 
-            if (is_pod && !e->origin && !e->is_far && !e->is_limited &&
-                (selector ? selects(s, selector, (struct candidate){ v->ns, e })
-                          : port == 0 || port == e->addr.port) &&
-                !cluster_pod_excludes(e, port))
+            if (!is_pod || e->origin || e->is_far || e->is_limited)
+                continue;
+            is_selected = selector ? selects(s, selector, (struct candidate){ v->ns, e })
+                                   : port == 0 || port == e->addr.port;
+            if (is_selected && !cluster_pod_excludes(e, port))
                 return true;
         }
     }

@@ -273,10 +273,12 @@ add_kind(struct kube *k, const char *api, const struct tree *resource)
     const char *plural = kube_text(resource, "name"), *name = kube_text(resource, "kind");
     const char *path = gs_arena_printf(&k->discovery.arena, "/apis/%s/%s", api, plural);
     struct kube_other *kind;
+    bool is_other_cilium_kind = strstr(api, CILIUM_GROUP) && !strstr(name, "NetworkPolicy");
 
-    if (!name_is_label(gs_slice_str(plural)) || is_only_for_gateways(name) ||
-        (strstr(api, CILIUM_GROUP) && !strstr(name, "NetworkPolicy")) ||
-        !(kind = get_kind(k, gs_slice(api, strcspn(api, "/")), plural)))
+    if (!name_is_label(gs_slice_str(plural)) || is_only_for_gateways(name) || is_other_cilium_kind)
+        return;
+    kind = get_kind(k, gs_slice(api, strcspn(api, "/")), plural);
+    if (!kind)
         return;
     if (is_applied(k, path))
         kind->applied_round = k->discovery.round;
