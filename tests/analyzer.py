@@ -5,6 +5,7 @@ It takes the include paths and macros of each file from the build, and exits wit
 anything. If a finding is on a path that cannot happen, state the reason as an assertion: the
 analyzer follows those, and the next reader needs the same fact.
 """
+
 import concurrent.futures
 import json
 import os
@@ -21,15 +22,37 @@ STEPS = int(os.environ.get("ANALYZER_STEPS", 25000))
 
 def analyze(entry):
     """Returns the findings, each with the path that leads to it."""
-    flags = [a for a in shlex.split(entry["command"]) if a.startswith(("-I", "-isystem", "-D", "-std=")) and "FORTIFY" not in a]
-    p = subprocess.run(["clang", "--analyze", "--analyzer-output", "text", "-Xclang", "-analyzer-config", "-Xclang", f"max-nodes={STEPS}",
-                        "-DGS_DEBUG", *flags, entry["file"]], cwd=entry["directory"], stderr=subprocess.PIPE, text=True)
+    flags = [
+        a
+        for a in shlex.split(entry["command"])
+        if a.startswith(("-I", "-isystem", "-D", "-std=")) and "FORTIFY" not in a
+    ]
+    p = subprocess.run(
+        [
+            "clang",
+            "--analyze",
+            "--analyzer-output",
+            "text",
+            "-Xclang",
+            "-analyzer-config",
+            "-Xclang",
+            f"max-nodes={STEPS}",
+            "-DGS_DEBUG",
+            *flags,
+            entry["file"],
+        ],
+        cwd=entry["directory"],
+        stderr=subprocess.PIPE,
+        text=True,
+    )
     return p.stderr or (f"{entry['file']}: clang has exited with {p.returncode}\n" if p.returncode else "")
 
 
 def main(build, *chosen):
-    entries = {os.path.relpath(os.path.join(e["directory"], e["file"]), ROOT): e
-               for e in json.loads(pathlib.Path(build, "compile_commands.json").read_text())}
+    entries = {
+        os.path.relpath(os.path.join(e["directory"], e["file"]), ROOT): e
+        for e in json.loads(pathlib.Path(build, "compile_commands.json").read_text())
+    }
     paths = chosen or [path for path in entries if path.startswith(PRODUCT)]
     failed = 0
     with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:

@@ -4,6 +4,7 @@
 `./run coverage` calls it after the tests, whose processes have left their counters in BUILD_DIR/counters.
 It prints a table by folder, and writes BUILD_DIR/unreached.txt and the pages in BUILD_DIR/html.
 """
+
 import collections
 import os
 import pathlib
@@ -18,8 +19,20 @@ PRODUCT = [ROOT / folder for folder in ("include", "gossip", "proxy", "mesh")]
 def llvm_cov(build, command, *options):
     """The two programs contain all code of the product. Their counts include those of the test programs."""
     plugin = [f"-object={p}" for p in [build / "gossamer-cni"] if p.exists()]
-    return subprocess.run(["llvm-cov", command, build / "gossamer", *plugin, f"-instr-profile={build / 'all.profdata'}", *options, *PRODUCT],
-                          stdout=subprocess.PIPE, text=True, check=True).stdout
+    return subprocess.run(
+        [
+            "llvm-cov",
+            command,
+            build / "gossamer",
+            *plugin,
+            f"-instr-profile={build / 'all.profdata'}",
+            *options,
+            *PRODUCT,
+        ],
+        stdout=subprocess.PIPE,
+        text=True,
+        check=True,
+    ).stdout
 
 
 def read_counts(lcov):
@@ -32,7 +45,9 @@ def read_counts(lcov):
             place, _, count = value.rpartition(",")
             reached = counts["lines" if kind == "DA" else "branches"]
             reached[place] = reached.get(place, False) or count not in ("0", "-")
-    return {path: counts for path, counts in files.items() if ROOT / path.partition("/")[0] in PRODUCT}  # not llhttp or generated code
+    return {
+        path: counts for path, counts in files.items() if ROOT / path.partition("/")[0] in PRODUCT
+    }  # not llhttp or generated code
 
 
 def print_table(files):
@@ -59,12 +74,22 @@ def write_unreached(files, to):
 
 def main(build):
     # A process that is killed while it creates its file leaves a damaged one, which is skipped.
-    subprocess.run(["llvm-profdata", "merge", "--sparse", "--failure-mode=all", "-o", build / "all.profdata", build / "counters"], check=True)
+    subprocess.run(
+        ["llvm-profdata", "merge", "--sparse", "--failure-mode=all", "-o", build / "all.profdata", build / "counters"],
+        check=True,
+    )
     shutil.rmtree(build / "counters")  # several GB
     files = read_counts(llvm_cov(build, "export", "-format=lcov", "-skip-functions"))
     print_table(files)
     write_unreached(files, build / "unreached.txt")
-    llvm_cov(build, "show", "-format=html", "-show-branches=count", "-show-instantiations=false", f"-output-dir={build / 'html'}")
+    llvm_cov(
+        build,
+        "show",
+        "-format=html",
+        "-show-branches=count",
+        "-show-instantiations=false",
+        f"-output-dir={build / 'html'}",
+    )
     print(f"\nThe lines that no test reaches are in {os.path.relpath(build)}/unreached.txt.")
     print(f"To see them in their files, open {os.path.relpath(build)}/html/index.html.")
 

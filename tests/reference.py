@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """reference.py PROGRAM [--write] - generates examples/reference/ and the chart's own CRDs from the tables of
 the source and from the program's help. Without --write, it fails if a file is stale."""
+
 import collections
 import difflib
 import json
@@ -12,10 +13,18 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 FOLDER = ROOT / "examples/reference"
-PRODUCT = {path: path.read_text() for top in ("include", "mesh", "proxy")
-           for path in sorted((ROOT / top).rglob("*")) if path.suffix in (".c", ".h", ".def")}
-HEADERS = "".join(line for path, text in PRODUCT.items() if path.suffix == ".h"
-                  for line in re.findall(r'^#define \w+ ".*\n', text, re.M))
+PRODUCT = {
+    path: path.read_text()
+    for top in ("include", "mesh", "proxy")
+    for path in sorted((ROOT / top).rglob("*"))
+    if path.suffix in (".c", ".h", ".def")
+}
+HEADERS = "".join(
+    line
+    for path, text in PRODUCT.items()
+    if path.suffix == ".h"
+    for line in re.findall(r'^#define \w+ ".*\n', text, re.M)
+)
 
 # ---- reading C ----
 
@@ -50,8 +59,11 @@ def literal(tokens, text=""):
     """The string that the tokens spell, or None. A name may be defined in `text`, or in a header."""
     parts = []
     for token in tokens:
-        defined = re.findall(rf"(?:#define {token}|\b{token}\[\] =)[\s\\]+((?:{STRING}[\s\\]*)+)",
-                             HEADERS + text) if token.isidentifier() else []
+        defined = (
+            re.findall(rf"(?:#define {token}|\b{token}\[\] =)[\s\\]+((?:{STRING}[\s\\]*)+)", HEADERS + text)
+            if token.isidentifier()
+            else []
+        )
         if not defined and token[0] != '"' and not token.startswith("PRI"):
             return None
         parts += re.findall(STRING, defined[-1]) if defined else ['"u"' if token[0] == "P" else token]
@@ -60,6 +72,7 @@ def literal(tokens, text=""):
 
 def number(expression):
     """The value of an expression of numbers, and of names that the headers define."""
+
     def value(name):
         for text in PRODUCT.values():
             if found := re.search(rf"^#define {name[0]} +(.*?)(?:/\*|$)", text, re.M):
@@ -105,37 +118,66 @@ def configuration():
     sections = collections.defaultdict(list)
     for key, kind, lines in keys:
         about, default, restarts, variable = re.fullmatch(
-            r"    (.+)\n    default: ([^\n]+?)(; SIGHUP cannot change it)?\n(?:    environment: (\w+)\n)?", lines, re.S).groups()
+            r"    (.+)\n    default: ([^\n]+?)(; SIGHUP cannot change it)?\n(?:    environment: (\w+)\n)?", lines, re.S
+        ).groups()
         is_list = "[]" in key or f"\n{key}[]" in text
-        assert variable == (None if is_list else "GOSSAMER_" + key.upper().replace(".", "_")), f"the variable of {key} has another name"
+        assert variable == (None if is_list else "GOSSAMER_" + key.upper().replace(".", "_")), (
+            f"the variable of {key} has another name"
+        )
         section = re.match(r"\w+", key)[0]
         sentences = [re.sub(r"^\w+(?=:)", r"`\g<0>`", line) for line in about.replace("*", "\\*").split("\n    ")]
-        sections[code(section) if any(other.startswith((section + ".", section + "[")) for other, _, _ in keys) else "The node"].append((
-            code(key), code(kind), default.replace("must be given", "**required**"),
-            " ".join(f"{line[0].upper()}{line[1:]}." for line in sentences), "no" if restarts else "yes"))
-    return ("These are the keys of a node's configuration file, in YAML or JSON. A dot stands for a nested key, and `[]` for each item of a list.\n"
-            "`gossamer config show` prints the values that a node would start with, and where each comes from.\n\n"
-            "An environment variable overrides the file, and `--set KEY=VALUE` overrides both. For example, the variable for `gossip.bind` is `GOSSAMER_GOSSIP_BIND`.\n"
-            "In both, a list needs no brackets: `GOSSAMER_GOSSIP_JOIN=10.0.0.1,10.0.0.2`.\n"
-            "Lists of maps, such as `services`, and the keys in them have no variable.\n\n"
-            "`systemctl reload gossamer` applies any change, except to `state_dir`. The signal SIGHUP applies only the keys that have \"yes\" in the last column.\n" +
-            "".join(f"\n## {title}\n\n" + table(["key", "value", "default", "meaning", "SIGHUP"], rows) for title, rows in sections.items()))
+        sections[
+            code(section)
+            if any(other.startswith((section + ".", section + "[")) for other, _, _ in keys)
+            else "The node"
+        ].append(
+            (
+                code(key),
+                code(kind),
+                default.replace("must be given", "**required**"),
+                " ".join(f"{line[0].upper()}{line[1:]}." for line in sentences),
+                "no" if restarts else "yes",
+            )
+        )
+    return (
+        "These are the keys of a node's configuration file, in YAML or JSON. A dot stands for a nested key, and `[]` for each item of a list.\n"
+        "`gossamer config show` prints the values that a node would start with, and where each comes from.\n\n"
+        "An environment variable overrides the file, and `--set KEY=VALUE` overrides both. For example, the variable for `gossip.bind` is `GOSSAMER_GOSSIP_BIND`.\n"
+        "In both, a list needs no brackets: `GOSSAMER_GOSSIP_JOIN=10.0.0.1,10.0.0.2`.\n"
+        "Lists of maps, such as `services`, and the keys in them have no variable.\n\n"
+        '`systemctl reload gossamer` applies any change, except to `state_dir`. The signal SIGHUP applies only the keys that have "yes" in the last column.\n'
+        + "".join(
+            f"\n## {title}\n\n" + table(["key", "value", "default", "meaning", "SIGHUP"], rows)
+            for title, rows in sections.items()
+        )
+    )
 
 
 # ---- kinds and their fields ----
 
-Field = collections.namedtuple("Field", "name shape type most meaning values default")  # without a meaning: not supported
+Field = collections.namedtuple(
+    "Field", "name shape type most meaning values default"
+)  # without a meaning: not supported
 Kind = collections.namedtuple("Kind", "name api older names spec is_watched")
-SCALARS = {"policy_text": ("text", "string"), "policy_int": ("integer", "integer"), "policy_count": ("integer", "integer"),
-           "policy_number": ("number", "number"), "policy_bool": ("boolean", "boolean"), "policy_port": ("port", "integer"),
-           "policy_time": ("duration", "string")}  # in the page, and in OpenAPI
+SCALARS = {
+    "policy_text": ("text", "string"),
+    "policy_int": ("integer", "integer"),
+    "policy_count": ("integer", "integer"),
+    "policy_number": ("number", "number"),
+    "policy_bool": ("boolean", "boolean"),
+    "policy_port": ("port", "integer"),
+    "policy_time": ("duration", "string"),
+}  # in the page, and in OpenAPI
 
 
 def read_fields():
     """From fields.def: the fields of each message, and the descriptions of the messages that have one."""
     fields, about, bases = collections.defaultdict(dict), {}, {}
-    for macro, row, comment in re.findall(r"^(MESSAGE|VARIANT|FIELD|LATER)\((.*)\)\n(?: +/\* ((?:.*\n +\* )*.*) \*/\n)?",
-                                          source("mesh/model/records/fields.def"), re.M):
+    for macro, row, comment in re.findall(
+        r"^(MESSAGE|VARIANT|FIELD|LATER)\((.*)\)\n(?: +/\* ((?:.*\n +\* )*.*) \*/\n)?",
+        source("mesh/model/records/fields.def"),
+        re.M,
+    ):
         message, *row = row.split(", ")
         comment = re.sub(r"\n +\*", "", comment)
         if macro in ("MESSAGE", "VARIANT"):
@@ -149,9 +191,13 @@ def read_fields():
         elif inherited and inherited.meaning and not comment:
             described = inherited[4:]
         else:
-            sys.exit(f'fields.def: {message}.{name} needs a comment with its meaning, and then "Default: ..." or "Required."')
+            sys.exit(
+                f'fields.def: {message}.{name} needs a comment with its meaning, and then "Default: ..." or "Required."'
+            )
         fields[message][name] = Field(*row[1:4], row[-1], *described)
-    assert sum(map(len, fields.values())) == len(re.findall(r"^(?:FIELD|LATER)\(", source("mesh/model/records/fields.def"), re.M))
+    assert sum(map(len, fields.values())) == len(
+        re.findall(r"^(?:FIELD|LATER)\(", source("mesh/model/records/fields.def"), re.M)
+    )
     return {message: list(rows.values()) for message, rows in fields.items()}, about
 
 
@@ -170,67 +216,123 @@ KINDS = list(read_kinds())
 
 # For each kind: what it is for, the page that shows its use, and the spec of an example, which `gossamer analyze` must accept.
 EXAMPLES = {
-    "VirtualService": ("route requests by weight, path or header; timeouts and retries", "canary", """
+    "VirtualService": (
+        "route requests by weight, path or header; timeouts and retries",
+        "canary",
+        """
   hosts: [web]
   http:
     - timeout: 10s
       route:
         - { destination: { host: web, subset: v1 }, weight: 90 }
-        - { destination: { host: web, subset: v2 }, weight: 10 }"""),
-    "HTTPRoute": ("route requests with the Gateway API", "manifests", """
+        - { destination: { host: web, subset: v2 }, weight: 10 }""",
+    ),
+    "HTTPRoute": (
+        "route requests with the Gateway API",
+        "manifests",
+        """
   parentRefs: [{ group: "", kind: Service, name: web }]
   rules:
     - matches: [{ path: { value: /api } }]
       backendRefs: [{ name: api, port: 80 }]
-    - backendRefs: [{ name: web, port: 80 }]"""),
-    "GRPCRoute": ("route gRPC calls by service and method", "grpc", """
+    - backendRefs: [{ name: web, port: 80 }]""",
+    ),
+    "GRPCRoute": (
+        "route gRPC calls by service and method",
+        "grpc",
+        """
   parentRefs: [{ group: "", kind: Service, name: web }]
   rules:
     - matches: [{ method: { service: shop.v1.Cart } }]
-      backendRefs: [{ name: cart, port: 80 }]"""),
-    "RateLimit": ("limit the rate of requests, or give agents a budget of model tokens or money", "limits budgets", """
+      backendRefs: [{ name: cart, port: 80 }]""",
+    ),
+    "RateLimit": (
+        "limit the rate of requests, or give agents a budget of model tokens or money",
+        "limits budgets",
+        """
   host: web
   limits:
-    - { requests: 100, period: 1s, per: { caller: true } }"""),
-    "Pricing": ("set the prices of language models", "cost", """
+    - { requests: 100, period: 1s, per: { caller: true } }""",
+    ),
+    "Pricing": (
+        "set the prices of language models",
+        "cost",
+        """
   models:
-    - { names: ["my-model*"], input: 0.25, cachedInput: 0.025, output: 2 }"""),
-    "DestinationRule": ("name versions; load balancing, connection limits, circuit breaking and TLS", "canary", """
+    - { names: ["my-model*"], input: 0.25, cachedInput: 0.025, output: 2 }""",
+    ),
+    "DestinationRule": (
+        "name versions; load balancing, connection limits, circuit breaking and TLS",
+        "canary",
+        """
   host: web
   trafficPolicy:
     outlierDetection: { consecutive5xxErrors: 3, baseEjectionTime: 1m }
   subsets:
     - { name: v1, labels: { version: v1 } }
-    - { name: v2, labels: { version: v2 } }"""),
-    "Rollout": ("release a version in steps, with automatic rollback", "rollout", """
+    - { name: v2, labels: { version: v2 } }""",
+    ),
+    "Rollout": (
+        "release a version in steps, with automatic rollback",
+        "rollout",
+        """
   host: web
   to: v2
   steps: [10, 50]
-  stepTime: 5m"""),
-    "AuthorizationPolicy": ("decide who may call a service", "authorization", """
+  stepTime: 5m""",
+    ),
+    "AuthorizationPolicy": (
+        "decide who may call a service",
+        "authorization",
+        """
   targetRefs: [{ kind: Service, name: web }]
   rules:
     - from: [{ source: { principals: [cluster.local/ns/default/sa/agent] } }]
-      to: [{ operation: { methods: [GET] } }]"""),
-    "PeerAuthentication": ("require mutual TLS", "authorization", """
-  mtls: { mode: STRICT }"""),
-    "RequestAuthentication": ("verify the JWTs of end users", "jwt", """
+      to: [{ operation: { methods: [GET] } }]""",
+    ),
+    "PeerAuthentication": (
+        "require mutual TLS",
+        "authorization",
+        """
+  mtls: { mode: STRICT }""",
+    ),
+    "RequestAuthentication": (
+        "verify the JWTs of end users",
+        "jwt",
+        """
   targetRefs: [{ kind: Service, name: web }]
   jwtRules:
-    - { issuer: "https://login.example.com", audiences: [web], presence: REQUIRED }"""),
-    "Maintenance": ("drain a node, a service or an instance", "maintenance", """
+    - { issuer: "https://login.example.com", audiences: [web], presence: REQUIRED }""",
+    ),
+    "Maintenance": (
+        "drain a node, a service or an instance",
+        "maintenance",
+        """
   node: a2
   drain: true
-  reason: new disk"""),
-    "ServiceEntry": ("add a server outside the mesh", "providers", """
+  reason: new disk""",
+    ),
+    "ServiceEntry": (
+        "add a server outside the mesh",
+        "providers",
+        """
   hosts: [api.example.com]
   resolution: DNS
-  ports: [{ name: https, number: 443, protocol: TLS }]"""),
-    "WeightOverride": ("change the weights of a route without editing it", "kubernetes", """
+  ports: [{ name: https, number: 443, protocol: TLS }]""",
+    ),
+    "WeightOverride": (
+        "change the weights of a route without editing it",
+        "kubernetes",
+        """
   rules:
-    - { basis: h5d1f0c7a92b3e846, weights: { v1: 90, v2: 10 } }"""),
-    "Note": ("store a text on all nodes", "", """
-  text: The database moves on Friday."""),
+    - { basis: h5d1f0c7a92b3e846, weights: { v1: 90, v2: 10 } }""",
+    ),
+    "Note": (
+        "store a text on all nodes",
+        "",
+        """
+  text: The database moves on Friday.""",
+    ),
 }
 
 
@@ -243,7 +345,9 @@ def value_text(field, headings):
     one = SCALARS[field.type][0] if field.type in SCALARS else f"[fields](#{anchor(headings[field.type])})"
     unit = " items" if field.shape != "ONE" else " bytes" if field.type == "policy_text" else ""
     most = number(field.most)
-    return {"ONE": "", "LIST": "list of ", "DICT": "map of "}[field.shape] + one + f", at most {most:,}{unit}" * bool(most)
+    return (
+        {"ONE": "", "LIST": "list of ", "DICT": "map of "}[field.shape] + one + f", at most {most:,}{unit}" * bool(most)
+    )
 
 
 def field_tables(kind, message, path, headings):
@@ -253,12 +357,24 @@ def field_tables(kind, message, path, headings):
         if field.meaning and field.type not in SCALARS and field.type not in headings:
             below.append((field.type, path + field.name + {"ONE": "", "LIST": "[]", "DICT": ".KEY"}[field.shape]))
             headings[field.type] = f"{kind} `{below[-1][1]}`"
-    text = table(["field", "value", "default", "meaning"], (
-        (code(f.name), value_text(f, headings), re.sub("^Required", "**required**", f.default),
-         f.meaning + f" Values: {f.values}." * bool(f.values)) for f in FIELDS[message] if f.meaning))
+    text = table(
+        ["field", "value", "default", "meaning"],
+        (
+            (
+                code(f.name),
+                value_text(f, headings),
+                re.sub("^Required", "**required**", f.default),
+                f.meaning + f" Values: {f.values}." * bool(f.values),
+            )
+            for f in FIELDS[message]
+            if f.meaning
+        ),
+    )
     if unsupported := [code(field.name) for field in FIELDS[message] if not field.meaning]:
         text += f"\nNot supported: {', '.join(unsupported)}.\n"
-    return text + "".join(f"\n### {headings[inner]}\n\n" + field_tables(kind, inner, at + ".", headings) for inner, at in below)
+    return text + "".join(
+        f"\n### {headings[inner]}\n\n" + field_tables(kind, inner, at + ".", headings) for inner, at in below
+    )
 
 
 def example_of(kind):
@@ -269,25 +385,42 @@ def example_of(kind):
 
 
 def kinds():
-    text = ("You write policy as manifests in YAML or JSON, and apply them with `gossamer apply -f FILE`, or on Kubernetes with `kubectl`.\n"
-            "This page has each field that gossamer supports. A field that is misspelled or not supported is an error, so nothing is ignored silently.\n\n" +
-            table(["kind", "use it to", "from"], (
-                (f"[{kind.name}](#{anchor(kind.name)})", EXAMPLES[kind.name][0],
-                 "Istio" if "istio" in kind.api else "Gateway API" if "gateway" in kind.api else "gossamer") for kind in KINDS)) +
-            "\nThe first table of each kind has the fields of its `spec`. If a value has fields of its own, it links to their table.\n"
-            "In a heading, `[]` stands for each item of a list, and `KEY` for each key of a map. A duration is written as `500ms`, `10s` or `1h30m`.\n"
-            "An *endpoint* is one instance of a service, or one server outside the mesh. The *root namespace* is `istio-system`, unless the configuration names another.\n"
-            "On Kubernetes, `kubectl explain ratelimits.spec.limits` shows the same descriptions for RateLimit, Rollout and Pricing.\n"
-            "\n## Metadata of all kinds\n\nThese are the fields of `metadata`. Those that a Kubernetes server adds, such as `uid`, are accepted and ignored.\n\n" +
-            field_tables("", "policy_metadata", "", {}))
+    text = (
+        "You write policy as manifests in YAML or JSON, and apply them with `gossamer apply -f FILE`, or on Kubernetes with `kubectl`.\n"
+        "This page has each field that gossamer supports. A field that is misspelled or not supported is an error, so nothing is ignored silently.\n\n"
+        + table(
+            ["kind", "use it to", "from"],
+            (
+                (
+                    f"[{kind.name}](#{anchor(kind.name)})",
+                    EXAMPLES[kind.name][0],
+                    "Istio" if "istio" in kind.api else "Gateway API" if "gateway" in kind.api else "gossamer",
+                )
+                for kind in KINDS
+            ),
+        )
+        + "\nThe first table of each kind has the fields of its `spec`. If a value has fields of its own, it links to their table.\n"
+        "In a heading, `[]` stands for each item of a list, and `KEY` for each key of a map. A duration is written as `500ms`, `10s` or `1h30m`.\n"
+        "An *endpoint* is one instance of a service, or one server outside the mesh. The *root namespace* is `istio-system`, unless the configuration names another.\n"
+        "On Kubernetes, `kubectl explain ratelimits.spec.limits` shows the same descriptions for RateLimit, Rollout and Pricing.\n"
+        "\n## Metadata of all kinds\n\nThese are the fields of `metadata`. Those that a Kubernetes server adds, such as `uid`, are accepted and ignored.\n\n"
+        + field_tables("", "policy_metadata", "", {})
+    )
     headings = {}
     for kind in KINDS:
-        pages = " and ".join(f"[{folder}]({os.path.relpath(FOLDER.parent / folder, FOLDER)})" for folder in EXAMPLES[kind.name][1].split())
-        text += (f"\n## {kind.name}\n\n{ABOUT[kind.spec]}\n\n```yaml\n{example_of(kind)}```\n\n" + f"How-to: {pages}. " * bool(pages) +
-                 f"Names in commands: {', '.join(map(code, kind.names))}." +
-                 f" Older API versions: {', '.join(map(code, kind.older))}." * bool(kind.older) +
-                 " On Kubernetes too, use `gossamer apply`, because this kind has no CRD." * (not kind.is_watched) + "\n\n" +
-                 field_tables(kind.name, kind.spec, "", headings))
+        pages = " and ".join(
+            f"[{folder}]({os.path.relpath(FOLDER.parent / folder, FOLDER)})"
+            for folder in EXAMPLES[kind.name][1].split()
+        )
+        text += (
+            f"\n## {kind.name}\n\n{ABOUT[kind.spec]}\n\n```yaml\n{example_of(kind)}```\n\n"
+            + f"How-to: {pages}. " * bool(pages)
+            + f"Names in commands: {', '.join(map(code, kind.names))}."
+            + f" Older API versions: {', '.join(map(code, kind.older))}." * bool(kind.older)
+            + " On Kubernetes too, use `gossamer apply`, because this kind has no CRD." * (not kind.is_watched)
+            + "\n\n"
+            + field_tables(kind.name, kind.spec, "", headings)
+        )
     return text
 
 
@@ -306,20 +439,33 @@ def schema_of(value):
     for f in (f for f in FIELDS[value] if f.meaning):
         one = schema_of(f.type)
         default = f.default if f.default.startswith("Required") else f"Default: {f.default}"
-        properties[f.name] = {"description": f.meaning + f" Values: {f.values}." * bool(f.values) + f" {default}.", **{
-            "ONE": one, "LIST": {"type": "array", "nullable": True, "items": one},
-            "DICT": {"type": "object", "nullable": True, "additionalProperties": one}}[f.shape]}
+        properties[f.name] = {
+            "description": f.meaning + f" Values: {f.values}." * bool(f.values) + f" {default}.",
+            **{
+                "ONE": one,
+                "LIST": {"type": "array", "nullable": True, "items": one},
+                "DICT": {"type": "object", "nullable": True, "additionalProperties": one},
+            }[f.shape],
+        }
     return {"type": "object", "nullable": True, "x-kubernetes-preserve-unknown-fields": True, "properties": properties}
 
 
 def as_yaml(mapping, indent):
-    return "".join(f"{indent}{key}:\n" + as_yaml(value, indent + "  ") if isinstance(value, dict) else
-                   f"{indent}{key}: {value if key == 'type' else json.dumps(value)}\n" for key, value in mapping.items())
+    return "".join(
+        f"{indent}{key}:\n" + as_yaml(value, indent + "  ")
+        if isinstance(value, dict)
+        else f"{indent}{key}: {value if key == 'type' else json.dumps(value)}\n"
+        for key, value in mapping.items()
+    )
 
 
 def crd_of(kind):
-    schema = {"description": ABOUT[kind.spec], "type": "object", "x-kubernetes-preserve-unknown-fields": True,
-              "properties": {"spec": {"description": f"The settings of the {kind.name}.", **schema_of(kind.spec)}}}
+    schema = {
+        "description": ABOUT[kind.spec],
+        "type": "object",
+        "x-kubernetes-preserve-unknown-fields": True,
+        "properties": {"spec": {"description": f"The settings of the {kind.name}.", **schema_of(kind.spec)}},
+    }
     return f"""apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -355,30 +501,52 @@ def crds():
 
 # tests/net/test_reference.py compares the labels on the page with those of a running node.
 LABEL_SETS = {
-    "Service labels": ("A label that has no value is left out.", {
-        "direction": "`outbound` on the caller's node, and `inbound` on the instance's node. A request counts once in each, so filter by this label. "
-                     "`target` counts each attempt at a target of `external`.",
-        "service": "The service that was called.", "namespace": "The namespace of that service.", "port": "The port of that service.",
-        "subset": "The subset that the route has chosen. For the direction `target`, the name of the target.",
-        "version": "The label `version` of the instance.",
-        "workload": "The workload of the instance, if its name differs from that of the service.",
-        "provider": "The name of the target of `external`.",
-        "remote_site": "The site of the instance, if that is not the site of this node."}),
-    "Caller labels": ("Beyond 32 callers of a subset, `caller` is `other`.", {
-        "caller": "The calling service, as `NAMESPACE/NAME`. A process that belongs to no service counts for its node.",
-        "caller_version": "The label `version` of the calling instance, if it has one."}),
-    "Istio labels": ("These have the names that Kiali and Flagger expect. Where the node has no value, it is `unknown`.", {
-        "reporter": "`source` on the caller's node, and `destination` on the instance's node.",
-        **{f"source_{name} destination_{name}": about for name, about in (
-            ("workload", "The calling workload, and the one that was called."), ("workload_namespace", "Their namespaces."),
-            ("app", "The same as the workloads."), ("canonical_service", "The same as the workloads."),
-            ("version", "Their labels `version`."), ("canonical_revision", "The same as the versions, but `latest` if there is none."),
-            ("cluster", "A constant."), ("principal", "Always `unknown`."))},
-        "destination_service": "The full host name of the service that was called.",
-        "destination_service_name destination_service_namespace destination_port": "The name, the namespace and the port of that service.",
-        "connection_security_policy": "`mutual_tls` or `none` on the instance's node, and `unknown` on the caller's node.",
-        "request_protocol": "`http`, `grpc` or `tcp`.",
-        "gossamer_subset gossamer_provider gossamer_remote_site": "Like `subset`, `provider` and `remote_site` above. They are left out if they have no value."}),
+    "Service labels": (
+        "A label that has no value is left out.",
+        {
+            "direction": "`outbound` on the caller's node, and `inbound` on the instance's node. A request counts once in each, so filter by this label. "
+            "`target` counts each attempt at a target of `external`.",
+            "service": "The service that was called.",
+            "namespace": "The namespace of that service.",
+            "port": "The port of that service.",
+            "subset": "The subset that the route has chosen. For the direction `target`, the name of the target.",
+            "version": "The label `version` of the instance.",
+            "workload": "The workload of the instance, if its name differs from that of the service.",
+            "provider": "The name of the target of `external`.",
+            "remote_site": "The site of the instance, if that is not the site of this node.",
+        },
+    ),
+    "Caller labels": (
+        "Beyond 32 callers of a subset, `caller` is `other`.",
+        {
+            "caller": "The calling service, as `NAMESPACE/NAME`. A process that belongs to no service counts for its node.",
+            "caller_version": "The label `version` of the calling instance, if it has one.",
+        },
+    ),
+    "Istio labels": (
+        "These have the names that Kiali and Flagger expect. Where the node has no value, it is `unknown`.",
+        {
+            "reporter": "`source` on the caller's node, and `destination` on the instance's node.",
+            **{
+                f"source_{name} destination_{name}": about
+                for name, about in (
+                    ("workload", "The calling workload, and the one that was called."),
+                    ("workload_namespace", "Their namespaces."),
+                    ("app", "The same as the workloads."),
+                    ("canonical_service", "The same as the workloads."),
+                    ("version", "Their labels `version`."),
+                    ("canonical_revision", "The same as the versions, but `latest` if there is none."),
+                    ("cluster", "A constant."),
+                    ("principal", "Always `unknown`."),
+                )
+            },
+            "destination_service": "The full host name of the service that was called.",
+            "destination_service_name destination_service_namespace destination_port": "The name, the namespace and the port of that service.",
+            "connection_security_policy": "`mutual_tls` or `none` on the instance's node, and `unknown` on the caller's node.",
+            "request_protocol": "`http`, `grpc` or `tcp`.",
+            "gossamer_subset gossamer_provider gossamer_remote_site": "Like `subset`, `provider` and `remote_site` above. They are left out if they have no value.",
+        },
+    ),
 }
 TRAFFIC, RETRY_CAUSE = "[Service labels] [Caller labels] ", "cause(connect,refused,reset,timeout,unhealthy,status)"
 LABELS = {  # The first pattern that matches a whole name applies. The values of a label are in brackets, if they are few.
@@ -397,7 +565,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
     "gossamer_llm_unpriced_tokens_total": TRAFFIC + "model type(unpriced)",
     "gossamer_llm_.*_seconds": TRAFFIC + "model",
     "gossamer_authz_total": "namespace service port policy rule client result(allowed,denied,audited,would_allow,would_deny,"
-                            "plaintext,plaintext_refused,token_accepted,token_refused)",
+    "plaintext,plaintext_refused,token_accepted,token_refused)",
     "gossamer_budget_(used|allowed)": "namespace service policy limit caller unit(cost,tokens,requests)",
     "gossamer_build_info": "version commit",
     "gossamer_config_reloads_total": "result(applied,unchanged,rejected)",
@@ -418,7 +586,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
     "gossamer_requests_unrouted_total": "reason",
     "gossamer_retries_total": RETRY_CAUSE,
     "gossamer_rollout_changed_timestamp_seconds": "rollout namespace service version "
-                                                  "state(pending,running,paused,refused,ended,promoted,rolled-back)",
+    "state(pending,running,paused,refused,ended,promoted,rolled-back)",
     "gossamer_service_endpoints_usable": "service namespace port",
     "gossamer_instance_(waiting_requests|active_requests|slots)": "service namespace port endpoint",
     "istio_requests_total": "[Istio labels] response_code response_flags grpc_response_status",
@@ -429,7 +597,8 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
 
 # The metrics that examples/install/stability.md promises: those that an operator needs for alerts,
 # dashboards and scaling. Any other metric is internal, and so a new one is until it is added here.
-STABLE_METRICS = re.compile(r"""process_.* | istio_.* | gossamer_(
+STABLE_METRICS = re.compile(
+    r"""process_.* | istio_.* | gossamer_(
     requests?_.* | responses?_.* | tcp_.* | retries_.* | service_.* | authz_total
     | llm_(cost|duration|time_to_first|token|estimated|relayed|uncounted|unpriced).*
     | budget_(allowed|used) | instance_.* | mcp_items_hidden_total | rollout_.*
@@ -438,19 +607,27 @@ STABLE_METRICS = re.compile(r"""process_.* | istio_.* | gossamer_(
     | identity_.* | issuer_.* | policy_security_conflicts | state_save_failures_total
     | buffer_.* | client_.* | connections_.* | (mesh|pod)_connections_refused_total
     | loop_lag_seconds | contained_assertions_total | access_log_.* | spans_(dropped|rejected)_total
-)""", re.X)
+)""",
+    re.X,
+)
 
 
 def labels_of(metric):
     labels = next((text for pattern, text in LABELS.items() if re.fullmatch(pattern, metric)), "")
-    return ", ".join(f"[{group}](#{anchor(group)})" if group else code(name) + f" ({values.replace(',', ', ')})" * bool(values)
-                     for group, name, values in re.findall(r"\[(.*?)\]|(\w+)(?:\((.*?)\))?", labels))
+    return ", ".join(
+        f"[{group}](#{anchor(group)})" if group else code(name) + f" ({values.replace(',', ', ')})" * bool(values)
+        for group, name, values in re.findall(r"\[(.*?)\]|(\w+)(?:\((.*?)\))?", labels)
+    )
 
 
 def metrics():
     found, named = {}, set()
     for path, text in PRODUCT.items():
-        for match in re.finditer(r'^X\((?=counter|gauge)|^COUNT\(|\{(?= "(?:gossamer|process|istio)_)|\b(metrics_family|metrics_value|by_direction|put_instance_gauge)\(', text, re.M):
+        for match in re.finditer(
+            r'^X\((?=counter|gauge)|^COUNT\(|\{(?= "(?:gossamer|process|istio)_)|\b(metrics_family|metrics_value|by_direction|put_instance_gauge)\(',
+            text,
+            re.M,
+        ):
             row = arguments(text, match.end())
             if match[0] == "X(":
                 row = [row[2], [f'"{row[0][0]}"'], row[3]]
@@ -460,7 +637,7 @@ def metrics():
                 row = [row[2], ['"gauge"'], row[3]]
             elif match[1]:
                 row = row[1:] if match[1] != "by_direction" else [row[1], ['"counter"'], row[2]]
-            name, kind, about = ([literal(tokens, text[:match.start()]) for tokens in row] + [None] * 2)[:3]
+            name, kind, about = ([literal(tokens, text[: match.start()]) for tokens in row] + [None] * 2)[:3]
             if name and kind and about:
                 found[name] = code(name), kind, labels_of(name), about
         named.update(re.findall(r'"((?:gossamer|process|istio)_[a-z0-9_]+)', text) if "metrics" in text else [])
@@ -473,20 +650,38 @@ def metrics():
     unpromised = set(re.findall(r"gossamer_\w+", monitoring)) & found.keys() - stable
     assert not unpromised, f"our own alerts or dashboards use internal metrics: {unpromised}"
     sections = (
-        ("`/metrics`", "These metrics [stay stable](../examples/install/stability.md), so you can build alerts and dashboards on them.",
-         stable - istio),
-        ("Internal metrics", "These are also in `/metrics`. They help to find the cause of a problem, but they describe how "
-         "gossamer works inside.\nSo any version may rename or remove them.", found.keys() - stable),
-        ("`/metrics/istio`", "These are stable too.", istio))
-    return ("Each node serves its own metrics on its admin port, by default at `http://127.0.0.1:4191/metrics`.\n"
-            "[Monitor a mesh](../examples/monitoring/README.md) explains which of them to watch.\n\n"
-            "If a label has few values, they are in brackets behind it. A histogram also has the label `le`. The values of `reason` and `flag` for requests\n"
-            "are on the page of [errors](errors.md#why-a-request-ended). The metrics of a service appear with its first request, and rare ones with their first event.\n" +
-            "".join(f"\n## {title}\n\n{about}\n\n" + table(["metric", "type", "labels", "meaning"], (found[n] for n in sorted(names)))
-                    for title, about, names in sections) +
-            "".join(f"\n## {title}\n\n{about}\n\n" + table(["label", "meaning"], (
-                (", ".join(map(code, names.split())), meaning) for names, meaning in labels.items()))
-                for title, (about, labels) in LABEL_SETS.items()))
+        (
+            "`/metrics`",
+            "These metrics [stay stable](../examples/install/stability.md), so you can build alerts and dashboards on them.",
+            stable - istio,
+        ),
+        (
+            "Internal metrics",
+            "These are also in `/metrics`. They help to find the cause of a problem, but they describe how "
+            "gossamer works inside.\nSo any version may rename or remove them.",
+            found.keys() - stable,
+        ),
+        ("`/metrics/istio`", "These are stable too.", istio),
+    )
+    return (
+        "Each node serves its own metrics on its admin port, by default at `http://127.0.0.1:4191/metrics`.\n"
+        "[Monitor a mesh](../examples/monitoring/README.md) explains which of them to watch.\n\n"
+        "If a label has few values, they are in brackets behind it. A histogram also has the label `le`. The values of `reason` and `flag` for requests\n"
+        "are on the page of [errors](errors.md#why-a-request-ended). The metrics of a service appear with its first request, and rare ones with their first event.\n"
+        + "".join(
+            f"\n## {title}\n\n{about}\n\n"
+            + table(["metric", "type", "labels", "meaning"], (found[n] for n in sorted(names)))
+            for title, about, names in sections
+        )
+        + "".join(
+            f"\n## {title}\n\n{about}\n\n"
+            + table(
+                ["label", "meaning"],
+                ((", ".join(map(code, names.split())), meaning) for names, meaning in labels.items()),
+            )
+            for title, (about, labels) in LABEL_SETS.items()
+        )
+    )
 
 
 PARAMETERS = {"/api/v1/objects/": "KIND/NAMESPACE/NAME", "/api/v1/rollouts/": "COMMAND", "/api/v1/traffic/": "VIEW"}
@@ -522,28 +717,46 @@ def routes():
     rows = re.findall(r'^X\("(\w+)", "(\S+)", \w+, (\w+)\) /\* (.*) \*/$', text, re.M)
     assert len(rows) == text.count("\nX("), "each row of routes.def needs a comment"
     if differing := examples.keys() ^ {f"{method} {path}" for method, path, _, _ in rows}:
-        sys.exit(f"routes.def and tests/net/responses.json differ in {sorted(differing)}: see tests/net/test_reference.py")
-    page = ("The commands get their data from this API, and so can your programs:\n\n"
-            "    curl --unix-socket /run/gossamer/admin.sock http://localhost/api/v1/services\n\n"
-            "Query parameters are mostly named like the command's options. A route that changes policy takes `wait`, `if_version`, `force` and `dry_run`.\n"
-            "If a route asks other nodes, `missing` in its response lists those that have not responded.\n"
-            'A request that fails gets a status of 400 or more, and `{"errors": [{"code": ..., "message": ..., "hint": ...}]}` with [one of these codes](errors.md).\n\n'
-            "The examples are from a mesh of two nodes. Of a list of objects, they show only the first one, and … marks a text that was cut.\n")
-    for access, title in (("OPEN", "On the admin port and the socket"), ("LOCAL", "On the admin socket"),
-                          ("WRITE", "On the admin socket of a full node"),
-                          ("FULL", "Only for full nodes; these may change in any version"),
-                          ("PEER", "For all nodes; these may change in any version")):
+        sys.exit(
+            f"routes.def and tests/net/responses.json differ in {sorted(differing)}: see tests/net/test_reference.py"
+        )
+    page = (
+        "The commands get their data from this API, and so can your programs:\n\n"
+        "    curl --unix-socket /run/gossamer/admin.sock http://localhost/api/v1/services\n\n"
+        "Query parameters are mostly named like the command's options. A route that changes policy takes `wait`, `if_version`, `force` and `dry_run`.\n"
+        "If a route asks other nodes, `missing` in its response lists those that have not responded.\n"
+        'A request that fails gets a status of 400 or more, and `{"errors": [{"code": ..., "message": ..., "hint": ...}]}` with [one of these codes](errors.md).\n\n'
+        "The examples are from a mesh of two nodes. Of a list of objects, they show only the first one, and … marks a text that was cut.\n"
+    )
+    for access, title in (
+        ("OPEN", "On the admin port and the socket"),
+        ("LOCAL", "On the admin socket"),
+        ("WRITE", "On the admin socket of a full node"),
+        ("FULL", "Only for full nodes; these may change in any version"),
+        ("PEER", "For all nodes; these may change in any version"),
+    ):
         page += f"\n## {title}\n" + "".join(
-            f"\n### `{method} {path}{PARAMETERS[path] if path.endswith('/') else ''}`\n\n{about}\n\n" + exchange_text(examples[f"{method} {path}"])
-            for method, path, who, about in rows if who == access)
+            f"\n### `{method} {path}{PARAMETERS[path] if path.endswith('/') else ''}`\n\n{about}\n\n"
+            + exchange_text(examples[f"{method} {path}"])
+            for method, path, who, about in rows
+            if who == access
+        )
     return page
 
 
-API_CODES = {400: "the request is not valid", 403: "not allowed on this port, or for this client", 404: "no such route, object or node",
-             405: "the route has another method", 409: "a conflict, such as another version of the object",
-             413: "the body is too large", 421: "another node has this address now", 500: "the node could not save or list something",
-             503: "the node is stopping, not ready or busy", 504: "the change takes effect later, here or on another node",
-             507: "the disk is full, or the response would be too large"}
+API_CODES = {
+    400: "the request is not valid",
+    403: "not allowed on this port, or for this client",
+    404: "no such route, object or node",
+    405: "the route has another method",
+    409: "a conflict, such as another version of the object",
+    413: "the body is too large",
+    421: "another node has this address now",
+    500: "the node could not save or list something",
+    503: "the node is stopping, not ready or busy",
+    504: "the change takes effect later, here or on another node",
+    507: "the disk is full, or the response would be too large",
+}
 
 
 def errors():
@@ -552,28 +765,36 @@ def errors():
     codes.update({f"GS0{status}": f"API: {about}" for status, about in API_CODES.items()})
     used = set(re.findall(r'"(GS\d{4})"', everything))
     assert used == codes.keys(), f"these codes are not described, or not used: {used ^ codes.keys()}"
-    reasons = [(code(row[1][0]), row[2][0] if row[2] != ["0"] else "none", code(literal(row[4])), literal(row[5]))
-               for row in calls(source("include/gossamer/reasons.def"), r"^X\(")[1:]]
-    return ("## Why a request ended\n\nThe reason is a label of `gossamer_request_errors_total`, or of `gossamer_requests_unrouted_total` if the request has reached no service.\n"
-            "The flag appears in `why` and the access log.\n"
-            "[Find out why a request failed](../examples/failed-request/README.md) says what to do.\n\n" +
-            table(["reason", "status", "flag", "meaning"], reasons) +
-            "\n## Codes of errors and warnings\n\nCommands print them with the place and a hint. A code never changes its meaning.\n\n" +
-            table(["code", "meaning"], sorted(codes.items())))
+    reasons = [
+        (code(row[1][0]), row[2][0] if row[2] != ["0"] else "none", code(literal(row[4])), literal(row[5]))
+        for row in calls(source("include/gossamer/reasons.def"), r"^X\(")[1:]
+    ]
+    return (
+        "## Why a request ended\n\nThe reason is a label of `gossamer_request_errors_total`, or of `gossamer_requests_unrouted_total` if the request has reached no service.\n"
+        "The flag appears in `why` and the access log.\n"
+        "[Find out why a request failed](../examples/failed-request/README.md) says what to do.\n\n"
+        + table(["reason", "status", "flag", "meaning"], reasons)
+        + "\n## Codes of errors and warnings\n\nCommands print them with the place and a hint. A code never changes its meaning.\n\n"
+        + table(["code", "meaning"], sorted(codes.items()))
+    )
 
 
 # Findings whose name or message is made elsewhere: (group, name in the call): [(name, level, message)]
 COMPOSED = {
     ("capture", "parts[i].part"): [],  # findings() reads that table
-    ("configuration", "p->field?p->field:p->code"): [("KEY", "error or warning", "a problem of that key, with its line")],
+    ("configuration", "p->field?p->field:p->code"): [
+        ("KEY", "error or warning", "a problem of that key, with its line")
+    ],
     ("data plane", '"services"'): [("services", "error", "requests to a service cannot reach a healthy instance")],
     ("data plane", "rows[i].name"): [],  # likewise
     ("machine", '"identity"'): [("identity", "error", "the files of the certificates cannot be used")],
     ("machine", '"state-owner"'): [("state-owner", "error", "state_dir is not safe to use")],
     ("machine", "key"): [("KEY", "error", "this user cannot write to the folder of that key, or its port is in use")],
     ("policy", 'tree_text_or(f,"code","?")'): [("CODE", "warning", "a problem of a policy object")],
-    ("policy", "model_state_text(state)"): [("pending", "warning", "not used yet, so the previous version applies: …"),
-                                            ("rejected", "error", "this node cannot use them, but others may: …")],
+    ("policy", "model_state_text(state)"): [
+        ("pending", "warning", "not used yet, so the previous version applies: …"),
+        ("rejected", "error", "this node cannot use them, but others may: …"),
+    ],
     (None, 'tree_text_or(at,"name","?")'): [],  # the command passes on the findings of the node
 }
 
@@ -583,13 +804,21 @@ def findings():
         return re.sub(r"(%[\d.*]*[lz]*[sduxf] ?)+", lambda m: "…" + " " * m[0].endswith(" "), text).replace("%%", "%")
 
     traffic = source("mesh/api/check/check_traffic.c")
-    found = [("data plane", literal(row[0]), "warning", f"in the last minute, … {literal(row[3])}", literal(row[2], traffic))
-             for row in calls(traffic, r"^ +ROW\(")]
-    found += [("capture", literal(row[0]), "error", "capture: …", literal(row[1]))
-              for row in calls(source("mesh/features/capture/check.c").partition("} parts[] = {")[2].partition("};")[0], r"^ +\{")]
+    found = [
+        ("data plane", literal(row[0]), "warning", f"in the last minute, … {literal(row[3])}", literal(row[2], traffic))
+        for row in calls(traffic, r"^ +ROW\(")
+    ]
+    found += [
+        ("capture", literal(row[0]), "error", "capture: …", literal(row[1]))
+        for row in calls(
+            source("mesh/features/capture/check.c").partition("} parts[] = {")[2].partition("};")[0], r"^ +\{"
+        )
+    ]
     for text in PRODUCT.values():
         for row in calls(text, r"(?<= )check_put\((?!struct)"):
-            level = " or ".join(t.removeprefix("CHECK_").lower() for t in row[3] if t in ("CHECK_WARNING", "CHECK_ERROR"))
+            level = " or ".join(
+                t.removeprefix("CHECK_").lower() for t in row[3] if t in ("CHECK_WARNING", "CHECK_ERROR")
+            )
             group, name, hint, message = (literal(row[i], text) for i in (1, 2, 4, 5))
             if row[3] == ["CHECK_OK"]:
                 continue
@@ -600,9 +829,14 @@ def findings():
     groups = {}
     for group, name, level, message, hint in found:
         groups.setdefault(group, set()).add((code(name), level, message, hint or "…"))
-    return ("These are the problems that `gossamer check` reports. It exits with 1 only for an error. `name` is in its JSON.\n"
-            "… stands for text that depends on the case. Problems of the configuration and the policy [have codes](errors.md).\n" + "".join(
-        f"\n## {group}\n\n" + table(["name", "level", "message", "hint"], sorted(rows)) for group, rows in sorted(groups.items())))
+    return (
+        "These are the problems that `gossamer check` reports. It exits with 1 only for an error. `name` is in its JSON.\n"
+        "… stands for text that depends on the case. Problems of the configuration and the policy [have codes](errors.md).\n"
+        + "".join(
+            f"\n## {group}\n\n" + table(["name", "level", "message", "hint"], sorted(rows))
+            for group, rows in sorted(groups.items())
+        )
+    )
 
 
 SIZES = ((1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes"))
@@ -612,6 +846,7 @@ UNITS = {"US": " µs", "PERCENT": "%", "MB": " MiB", "DAYS": " days", "FACTOR": 
 
 def limit_text(name, value, about):
     """The value with its unit. A size or a time gets the largest unit that keeps it exact."""
+
     def scaled(value, units):
         return next(f"{value // size:,} {unit}" for size, unit in units if value % size == 0)
 
@@ -633,26 +868,34 @@ def limits():
         is_word = re.match(r"[a-z]+\b(?!\.\w)", text)  # not a key such as proxy.buffer_mb
         return (text[0].upper() + text[1:] if is_word else text).rstrip(".")
 
-    headers = sorted((ROOT / "include/gossamer/limits").glob("*.h"), key=lambda path: (path.name == "shared.h", path.name))
+    headers = sorted(
+        (ROOT / "include/gossamer/limits").glob("*.h"), key=lambda path: (path.name == "shared.h", path.name)
+    )
     sections = collections.defaultdict(str)
     for header in headers:
         parts = re.split(r"^/\* ---- (.*) ---- \*/\n", header.read_text(), flags=re.M)
         for title, section in zip(parts[1::2], parts[2::2]):
             sections[title] += section
-    page = ("These values are compiled into the program. Some are defaults that the [configuration](configuration.md) or a policy can change.\n"
-            "The names are those in `include/gossamer/limits/`. A worker is one thread of the proxy (`proxy.workers`).\n"
-            "[Supported manifests](../examples/manifests/README.md#limits) has a short list of the limits that you are most likely to reach.\n")
+    page = (
+        "These values are compiled into the program. Some are defaults that the [configuration](configuration.md) or a policy can change.\n"
+        "The names are those in `include/gossamer/limits/`. A worker is one thread of the proxy (`proxy.workers`).\n"
+        "[Supported manifests](../examples/manifests/README.md#limits) has a short list of the limits that you are most likely to reach.\n"
+    )
     count = 0
     for title, section in sections.items():
         rows = []
-        for above, name, value, beside in re.findall(r"^(?:/\* ((?:.|\n \* )*) \*/\n)?#define (\w+) (.*?)(?: +/\* (.*) \*/)?$", section, re.M):
+        for above, name, value, beside in re.findall(
+            r"^(?:/\* ((?:.|\n \* )*) \*/\n)?#define (\w+) (.*?)(?: +/\* (.*) \*/)?$", section, re.M
+        ):
             about = ". ".join(prose(comment) for comment in (above, beside) if comment)
             assert about, f"the limit {name} needs a comment, and its #define must be one line"
             rows.append((code(name), limit_text(name, number(value), about), about + "."))
         count += len(rows)
         title = re.sub(r" \([^)]*/[^)]*\)", "", title)  # without the paths of source files
         page += f"\n## {prose(title)}\n\n" + table(["limit", "value", "meaning and reason"], rows)
-    assert count == sum(header.read_text().count("\n#define ") for header in headers), "a limit has another form, or is in no section"
+    assert count == sum(header.read_text().count("\n#define ") for header in headers), (
+        "a limit has another form, or is in no section"
+    )
     return page
 
 
@@ -670,15 +913,19 @@ PAGES = {
 
 def main():
     pages = {name: f"# {title}\n\n{write()}" for name, (title, _, write) in PAGES.items()}
-    pages["README.md"] = ("# Reference\n\n`./run reference` generates these pages from the source, so do not edit them.\n\n" +
-                          "".join(f"- [{title}]({name}): {about}\n" for name, (title, about, _) in PAGES.items()))
+    pages["README.md"] = (
+        "# Reference\n\n`./run reference` generates these pages from the source, so do not edit them.\n\n"
+        + "".join(f"- [{title}]({name}): {about}\n" for name, (title, about, _) in PAGES.items())
+    )
     # Lint reads the links in this file from its own folder.
     files = {FOLDER / name: text.replace("](../examples/", "](../") for name, text in pages.items()}
     stale = []
     for path, text in {**files, CHART / "crds.yaml": crds()}.items():
         if "--write" in sys.argv:
             path.write_text(text)
-        stale += difflib.unified_diff(path.read_text().splitlines(True), text.splitlines(True), path.name, path.name, n=0)
+        stale += difflib.unified_diff(
+            path.read_text().splitlines(True), text.splitlines(True), path.name, path.name, n=0
+        )
     if stale:
         sys.exit("".join(stale) + "these generated files are stale: run ./run reference")
 

@@ -1,4 +1,5 @@
 """Asks the triage agent a question, as a customer. Exits with 1 unless every task is completed."""
+
 import argparse
 import asyncio
 import secrets
@@ -23,7 +24,9 @@ async def ask():
     reply = await call("triage", args.question, None, headers)
     while reply.state == TaskState.TASK_STATE_INPUT_REQUIRED:
         reply = await call("triage", input(f"{reply.text} "), reply.task_id, headers)
-    print(f"{TaskState.Name(reply.state).removeprefix('TASK_STATE_').lower()}: {reply.text} (trace {trace})", flush=True)
+    print(
+        f"{TaskState.Name(reply.state).removeprefix('TASK_STATE_').lower()}: {reply.text} (trace {trace})", flush=True
+    )
     return reply.state == TaskState.TASK_STATE_COMPLETED
 
 

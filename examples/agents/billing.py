@@ -1,4 +1,5 @@
 """billing.py PORT: the specialist for invoices and refunds. It uses LangGraph, through LangChain's create_agent."""
+
 import os
 
 from a2a.types import TaskState
@@ -17,14 +18,20 @@ memory = InMemorySaver()
 
 async def answer(text, task_id, headers):
     async with MCPAdapter(StreamableHttpTransport(TOOLS_URL, headers=headers)) as tools:
-        agent = create_agent(ChatOpenAI(model=MODEL, default_headers=headers), await tools.list_tools(), checkpointer=memory,
-                             system_prompt=f'{PROMPT} If you cannot help, begin with "Sorry".')
+        agent = create_agent(
+            ChatOpenAI(model=MODEL, default_headers=headers),
+            await tools.list_tools(),
+            checkpointer=memory,
+            system_prompt=f'{PROMPT} If you cannot help, begin with "Sorry".',
+        )
         thread = {"configurable": {"thread_id": task_id}}
 
         # The tool `refund` asks for a confirmation. That interrupts the graph, and the task's next turn resumes it.
         if interrupts := (await agent.aget_state(thread)).interrupts:
             key = interrupts[0].value["requests"][0]["key"]
-            turn = Command(resume={"responses": {key: {"action": "accept", "content": {"confirmed": text.lower() == "yes"}}}})
+            turn = Command(
+                resume={"responses": {key: {"action": "accept", "content": {"confirmed": text.lower() == "yes"}}}}
+            )
         else:
             turn = {"messages": [{"role": "user", "content": text}]}
         result = await agent.ainvoke(turn, thread)

@@ -1,4 +1,5 @@
 """What the agents share: their settings, and the code that serves and calls them with the A2A SDK."""
+
 import contextlib
 import dataclasses
 import os
@@ -23,7 +24,9 @@ TOOLS_URL = "http://tools/mcp"
 os.environ.setdefault("OPENAI_BASE_URL", "http://llm/v1")
 os.environ.setdefault("OPENAI_API_KEY", "unused")
 MODEL = os.environ.get("MODEL", "gpt-4o-mini")
-DRAIN_SECONDS = float(os.environ.get("DRAIN_SECONDS", 0))  # not needed with `gossamer exec`, which drains its command itself
+DRAIN_SECONDS = float(
+    os.environ.get("DRAIN_SECONDS", 0)
+)  # not needed with `gossamer exec`, which drains its command itself
 
 # A node cannot tell which incoming request has caused an outgoing one. So each agent copies these headers:
 # the first two keep a trace together, and routes can choose a version by the third.
@@ -77,8 +80,14 @@ class Server(uvicorn.Server):
 
     def __init__(self, routes, executor):
         health = Route("/healthz", lambda _: Response(status_code=503 if self.signal else 200))
-        super().__init__(uvicorn.Config(Starlette(routes=[health, *routes]), host=os.environ.get("LISTEN", "127.0.0.1"),
-                                        port=int(sys.argv[1]), log_level="warning"))
+        super().__init__(
+            uvicorn.Config(
+                Starlette(routes=[health, *routes]),
+                host=os.environ.get("LISTEN", "127.0.0.1"),
+                port=int(sys.argv[1]),
+                log_level="warning",
+            )
+        )
         self.executor, self.signal, self.end = executor, None, 0
 
     def handle_exit(self, sig, frame):
@@ -97,17 +106,28 @@ class Server(uvicorn.Server):
 def serve(name, description, answer):
     """Serves an agent on the port that the command line names. Its tasks live in the memory of this process."""
     # Callers use the URL in the card. It must have the service's name, or they would bypass the mesh.
-    interfaces = [AgentInterface(url=f"http://{name}/", protocol_binding=binding, protocol_version=version)
-                  for version in ("1.0", "0.3") for binding in ("JSONRPC", "HTTP+JSON")]
-    card = AgentCard(name=name, description=description, version="1.0.0", supported_interfaces=interfaces,
-                     capabilities=AgentCapabilities(streaming=True),
-                     default_input_modes=["text/plain"], default_output_modes=["text/plain"],
-                     skills=[AgentSkill(id=name, name=name, description=description, tags=[name])])
+    interfaces = [
+        AgentInterface(url=f"http://{name}/", protocol_binding=binding, protocol_version=version)
+        for version in ("1.0", "0.3")
+        for binding in ("JSONRPC", "HTTP+JSON")
+    ]
+    card = AgentCard(
+        name=name,
+        description=description,
+        version="1.0.0",
+        supported_interfaces=interfaces,
+        capabilities=AgentCapabilities(streaming=True),
+        default_input_modes=["text/plain"],
+        default_output_modes=["text/plain"],
+        skills=[AgentSkill(id=name, name=name, description=description, tags=[name])],
+    )
     executor = Executor(answer)
     handler = DefaultRequestHandler(executor, InMemoryTaskStore(), card)
-    routes = [*create_agent_card_routes(card),
-              *create_jsonrpc_routes(handler, "/", enable_v0_3_compat=True),
-              *create_rest_routes(handler, enable_v0_3_compat=True)]
+    routes = [
+        *create_agent_card_routes(card),
+        *create_jsonrpc_routes(handler, "/", enable_v0_3_compat=True),
+        *create_rest_routes(handler, enable_v0_3_compat=True),
+    ]
     with contextlib.suppress(KeyboardInterrupt):
         Server(routes, executor).run()
 

@@ -4,6 +4,7 @@ It chooses a specialist or a tool by a word of the question, and repeats what th
 it reacts to its prompt: "step by step" makes it slow, with "from memory" it calls no tool and cannot help, and with
 "thank" it thanks the customer. If the question has the word "until", it calls its tool again and again.
 """
+
 import http.server
 import json
 import os
@@ -13,7 +14,11 @@ import sys
 import time
 import uuid
 
-SPECIALISTS = {"invoice": "billing", "refund": "billing", "parcel": "shipping"}  # the words are also the names of the tools
+SPECIALISTS = {
+    "invoice": "billing",
+    "refund": "billing",
+    "parcel": "shipping",
+}  # the words are also the names of the tools
 
 
 def text_of(messages, *roles):
@@ -35,7 +40,10 @@ def respond(request):
     if not word or not order or "from memory" in prompt:
         return {"content": "Sorry, I do not know that order."}
     function = {"name": word, "arguments": json.dumps({"order": int(order[0])})}
-    return {"content": None, "tool_calls": [{"id": f"call_{uuid.uuid4().hex}", "type": "function", "function": function}]}
+    return {
+        "content": None,
+        "tool_calls": [{"id": f"call_{uuid.uuid4().hex}", "type": "function", "function": function}],
+    }
 
 
 class Model(http.server.BaseHTTPRequestHandler):
@@ -45,10 +53,18 @@ class Model(http.server.BaseHTTPRequestHandler):
         request = json.loads(self.rfile.read(int(self.headers["content-length"])))
         message = {"role": "assistant", **respond(request)}
         read, written = len(str(request["messages"])) // 4, len(str(message)) // 4  # a token has about 4 characters
-        body = json.dumps({
-            "id": f"chatcmpl-{uuid.uuid4().hex}", "object": "chat.completion", "created": int(time.time()), "model": request["model"],
-            "choices": [{"index": 0, "message": message, "finish_reason": "stop" if message["content"] else "tool_calls"}],
-            "usage": {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written}}).encode()
+        body = json.dumps(
+            {
+                "id": f"chatcmpl-{uuid.uuid4().hex}",
+                "object": "chat.completion",
+                "created": int(time.time()),
+                "model": request["model"],
+                "choices": [
+                    {"index": 0, "message": message, "finish_reason": "stop" if message["content"] else "tool_calls"}
+                ],
+                "usage": {"prompt_tokens": read, "completion_tokens": written, "total_tokens": read + written},
+            }
+        ).encode()
         self.send_response(200)
         self.send_header("content-type", "application/json")
         self.send_header("content-length", len(body))

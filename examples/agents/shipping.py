@@ -1,4 +1,5 @@
 """shipping.py PORT: the specialist for parcels. It uses pydantic-ai."""
+
 import os
 
 from a2a.types import TaskState
@@ -14,7 +15,9 @@ agent = Agent(f"openai-chat:{MODEL}", instructions=f'{PROMPT} If you cannot help
 
 async def answer(text, task_id, headers):
     try:
-        result = await agent.run(text, toolsets=[MCPToolset(TOOLS_URL, headers=headers)], model_settings={"extra_headers": headers})
+        result = await agent.run(
+            text, toolsets=[MCPToolset(TOOLS_URL, headers=headers)], model_settings={"extra_headers": headers}
+        )
     except ModelHTTPError as e:  # for example, this agent's budget is used up
         return Reply(TaskState.TASK_STATE_FAILED, str(e))
     return conclude(result.output)

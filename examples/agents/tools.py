@@ -1,4 +1,5 @@
 """tools.py PORT: the shop's orders, as an MCP server. The orders have the numbers 1 to 99."""
+
 import os
 import sys
 from typing import Annotated
@@ -44,5 +45,9 @@ def refund(order: int, customer: Annotated[Confirmation, Resolve(confirm)]) -> s
 
 
 # The Host header has the name of the service. The SDK responds with 421 to names that are not listed.
-server.run("streamable-http", host=os.environ.get("LISTEN", "127.0.0.1"), port=int(sys.argv[1]),
-           transport_security=TransportSecuritySettings(allowed_hosts=["tools"]))
+server.run(
+    "streamable-http",
+    host=os.environ.get("LISTEN", "127.0.0.1"),
+    port=int(sys.argv[1]),
+    transport_security=TransportSecuritySettings(allowed_hosts=["tools"]),
+)

@@ -1,4 +1,5 @@
 """triage.py PORT: hands each question to the right specialist. It uses the OpenAI Agents SDK."""
+
 import os
 from typing import Literal
 
@@ -8,7 +9,9 @@ from pydantic import BaseModel
 
 from common import MODEL, Reply, call, serve
 
-PROMPT = os.environ.get("PROMPT", "Choose who answers the customer: billing for invoices and refunds, shipping for parcels, or nobody.")
+PROMPT = os.environ.get(
+    "PROMPT", "Choose who answers the customer: billing for invoices and refunds, shipping for parcels, or nobody."
+)
 
 # The SDK's documentation recommends these two settings for providers other than OpenAI.
 set_default_openai_api("chat_completions")
@@ -26,7 +29,9 @@ waiting = {}  # for each task that waits for the customer: the specialist, and t
 async def answer(text, task_id, headers):
     specialist, its_task = waiting.pop(task_id, (None, None))
     if not specialist:
-        result = await Runner.run(agent, text, run_config=RunConfig(model_settings=ModelSettings(extra_headers=headers)))
+        result = await Runner.run(
+            agent, text, run_config=RunConfig(model_settings=ModelSettings(extra_headers=headers))
+        )
         specialist = result.final_output.specialist
     if specialist == "nobody":
         return Reply(TaskState.TASK_STATE_REJECTED, "I can only help with invoices, refunds and parcels.")

@@ -1,9 +1,10 @@
 #!/usr/bin/env python3
 """Prints a Pricing object with today's prices of some providers, in US dollars.
 
-    pip install genai-prices
-    python3 prices.py openai anthropic google > prices.json
+pip install genai-prices
+python3 prices.py openai anthropic google > prices.json
 """
+
 import fnmatch
 import json
 import re
@@ -12,12 +13,17 @@ from datetime import datetime, timezone
 
 from genai_prices.data_snapshot import get_snapshot
 
-FIELDS = {"input": "input_mtok", "cachedInput": "cache_read_mtok", "cacheWrite": "cache_write_mtok", "output": "output_mtok"}
+FIELDS = {
+    "input": "input_mtok",
+    "cachedInput": "cache_read_mtok",
+    "cacheWrite": "cache_write_mtok",
+    "output": "output_mtok",
+}
 WILDCARDS = {"equals": "%s", "starts_with": "%s*", "ends_with": "*%s", "contains": "*%s*"}
 
 
 def names(clause):
-    (kind, value), = vars(clause).items()
+    ((kind, value),) = vars(clause).items()
     if kind in WILDCARDS:
         return [WILDCARDS[kind] % value]
     if kind != "regex":  # the further parts of an "and" are only exceptions
@@ -36,7 +42,11 @@ def row(model):
         if price is not None:
             usual[field] = float(getattr(price, "base", price))
     if any(usual.values()) and names(model.match):
-        return {"names": list(dict.fromkeys(names(model.match))), **usual, **({"longContext": usual | long} if long else {})}
+        return {
+            "names": list(dict.fromkeys(names(model.match))),
+            **usual,
+            **({"longContext": usual | long} if long else {}),
+        }
 
 
 providers = {provider.id: provider for provider in get_snapshot().providers}
@@ -45,8 +55,22 @@ if not sys.argv[1:] or set(sys.argv[1:]) - providers.keys():
 rows, seen = [], []
 for name in sys.argv[1:]:
     # The first match applies. So a model with exceptions, such as "gemini-pro but not gemini-pro-tts", goes after those.
-    for item in filter(None, map(row, sorted(providers[name].models, key=lambda model: "ClauseAnd" in repr(model.match)))):
-        item["names"] = [n for n in item["names"] if not any(fnmatch.fnmatch(n.lower(), earlier.lower()) for earlier in seen)]
+    for item in filter(
+        None, map(row, sorted(providers[name].models, key=lambda model: "ClauseAnd" in repr(model.match)))
+    ):
+        item["names"] = [
+            n for n in item["names"] if not any(fnmatch.fnmatch(n.lower(), earlier.lower()) for earlier in seen)
+        ]
         seen += item["names"]
         rows += [item] * bool(item["names"])
-print(json.dumps({"apiVersion": "gossamer.dev/v1", "kind": "Pricing", "metadata": {"name": "zz-providers"}, "spec": {"models": rows}}, indent=1))
+print(
+    json.dumps(
+        {
+            "apiVersion": "gossamer.dev/v1",
+            "kind": "Pricing",
+            "metadata": {"name": "zz-providers"},
+            "spec": {"models": rows},
+        },
+        indent=1,
+    )
+)

@@ -1,4 +1,5 @@
 """agent.py VERSION ADDRESS:PORT - answers GET /A/B with the help of a model, and scores its own answer."""
+
 import http.server
 import sys
 
@@ -18,9 +19,13 @@ class Agent(http.server.BaseHTTPRequestHandler):
 
     def do_GET(self):
         a, b = map(int, self.path.strip("/").split("/"))
-        completion = client.chat.completions.create(model="small", messages=[
-            {"role": "system", "content": PROMPTS[sys.argv[1]]},
-            {"role": "user", "content": f"What is {a} plus {b}?"}])
+        completion = client.chat.completions.create(
+            model="small",
+            messages=[
+                {"role": "system", "content": PROMPTS[sys.argv[1]]},
+                {"role": "user", "content": f"What is {a} plus {b}?"},
+            ],
+        )
         answer = completion.choices[0].message.content
         body = f"{answer}\n".encode()
         self.send_response(200)

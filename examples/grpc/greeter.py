@@ -1,8 +1,9 @@
 """A small gRPC server and client. They send plain bytes, so they need no generated code.
 
-    greeter.py serve VERSION ADDRESS
-    greeter.py call METHOD COUNT        makes the calls on one connection, and counts the results
+greeter.py serve VERSION ADDRESS
+greeter.py call METHOD COUNT        makes the calls on one connection, and counts the results
 """
+
 import collections
 import concurrent.futures
 import itertools
@@ -24,9 +25,17 @@ def serve(version, address):
         return version.encode()
 
     server = grpc.server(concurrent.futures.ThreadPoolExecutor(4))
-    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("demo.Greeter", {
-        "Hello": grpc.unary_unary_rpc_method_handler(hello),
-        "Flaky": grpc.unary_unary_rpc_method_handler(flaky)})])
+    server.add_generic_rpc_handlers(
+        [
+            grpc.method_handlers_generic_handler(
+                "demo.Greeter",
+                {
+                    "Hello": grpc.unary_unary_rpc_method_handler(hello),
+                    "Flaky": grpc.unary_unary_rpc_method_handler(flaky),
+                },
+            )
+        ]
+    )
     statuses = health.HealthServicer()
     statuses.set("demo.Greeter", "SERVING")
     health_pb2_grpc.add_HealthServicer_to_server(statuses, server)

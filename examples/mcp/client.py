@@ -1,4 +1,5 @@
 """client.py URL [TOOL]: opens four sessions, calls a tool ten times in each, and prints the different results of each session."""
+
 import asyncio
 import sys
 

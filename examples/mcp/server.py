@@ -1,4 +1,5 @@
 """server.py HOST PORT TRANSPORT: an MCP server with a tool that names its instance, and one that always fails."""
+
 import sys
 
 from mcp.server.mcpserver import MCPServer

@@ -3,6 +3,7 @@
 
 Usage: WEBHOOK_URL=https://... notify.py STATE_FILE
 """
+
 import json
 import os
 import pathlib
@@ -28,15 +29,18 @@ def is_sent(sent, key, event):
 def post(text):
     """Callers choose the names of users, so a name must not become a link or a mention."""
     text = text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;").replace("@", "@\u200b")
-    request = urllib.request.Request(os.environ["WEBHOOK_URL"], json.dumps({"text": text}).encode(),
-                                     {"Content-Type": "application/json"})
+    request = urllib.request.Request(
+        os.environ["WEBHOOK_URL"], json.dumps({"text": text}).encode(), {"Content-Type": "application/json"}
+    )
     urllib.request.urlopen(request, timeout=10).close()
 
 
 def main(state):
     sent = json.loads(state.read_text()) if state.exists() else {}
     sent = {key: at for key, at in sent.items() if at > time.time() - KEPT_S}
-    listed = subprocess.run(["gossamer", "events", "--all-nodes", "--since", "1h", "-o", "json"], stdout=subprocess.PIPE, check=True)
+    listed = subprocess.run(
+        ["gossamer", "events", "--all-nodes", "--since", "1h", "-o", "json"], stdout=subprocess.PIPE, check=True
+    )
     for event in sorted(json.loads(listed.stdout)["events"], key=lambda e: e["time"]):
         if event["event"] not in TEXTS:
             continue

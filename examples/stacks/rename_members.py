@@ -1,4 +1,5 @@
 """rename_members.py URI OLD=NEW...: changes the addresses of the members of a MongoDB replica set, one at a time."""
+
 import sys
 import time
 

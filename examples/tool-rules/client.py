@@ -1,4 +1,5 @@
 """client.py [TOOL...]: calls the tools in one session, or lists them. In the legacy mode, the SDK sends no Mcp-Name header."""
+
 import asyncio
 import sys
 

@@ -3,6 +3,7 @@
 
 Everything comes from `gossamer --help` and the help of each command, so from the tables that parse
 the options. The build runs this."""
+
 import pathlib
 import re
 import subprocess
@@ -13,8 +14,7 @@ emulator = sys.argv[4:]  # of a cross build
 
 
 def help_of(*words):
-    return subprocess.run([*emulator, program, *words, "--help"], check=True,
-                          capture_output=True, text=True).stdout
+    return subprocess.run([*emulator, program, *words, "--help"], check=True, capture_output=True, text=True).stdout
 
 
 class Command:
@@ -29,8 +29,15 @@ class Command:
         self.commands = []
         if " COMMAND" in self.usage:
             rows = re.findall(r"^  (\w[\w-]*) +(.*)", rest.partition("COMMAND --help")[0], re.M)
-            rows += [] if name else [("deregister", "remove an instance"), ("undrain", "reverse a drain"),
-                                     ("version", "print the version")]
+            rows += (
+                []
+                if name
+                else [
+                    ("deregister", "remove an instance"),
+                    ("undrain", "reverse a drain"),
+                    ("version", "print the version"),
+                ]
+            )
             self.commands = [Command(f"{name} {row[0]}".strip(), row[1]) for row in rows]
         if name == "budgets":  # it has both
             self.commands = [Command("budgets reset", "clear the usage of a budget on all nodes")]
@@ -40,8 +47,9 @@ class Command:
 
     def words(self):
         """What can follow it, each with a description."""
-        return ([(c.name.split()[-1], c.summary) for c in self.commands] or
-                [("--" + name, text) for _, name, _, text in self.options])
+        return [(c.name.split()[-1], c.summary) for c in self.commands] or [
+            ("--" + name, text) for _, name, _, text in self.options
+        ]
 
 
 def values(text):
@@ -74,22 +82,33 @@ def manual(top):
     for c in top.all():
         if c.options:
             body += f".SS {roff(c.usage)}\n.nf\n{roff(c.text)}.fi\n"
-            body += "".join(item(f"-{letter}, --{name}" if letter else f"--{name}", argument, text)
-                            for letter, name, argument, text in c.options if name != "help")
-    body += ".SH EXIT STATUS\n" + "".join(item(number, "", text) for number, text in (
-        ("0", "success"), ("1", "the request was refused, or a check failed"), ("2", "wrong usage"),
-        ("3", "the node cannot be reached"), ("4", "timeout"),
-        ("5", "conflict: the object has another version than the expected one")))
+            body += "".join(
+                item(f"-{letter}, --{name}" if letter else f"--{name}", argument, text)
+                for letter, name, argument, text in c.options
+                if name != "help"
+            )
+    body += ".SH EXIT STATUS\n" + "".join(
+        item(number, "", text)
+        for number, text in (
+            ("0", "success"),
+            ("1", "the request was refused, or a check failed"),
+            ("2", "wrong usage"),
+            ("3", "the node cannot be reached"),
+            ("4", "timeout"),
+            ("5", "conflict: the object has another version than the expected one"),
+        )
+    )
     body += ".SH ENVIRONMENT\n" + item("GOSSAMER_SOCKET", "", "admin socket of the node to ask")
-    body += item("GOSSAMER_ABORT", "", "for tests: a node aborts on any failed assertion, also on one about a single connection")
+    body += item(
+        "GOSSAMER_ABORT", "", "for tests: a node aborts on any failed assertion, also on one about a single connection"
+    )
     body += item("NO_COLOR", "", "no colors")
     page("gossamer", 1, "a service mesh in a single binary", f"{body}.SH SEE ALSO\ngossamer.yaml(5)\n")
 
 
 def configuration():
     body = ".SH DESCRIPTION\nThe configuration file of a node.\n.SH KEYS\n"
-    for key, kind, text in re.findall(r"^([\w.\[\]]+): (.*)\n((?:    .*\n)+)",
-                                      help_of("config"), re.M):
+    for key, kind, text in re.findall(r"^([\w.\[\]]+): (.*)\n((?:    .*\n)+)", help_of("config"), re.M):
         body += item(key, kind, text.replace("    ", "").replace("\n", ".\n").strip())
     page("gossamer.yaml", 5, "configuration of gossamer", f"{body}.SH SEE ALSO\ngossamer(1)\n")
 
@@ -146,10 +165,13 @@ def completions(top):
     def cases(line):
         return "".join(f"    {quoted(name)}) {line(words)} ;;\n" for name, words in rows)
 
-    (folder / "gossamer.bash").write_text(
-        BASH % cases(lambda words: "echo " + quoted(" ".join(w for w, _ in words))))
-    (folder / "_gossamer").write_text(ZSH % cases(lambda words: "reply=(" + " ".join(
-        quoted(w + ":" + text.replace(":", "\\:")) for w, text in words) + ")"))
+    (folder / "gossamer.bash").write_text(BASH % cases(lambda words: "echo " + quoted(" ".join(w for w, _ in words))))
+    (folder / "_gossamer").write_text(
+        ZSH
+        % cases(
+            lambda words: "reply=(" + " ".join(quoted(w + ":" + text.replace(":", "\\:")) for w, text in words) + ")"
+        )
+    )
     fish = "complete -c gossamer -f -n __fish_use_subcommand\n"
     for c in top.all():
         under = c.name.split()

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """embed.py OUTPUT FILE... - writes a C file that defines the texts of texts.h, one for each FILE."""
+
 import pathlib
 import re
 import sys

@@ -6,6 +6,7 @@ that is named as a SOURCE brings its shared libraries. The format is that of `do
 The same files give the same bytes. With --arch=arm64 on another machine, it needs qemu-user.
 A LABEL is the last word of one of OCI's, such as `version`. An empty value leaves it out.
 """
+
 import hashlib
 import io
 import itertools
@@ -57,14 +58,19 @@ def make_layer(sources, arch):
 
 def write_image(name, arch, labels, layer, command, out):
     digest = hashlib.sha256(layer).hexdigest()
-    config = json.dumps({
-        "os": "linux",
-        "architecture": arch,
-        "config": {"Entrypoint": command, "Env": ["PATH=/usr/sbin:/usr/bin:/bin"],
-                   "Labels": {f"org.opencontainers.image.{key}": value for key, value in labels.items() if value}},
-        "created": labels.get("created", "1970-01-01T00:00:00Z"),
-        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
-    }).encode()
+    config = json.dumps(
+        {
+            "os": "linux",
+            "architecture": arch,
+            "config": {
+                "Entrypoint": command,
+                "Env": ["PATH=/usr/sbin:/usr/bin:/bin"],
+                "Labels": {f"org.opencontainers.image.{key}": value for key, value in labels.items() if value},
+            },
+            "created": labels.get("created", "1970-01-01T00:00:00Z"),
+            "rootfs": {"type": "layers", "diff_ids": [f"sha256:{digest}"]},
+        }
+    ).encode()
     files = {f"{digest}.tar": layer, f"{hashlib.sha256(config).hexdigest()}.json": config}
     layer_name, config_name = files
     files["manifest.json"] = json.dumps([{"Config": config_name, "RepoTags": [name], "Layers": [layer_name]}]).encode()
@@ -77,12 +83,12 @@ def write_image(name, arch, labels, layer, command, out):
 
 def main(args):
     options = dict(option[2:].split("=", 1) for option in itertools.takewhile(re.compile(r"--\w+=").match, args))
-    args = args[len(options):]
+    args = args[len(options) :]
     arch = options.pop("arch", NATIVE)
     if len(args) < 2 or sys.stdout.isatty():
         sys.exit(__doc__)
     end = args.index("--") if "--" in args else len(args)
-    write_image(args[0], arch, options, make_layer(args[1:end], arch), args[end + 1:], sys.stdout.buffer)
+    write_image(args[0], arch, options, make_layer(args[1:end], arch), args[end + 1 :], sys.stdout.buffer)
 
 
 if __name__ == "__main__":

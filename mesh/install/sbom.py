@@ -8,6 +8,7 @@ A scanner cannot see a library that is linked statically, such as the OpenSSL of
 libraries without raising their upstream versions. So each one is named by its package URL together with this machine's
 Debian release, with which a scanner can look it up in Debian's security tracker. The same input gives the same bytes.
 """
+
 import hashlib
 import json
 import pathlib
@@ -31,15 +32,24 @@ def document(file, version, lines):
         "specVersion": "1.5",
         "serialNumber": uuid.uuid5(uuid.NAMESPACE_OID, digest).urn,
         "version": 1,
-        "metadata": {"component": {"type": "application", "bom-ref": "file", "name": file.name, "version": version,
-                                   "licenses": [{"license": {"id": "Apache-2.0"}}],
-                                   "hashes": [{"alg": "SHA-256", "content": digest}]}},
+        "metadata": {
+            "component": {
+                "type": "application",
+                "bom-ref": "file",
+                "name": file.name,
+                "version": version,
+                "licenses": [{"license": {"id": "Apache-2.0"}}],
+                "hashes": [{"alg": "SHA-256", "content": digest}],
+            }
+        },
         "components": [],
     }
     if libraries:
         result["components"] = [system, *libraries]
-        result["dependencies"] = [{"ref": "file", "dependsOn": ["system"]},
-                                  {"ref": "system", "dependsOn": [each["bom-ref"] for each in libraries]}]
+        result["dependencies"] = [
+            {"ref": "file", "dependsOn": ["system"]},
+            {"ref": "system", "dependsOn": [each["bom-ref"] for each in libraries]},
+        ]
     return result
 
 

@@ -14,6 +14,7 @@ a third of round robin's failures while an instance fails or hangs.
 The workloads run side by side, and have three instances unless they name another number. "The
 article" is examples/kubernetes/article.yaml, and the other workloads have no policy.
 """
+
 import asyncio
 import collections
 import concurrent.futures
@@ -104,17 +105,20 @@ class Workload:
 ONE_FAILS, ONE_HANGS, ONE_SLOW = (("healthy", "healthy", fault) for fault in ("failing", "hanging", "slow"))
 WORKLOADS = {
     "healthy": Workload("about one call a second, which takes 0.2 to 25 s", steady),
-    "fan-out": Workload("24 calls at once, to two instances that each work on four", fan_outs,
-                        instances=("healthy",) * 2, capacity=4),
-    "breaker": Workload("bursts of 90 and 40 to two instances, within the article's circuit breaker", bursts,
-                        BREAKER, ("healthy",) * 2),
+    "fan-out": Workload(
+        "24 calls at once, to two instances that each work on four", fan_outs, instances=("healthy",) * 2, capacity=4
+    ),
+    "breaker": Workload(
+        "bursts of 90 and 40 to two instances, within the article's circuit breaker", bursts, BREAKER, ("healthy",) * 2
+    ),
     "failing": Workload("like healthy, but one instance responds with 500", steady, instances=ONE_FAILS),
     "failing-breaker": Workload("the same under the article's circuit breaker", steady, BREAKER, ONE_FAILS),
     "hanging": Workload("like healthy, but one instance never responds", steady, instances=ONE_HANGS),
     "hanging-retries": Workload("the same under the article's retries", steady, RETRIES, ONE_HANGS),
     "slow": Workload("one instance takes five times as long", quick, instances=ONE_SLOW),
-    "retry-after": Workload("429 with `Retry-After: 1` for one second in ten, under the article's retries", quick,
-                            RETRIES, ("limited",) * 3),
+    "retry-after": Workload(
+        "429 with `Retry-After: 1` for one second in ten, under the article's retries", quick, RETRIES, ("limited",) * 3
+    ),
     "idle-close": Workload("each caller pauses for 5 s, after which uvicorn closes an idle connection", at_idle_close),
 }
 
@@ -149,8 +153,13 @@ class Application:
                 return
             body, has_more = body + message["body"], message["more_body"]
         status, headers = await self.work(json.loads(body)["seconds"])
-        await send({"type": "http.response.start", "status": status,
-                    "headers": [(b"content-type", b"application/json"), (b"content-length", b"2"), *headers]})
+        await send(
+            {
+                "type": "http.response.start",
+                "status": status,
+                "headers": [(b"content-type", b"application/json"), (b"content-length", b"2"), *headers],
+            }
+        )
         await send({"type": "http.response.body", "body": b"{}"})
 
 
@@ -167,15 +176,20 @@ class Contender:
 
     def __init__(self, workload, network):
         self.workload, self.machines = workload, [f"{network}.{i}" for i in (1, 2, 3)]
-        self.servers = self.machines[-len(workload.instances):]
+        self.servers = self.machines[-len(workload.instances) :]
         self.start = FORK.Value("d")  # the time at which the calls begin; the servers' process reads it too
         self.server_process = FORK.Process(target=lambda: asyncio.run(self.serve()))
 
     async def serve(self):
-        logging.basicConfig(filename=harness.folder / f"uvicorn-{self.servers[0]}.log", level=logging.INFO,
-                            format="%(asctime)s %(message)s")
-        configs = [uvicorn.Config(Application(behavior, self.workload.capacity, self.start), ip, 9000, log_config=None)
-                   for ip, behavior in zip(self.servers, self.workload.instances)]
+        logging.basicConfig(
+            filename=harness.folder / f"uvicorn-{self.servers[0]}.log",
+            level=logging.INFO,
+            format="%(asctime)s %(message)s",
+        )
+        configs = [
+            uvicorn.Config(Application(behavior, self.workload.capacity, self.start), ip, 9000, log_config=None)
+            for ip, behavior in zip(self.servers, self.workload.instances)
+        ]
         await asyncio.gather(*(uvicorn.Server(config).serve() for config in configs))
 
     def set_up(self):
@@ -191,9 +205,12 @@ class Contender:
         """Returns the call's duration, and the reason if it has failed."""
         began = time.monotonic()
         try:
-            response = await client.post(f"http://{self.address(number, call)}/invoke", timeout=GIVE_UP_S,
-                                         headers={"host": self.workload.host},
-                                         json={"seconds": call.takes, "prompt": PROMPT})
+            response = await client.post(
+                f"http://{self.address(number, call)}/invoke",
+                timeout=GIVE_UP_S,
+                headers={"host": self.workload.host},
+                json={"seconds": call.takes, "prompt": PROMPT},
+            )
         except httpx.TransportError as error:
             return math.inf, type(error).__name__
         if response.status_code != 200:
@@ -255,7 +272,8 @@ class HAProxy(Contender):
         super().set_up()
         host, file = self.workload.host, harness.folder / f"haproxy-{self.machines[0]}"
         ejection = "60s" if host == BREAKER else "30s"
-        file.write_text(f"""global
+        file.write_text(
+            f"""global
   nbthread 4
   maxconn 400
 listen proxy
@@ -268,10 +286,12 @@ listen proxy
   option http-buffer-request
   option redispatch 1
   retries 3
-  retry-on {'all-retryable-errors' if host == RETRIES else 'conn-failure'}
+  retry-on {"all-retryable-errors" if host == RETRIES else "conn-failure"}
   default-server check inter {SECONDS}s fastinter {ejection} downinter {ejection} rise 1
   default-server observe layer7 error-limit 5 on-error mark-down
-""" + "".join(f"  server {ip} {ip}:9000\n" for ip in self.servers))
+"""
+            + "".join(f"  server {ip} {ip}:9000\n" for ip in self.servers)
+        )
         harness.Process(file.name, ["haproxy", "-db", "-f", file]).run()
         wait_for_listener(self.machines[0], 4140)
 
@@ -283,8 +303,11 @@ class Gossamer(Contender):
     name = "gossamer"
 
     def start_node(self, ip):
-        services = [{"name": f"agent-{caller}", "outbound": self.outbound(caller)}
-                    for caller in range(CALLERS) if self.machines[caller // 2] == ip]
+        services = [
+            {"name": f"agent-{caller}", "outbound": self.outbound(caller)}
+            for caller in range(CALLERS)
+            if self.machines[caller // 2] == ip
+        ]
         if ip in self.servers:
             services.append(harness.service(self.workload.host, f"{ip}:9000"))
         return harness.Node(ip, self.machines, workers=4, namespace="ai-agents", services=services).run()
@@ -293,8 +316,11 @@ class Gossamer(Contender):
         super().set_up()
         self.nodes = [self.start_node(ip) for ip in self.machines]
         for node in self.nodes:
-            harness.until("healthy instances", step=0.5, test=lambda: (
-                node.metrics("^ready$") and node.healthy(self.workload.host) == len(self.servers)))
+            harness.until(
+                "healthy instances",
+                step=0.5,
+                test=lambda: node.metrics("^ready$") and node.healthy(self.workload.host) == len(self.servers),
+            )
         if (done := self.nodes[0].cli("apply", "-f", ARTICLE)).returncode != 0:
             sys.exit(f"apply failed: {done.stdout}{done.stderr}")
 
@@ -349,13 +375,20 @@ def print_table(results):
     print(f"\n{'':22}" + "".join(f"   {f' {kind.name} ':-^22}" for kind in CONTENDERS))
     print(f"{'workload':16} calls" + f"{'failed':>9}{'p50':>8}{'p99':>8}" * len(CONTENDERS))
     for name, row in results.items():
-        print(f"{name:16}{row[0].calls:6}"
-              + "".join(f"{each.failures:9}{each.percentile(50):8.2f}{each.percentile(99):8.2f}" for each in row))
-    print("\n" + textwrap.fill(
-        "Times are in seconds, and a failed call counts as an endless wait (inf). A count may be "
-        f"{NOISE_DEVIATIONS} standard deviations too high by chance: that allows 19 failures against 10, but none "
-        "against 0. A percentile is worse if, by that rule, too many calls exceed the other contender's figure "
-        f"plus {100 * NOISE_SHARE:.0f} % and {NOISE_S} s.", 100))
+        print(
+            f"{name:16}{row[0].calls:6}"
+            + "".join(f"{each.failures:9}{each.percentile(50):8.2f}{each.percentile(99):8.2f}" for each in row)
+        )
+    print(
+        "\n"
+        + textwrap.fill(
+            "Times are in seconds, and a failed call counts as an endless wait (inf). A count may be "
+            f"{NOISE_DEVIATIONS} standard deviations too high by chance: that allows 19 failures against 10, but none "
+            "against 0. A percentile is worse if, by that rule, too many calls exceed the other contender's figure "
+            f"plus {100 * NOISE_SHARE:.0f} % and {NOISE_S} s.",
+            100,
+        )
+    )
 
 
 def print_findings(title, findings):
@@ -384,8 +417,10 @@ def report(results):
 
 
 def measure(names, seed):
-    rows = {name: [kind(WORKLOADS[name], f"127.{row}.{column}") for column, kind in enumerate(CONTENDERS, 1)]
-            for row, name in enumerate(names, 1)}
+    rows = {
+        name: [kind(WORKLOADS[name], f"127.{row}.{column}") for column, kind in enumerate(CONTENDERS, 1)]
+        for row, name in enumerate(names, 1)
+    }
     contenders = [contender for row in rows.values() for contender in row]
     for contender in contenders:
         contender.server_process.start()
@@ -403,8 +438,11 @@ def measure(names, seed):
 
 def main():
     listing = "".join(f"\n  {name:17}{workload.about}" for name, workload in WORKLOADS.items())
-    args = harness.start(__doc__ + listing, workloads=("", "only these, separated by commas"),
-                         seed=(1, "of the arrivals, callers and durations"))
+    args = harness.start(
+        __doc__ + listing,
+        workloads=("", "only these, separated by commas"),
+        seed=(1, "of the arrivals, callers and durations"),
+    )
     names = args.workloads.split(",") if args.workloads else list(WORKLOADS)
     for name in set(names) - set(WORKLOADS):
         sys.exit(f"unknown workload '{name}'; see --help")

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """How long an apply takes until five nodes have confirmed it, as a client of the API sees it."""
+
 import argparse
 import contextlib
 import pathlib

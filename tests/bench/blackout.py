@@ -2,6 +2,7 @@
 """How long the calls of a node wait when another machine loses power under load, so that all its packets vanish.
 
 Three nodes have one instance each, and eight clients of a fourth node call them."""
+
 import time
 
 import faultlab
@@ -19,8 +20,16 @@ def main():
         server.save()
     faultlab.run(*machines)
     harness.until("healthy instances", lambda: caller.healthy("app") == len(servers))
-    clients = traffic(caller.network.prefix, addr=caller.address, clients=8, count=100000, pause="10ms", limit="20s",
-                      body=args.body, path="/?bytes=100")
+    clients = traffic(
+        caller.network.prefix,
+        addr=caller.address,
+        clients=8,
+        count=100000,
+        pause="10ms",
+        limit="20s",
+        body=args.body,
+        path="/?bytes=100",
+    )
     time.sleep(4)
     faultlab.cut(machines[:-1], machines[-1:])
     began = time.monotonic()

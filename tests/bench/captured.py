@@ -3,6 +3,7 @@
 
 It must run under tests/net/private.py, as `./run bench captured` does.
 It exits with 1 if a captured request on an open connection costs over 3 % more, or if both processes need 12 MiB."""
+
 import argparse
 import contextlib
 import http.client
@@ -69,16 +70,27 @@ def instructions(folder, pid):
 
 def main(folder):
     ratios = {}
-    with running(program, "demo", "serve", "--listen", "127.0.0.1:8080"), \
-            running(program, "capture", "run", "--socket", folder / "admin.sock") as capture:
+    with (
+        running(program, "demo", "serve", "--listen", "127.0.0.1:8080"),
+        running(program, "capture", "run", "--socket", folder / "admin.sock") as capture,
+    ):
         await_answer(("127.0.0.1", 8080))
         with node(folder, "auto") as p:
             time.sleep(3)
-            pss = [int(re.search(r"^Pss: +(\d+)", pathlib.Path(f"/proc/{x.pid}/smaps_rollup").read_text(), re.M)[1])
-                   for x in (p, capture)]
+            pss = [
+                int(re.search(r"^Pss: +(\d+)", pathlib.Path(f"/proc/{x.pid}/smaps_rollup").read_text(), re.M)[1])
+                for x in (p, capture)
+            ]
             print(f"idle memory (PSS): node {pss[0] / 1024:.1f} MiB, capture process {pss[1] / 1024:.1f} MiB")
-        with node(folder, 1, "valgrind", "--tool=callgrind", "--separate-threads=yes", f"--vgdb-prefix={folder}/vgdb",
-                  f"--callgrind-out-file={folder}/profile") as p:
+        with node(
+            folder,
+            1,
+            "valgrind",
+            "--tool=callgrind",
+            "--separate-threads=yes",
+            f"--vgdb-prefix={folder}/vgdb",
+            f"--callgrind-out-file={folder}/profile",
+        ) as p:
             for what, reuse in ("request", True), ("request with a connection of its own", False):
                 costs = {}
                 for way, address in WAYS.items():

@@ -13,6 +13,7 @@ modes
 
 The first run downloads llama.cpp with micromamba, sglang-router with pip, and SmolLM2-135M from huggingface.co.
 The model is cut to one layer, because that makes a run fast, and does not change what a server caches."""
+
 import concurrent.futures
 import http.client
 import random
@@ -26,10 +27,16 @@ sys.path.insert(0, str(harness.HERE.parent / "outside"))
 import counterparts  # noqa: E402
 
 IPS = [f"127.0.1.{i + 1}" for i in range(3)]
-WORDS = ("time year people way day man thing woman life child world school state family student group country problem hand "
-         "part place case week company system program question work number night point home water room mother area").split()
-STICKY = harness.manifest("DestinationRule", "app", host="app",
-                          trafficPolicy={"loadBalancer": {"consistentHash": {"httpHeaderName": "x-conversation"}}})
+WORDS = (
+    "time year people way day man thing woman life child world school state family student group country problem hand "
+    "part place case week company system program question work number night point home water room mother area"
+).split()
+STICKY = harness.manifest(
+    "DestinationRule",
+    "app",
+    host="app",
+    trafficPolicy={"loadBalancer": {"consistentHash": {"httpHeaderName": "x-conversation"}}},
+)
 
 
 def llama_command(args):
@@ -71,10 +78,26 @@ def program(name, ip, port, *command):
 
 def start_proxies(mode, args):
     if mode.startswith("router"):
-        routers = [program(mode, ip, 4140, *router_command(args), "--policy", "cache_aware", "--log-level", "error",
-                           "--prometheus-port", 9100 + i, "--worker-urls", *(f"http://{server}:9000" for server in IPS))
-                   for i, ip in enumerate(IPS if mode == "routers" else IPS[:1])]
-        harness.until("the routers", lambda: all(call(r.address, "/readiness")["healthy_workers"] == 3 for r in routers), 120)
+        routers = [
+            program(
+                mode,
+                ip,
+                4140,
+                *router_command(args),
+                "--policy",
+                "cache_aware",
+                "--log-level",
+                "error",
+                "--prometheus-port",
+                9100 + i,
+                "--worker-urls",
+                *(f"http://{server}:9000" for server in IPS),
+            )
+            for i, ip in enumerate(IPS if mode == "routers" else IPS[:1])
+        ]
+        harness.until(
+            "the routers", lambda: all(call(r.address, "/readiness")["healthy_workers"] == 3 for r in routers), 120
+        )
         return routers
     nodes = harness.mesh(IPS, args.workers, **({"models": "auto", "slots": 1} if args.slots else {}))
     if mode == "hash":
@@ -85,8 +108,26 @@ def start_proxies(mode, args):
 
 def converse(mode, args):
     """Prints the results of one mode, and returns its cached tokens."""
-    servers = [program(f"llama-{mode}", ip, 9000, *llama_command(args), "--alias", "m", "--parallel", 1, "--threads", 1,
-                       "--ctx-size", 2048, "--cache-ram", args.host_cache, "--no-warmup") for ip in IPS]
+    servers = [
+        program(
+            f"llama-{mode}",
+            ip,
+            9000,
+            *llama_command(args),
+            "--alias",
+            "m",
+            "--parallel",
+            1,
+            "--threads",
+            1,
+            "--ctx-size",
+            2048,
+            "--cache-ram",
+            args.host_cache,
+            "--no-warmup",
+        )
+        for ip in IPS
+    ]
     harness.until("llama.cpp", lambda: all(call(server.address, "/health") for server in servers))
     proxies = [] if mode == "control" else start_proxies(mode, args)
     rng, usage = random.Random(args.seed), []
@@ -108,14 +149,20 @@ def converse(mode, args):
     talks = [(text(3), [{"role": "system", "content": text(1000)}]) for _ in IPS]
     plan = [(who, rng.randrange(3), text(60)) for who in rng.sample([0, 1, 2] * args.turns, 3 * args.turns)]
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
-        list(pool.map(speak, [[turn for turn in plan if turn[0] == who] for who in range(3)] if args.together else [plan]))
+        list(
+            pool.map(
+                speak, [[turn for turn in plan if turn[0] == who] for who in range(3)] if args.together else [plan]
+            )
+        )
     for process in servers + proxies:
         process.kill()
     cached, total = map(sum, zip(*usage))
     misses = sum(hit < 500 for hit, _ in usage) - len(talks)
     served = [(harness.folder / f"{server.name}.log").read_text().count("prompt eval time") for server in servers]
-    print(f"{mode}: {cached} tokens cached, {total - cached} computed; "
-          f"{misses} later turns lost their system prompt; turns by server {served}")
+    print(
+        f"{mode}: {cached} tokens cached, {total - cached} computed; "
+        f"{misses} later turns lost their system prompt; turns by server {served}"
+    )
     return cached
 
 
@@ -135,8 +182,10 @@ def cost(mode, args):
             message = {"role": "user", "content": f"{talks[i % len(talks)][:size]} {i}"}
             served[call(proxies[0].address, "/v1/chat/completions", {"model": "m", "messages": [message]})["id"]] += 1
         first, *others = ((proxy.cpu_ms() - b) / count for proxy, b in zip(proxies, before))
-        print(f"  {size} bytes: {first:.2f} ms, and {sum(others):.2f} in the other nodes; then {proxies[0].mib()} MiB; "
-              f"requests by server {list(served.values())}")
+        print(
+            f"  {size} bytes: {first:.2f} ms, and {sum(others):.2f} in the other nodes; then {proxies[0].mib()} MiB; "
+            f"requests by server {list(served.values())}"
+        )
     for proxy in proxies:
         proxy.kill()
     return first + sum(others)
@@ -144,14 +193,26 @@ def cost(mode, args):
 
 def main():
     args = harness.start(
-        __doc__, download, mode=("gossamer", "a list with commas"),
+        __doc__,
+        download,
+        mode=("gossamer", "a list with commas"),
         slots=(False, "add `models: auto` and `slots: 1` to the instances, so that the nodes use bids"),
-        together=(False, "run the conversations at the same time, with pauses of up to 1 s; the figures then depend on timing"),
+        together=(
+            False,
+            "run the conversations at the same time, with pauses of up to 1 s; the figures then depend on timing",
+        ),
         cost=(False, "use scripted servers, and show each proxy's memory, and its CPU for a prompt of 400 KB"),
-        host_cache=(0, "MiB in which a server keeps earlier prompts; llama.cpp's default is 8192, and 0 keeps only the last"),
-        turns=(8, "of each conversation"), seed=(1, "of the prompts and their order"), workers=(1, "of each node"),
-        llama=("", "another llama-server"), model=("", "another model, as a GGUF file"),
-        router=("", "the command of another router that has the same flags"))
+        host_cache=(
+            0,
+            "MiB in which a server keeps earlier prompts; llama.cpp's default is 8192, and 0 keeps only the last",
+        ),
+        turns=(8, "of each conversation"),
+        seed=(1, "of the prompts and their order"),
+        workers=(1, "of each node"),
+        llama=("", "another llama-server"),
+        model=("", "another model, as a GGUF file"),
+        router=("", "the command of another router that has the same flags"),
+    )
     modes = args.mode.split(",")
     if args.cost:
         for ip in IPS:

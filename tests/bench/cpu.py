@@ -22,6 +22,7 @@ Proxies:
   haproxy:h2               a pair uses HTTP/2 instead of HTTP/1.1
 
 Name a proxy twice to see the error of the method."""
+
 import dataclasses
 import os
 import random
@@ -44,14 +45,27 @@ class Scenario:
     pair: bool = False
 
 
-SHAPES = {"c1": dict(connections=1), "c32": {}, "c256": dict(connections=256),
-          "sdk": dict(headers=15, body=2048, path="/1k"),
-          "64k": dict(connections=8, path="/64k"), "1m": dict(connections=8, path="/1m")}
-SCENARIOS = {**{f"h1-{name}": Scenario(**shape) for name, shape in SHAPES.items()},
-             **{f"pair-{name}": Scenario(pair=True, **shape) for name, shape in SHAPES.items()},
-             "conn-rate": Scenario(close=True), "h2-c8m32": Scenario(connections=8, streams=32)}
-TITLES = {"h1-c32": "a small GET", "h1-sdk": "a model SDK's call", "conn-rate": "a new connection for each request",
-          "h1-1m": "a response of 1 MiB", "pair-c32": "a small GET through two nodes with mutual TLS"}
+SHAPES = {
+    "c1": dict(connections=1),
+    "c32": {},
+    "c256": dict(connections=256),
+    "sdk": dict(headers=15, body=2048, path="/1k"),
+    "64k": dict(connections=8, path="/64k"),
+    "1m": dict(connections=8, path="/1m"),
+}
+SCENARIOS = {
+    **{f"h1-{name}": Scenario(**shape) for name, shape in SHAPES.items()},
+    **{f"pair-{name}": Scenario(pair=True, **shape) for name, shape in SHAPES.items()},
+    "conn-rate": Scenario(close=True),
+    "h2-c8m32": Scenario(connections=8, streams=32),
+}
+TITLES = {
+    "h1-c32": "a small GET",
+    "h1-sdk": "a model SDK's call",
+    "conn-rate": "a new connection for each request",
+    "h1-1m": "a response of 1 MiB",
+    "pair-c32": "a small GET through two nodes with mutual TLS",
+}
 VARIANTS = {"gossamer": ("", "tcp", "large", "text", "json", "envoy"), "haproxy": ("", "h2"), "nginx": ("",)}
 APP, HOST = "127.0.0.1:9000", "echo.default"
 WARM_UP_ROUNDS = 2
@@ -62,13 +76,22 @@ ON_PROXY_CORE, ON_LOAD_CORE = (["taskset", "-c", str(core)] for core in (CORES[0
 def large_policy():
     def routes(host):
         to = [{"destination": {"host": host}}]
-        return manifest("VirtualService", host, hosts=[host],
-                        http=[{"match": [{"uri": {"prefix": "/api"}}], "route": to}, {"route": to}])
+        return manifest(
+            "VirtualService",
+            host,
+            hosts=[host],
+            http=[{"match": [{"uri": {"prefix": "/api"}}], "route": to}, {"route": to}],
+        )
 
     def entry(host):
-        return manifest("ServiceEntry", host, hosts=[host], resolution="STATIC",
-                        ports=[{"name": "http", "number": 80, "protocol": "HTTP"}],
-                        endpoints=[{"address": f"127.0.0.{i + 10}"} for i in range(10)])
+        return manifest(
+            "ServiceEntry",
+            host,
+            hosts=[host],
+            resolution="STATIC",
+            ports=[{"name": "http", "number": 80, "protocol": "HTTP"}],
+            endpoints=[{"address": f"127.0.0.{i + 10}"} for i in range(10)],
+        )
 
     return [routes("echo"), *(make(f"s{i}") for i in range(1000) for make in (entry, routes))]
 
@@ -106,8 +129,11 @@ def start_proxy(spec, scenario, near, far):
     for process in reversed(processes):
         process.run()
     address = processes[0].address
-    harness.until(f"a response from {spec}",
-                  lambda: h2load(address, 1, 1, 1) if scenario.streams else harness.responds(address, HOST), 30)
+    harness.until(
+        f"a response from {spec}",
+        lambda: h2load(address, 1, 1, 1) if scenario.streams else harness.responds(address, HOST),
+        30,
+    )
     if variant == "large":
         processes[0].apply(large_policy())
     return processes
@@ -115,8 +141,16 @@ def start_proxy(spec, scenario, near, far):
 
 def h2load(address, requests, connections, streams):
     """Returns whether all requests succeeded."""
-    command = [*ON_LOAD_CORE, "h2load", f"-n{requests}", f"-c{connections}", f"-m{streams}",
-               "-H", f":authority: {HOST}", f"http://{address}/64"]
+    command = [
+        *ON_LOAD_CORE,
+        "h2load",
+        f"-n{requests}",
+        f"-c{connections}",
+        f"-m{streams}",
+        "-H",
+        f":authority: {HOST}",
+        f"http://{address}/64",
+    ]
     return f"status codes: {requests} 2xx" in subprocess.run(command, capture_output=True, text=True, timeout=60).stdout
 
 
@@ -128,9 +162,23 @@ def visit(processes, scenario, seconds):
         if not h2load(address, requests, scenario.connections, scenario.streams):
             sys.exit(f"requests through {processes[0].name} failed")
         return (sum(p.cpu_ms() for p in processes) - before) * 1000 / requests
-    command = [*ON_LOAD_CORE, harness.tool("load.c"), "-c", scenario.connections, "-t", int(seconds * 1000),
-               "-u", scenario.path, "-H", scenario.headers, "-b", scenario.body, *(["-k"] if scenario.close else []),
-               *address.split(":"), *(p.pid for p in processes)]
+    command = [
+        *ON_LOAD_CORE,
+        harness.tool("load.c"),
+        "-c",
+        scenario.connections,
+        "-t",
+        int(seconds * 1000),
+        "-u",
+        scenario.path,
+        "-H",
+        scenario.headers,
+        "-b",
+        scenario.body,
+        *(["-k"] if scenario.close else []),
+        *address.split(":"),
+        *(p.pid for p in processes),
+    ]
     done = subprocess.run(list(map(str, command)), stdout=subprocess.PIPE, timeout=seconds * 2 + 30)
     if done.returncode != 0:
         sys.exit(f"requests through {processes[0].name} failed")
@@ -140,7 +188,9 @@ def visit(processes, scenario, seconds):
 
 def measure(scenario, specs, subnet, args):
     """Returns the idle MiB of each proxy, and for each round the cost of each proxy."""
-    proxies = [start_proxy(spec, scenario, f"127.{subnet}.{i}.1", f"127.{subnet}.{i}.2") for i, spec in enumerate(specs)]
+    proxies = [
+        start_proxy(spec, scenario, f"127.{subnet}.{i}.1", f"127.{subnet}.{i}.2") for i, spec in enumerate(specs)
+    ]
     memory = [sum(p.mib() for p in processes) for processes in proxies]
     rounds = []
     for _ in range(WARM_UP_ROUNDS + args.rounds):
@@ -175,12 +225,14 @@ def print_row(*cells):
 
 
 def main():
-    args = harness.start(__doc__,
-                         scenarios=(",".join(TITLES), "separated by commas"),
-                         proxies=("gossamer,haproxy,nginx", "the first one is compared with each of the others"),
-                         rounds=(40, "rounds for each scenario"),
-                         seconds=(0.1, "measured time of one visit"),
-                         intervals=(False, "add the 95 percent confidence interval of each ratio"))
+    args = harness.start(
+        __doc__,
+        scenarios=(",".join(TITLES), "separated by commas"),
+        proxies=("gossamer,haproxy,nginx", "the first one is compared with each of the others"),
+        rounds=(40, "rounds for each scenario"),
+        seconds=(0.1, "measured time of one visit"),
+        intervals=(False, "add the 95 percent confidence interval of each ratio"),
+    )
     names, specs = args.scenarios.split(","), args.proxies.split(",")
     for name in set(names) - set(SCENARIOS):
         sys.exit(f"unknown scenario '{name}'; see --help")

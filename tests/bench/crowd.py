@@ -4,6 +4,7 @@
 Each minute, some of the pods move to another node. The script first plays --seconds of that in real time, and then
 --minutes as fast as it can. Each record arrives only once and the members start no sync, so the CPU time is a lower
 bound. It fails if the node then misses a pod, or admits no new member."""
+
 import base64
 import collections
 import functools
@@ -47,7 +48,7 @@ class Pods:
 
     def new(self, service):
         self.made += 1
-        ip = socket.inet_ntoa((0x0a000000 + self.made).to_bytes(4, "big"))
+        ip = socket.inet_ntoa((0x0A000000 + self.made).to_bytes(4, "big"))
         return Pod(service, self.random.randrange(self.args.nodes), ip)
 
     def move_one(self):
@@ -71,9 +72,11 @@ class Pods:
             replace()
             pause(max(0, begin + (i + 1) * 60 / self.per_minute - time.monotonic()))
         seconds, cpu_ms = time.monotonic() - begin, node.cpu_ms() - cpu_ms
-        print(f"{count} pods replaced in {seconds:.0f} s: {cpu_ms / max(count, 1):.2f} CPU ms for each, "
-              f"{(node.proc('io', 'write_bytes') - written) / seconds / 1e6:.2f} MB/s to disk, "
-              f"{node.mib()} MiB, peak {node.mib('VmHWM')}")
+        print(
+            f"{count} pods replaced in {seconds:.0f} s: {cpu_ms / max(count, 1):.2f} CPU ms for each, "
+            f"{(node.proc('io', 'write_bytes') - written) / seconds / 1e6:.2f} MB/s to disk, "
+            f"{node.mib()} MiB, peak {node.mib('VmHWM')}"
+        )
 
 
 class Member(wire.Peer):
@@ -84,16 +87,34 @@ class Member(wire.Peer):
         self.boot, self.written, self.queue = wire.now_ms(), 1, []
         self.ips = {}  # by service; an empty set stands for a tombstone
         meta = wire.pack({1: "0.5.0", 3: f"{self.address[0]}:4143", 4: 50, 19: 2})  # 2: META_POSTS
-        self.record = wire.record(wire.OWNER, wire.KIND_NODE, b"node", self.boot, 1, self.id,
-                                  wire.pack({**wire.unpack(self.node_value), 3: meta}))
+        self.record = wire.record(
+            wire.OWNER,
+            wire.KIND_NODE,
+            b"node",
+            self.boot,
+            1,
+            self.id,
+            wire.pack({**wire.unpack(self.node_value), 3: meta}),
+        )
 
     def offer(self, service, tier=READY):
         labels = ["app", f"s{service}", "pod-template-hash", "7c9d5b6f48", "version", "v1"]
-        instances = [{1: wire.pack_address((ip, 8080)), 3: labels, **({2: tier} if tier else {})}
-                     for ip in sorted(self.ips[service], key=socket.inet_aton)]
+        instances = [
+            {1: wire.pack_address((ip, 8080)), 3: labels, **({2: tier} if tier else {})}
+            for ip in sorted(self.ips[service], key=socket.inet_aton)
+        ]
         self.written += 1
-        self.queue.append(wire.record(wire.OWNER, KIND_OFFER, key_of(service), self.boot, self.written, self.id,
-                                      wire.pack({2: instances}) if instances else None))
+        self.queue.append(
+            wire.record(
+                wire.OWNER,
+                KIND_OFFER,
+                key_of(service),
+                self.boot,
+                self.written,
+                self.id,
+                wire.pack({2: instances}) if instances else None,
+            )
+        )
 
     def list_keys(self):
         live = {service: ips for service, ips in self.ips.items() if ips}
@@ -186,8 +207,11 @@ class Crowd:
                 member.send(TARGET, {wire.CLAIMS: claim})
         self.wait(3)
         unknown = pods.percent_unknown(self.node)
-        print(f"{when}: {unknown:.1f} % of the pods unknown, CPU {self.node.cpu_ms() / 1000:.1f} s, "
-              f"{self.node.mib()} MiB, peak {self.node.mib('VmHWM')}", self.node.metrics("^gossip_records"))
+        print(
+            f"{when}: {unknown:.1f} % of the pods unknown, CPU {self.node.cpu_ms() / 1000:.1f} s, "
+            f"{self.node.mib()} MiB, peak {self.node.mib('VmHWM')}",
+            self.node.metrics("^gossip_records"),
+        )
         return unknown
 
 
@@ -221,7 +245,7 @@ def with_gossip(args, pods):
 
 def with_api(args, pods):
     def slice_of(service):
-        endpoints = ((pod.ip, f"k{pod.node}") for pod in pods.all[service::args.services])
+        endpoints = ((pod.ip, f"k{pod.node}") for pod in pods.all[service :: args.services])
         return kube.endpoint_slice(f"s{service}", *endpoints, ns=namespace(service))
 
     def replace():
@@ -230,8 +254,12 @@ def with_api(args, pods):
 
     api = kube.ApiServer(harness.folder, "127.0.0.9")
     api.put(*(kube.namespace(namespace(i)) for i in range(100)))
-    api.put(*(kube.kube_node(f"k{i}", f"172.16.{i // 250}.{1 + i % 250}", f"11.{i // 250}.{i % 250}.0/24")
-              for i in range(args.nodes)))
+    api.put(
+        *(
+            kube.kube_node(f"k{i}", f"172.16.{i // 250}.{1 + i % 250}", f"11.{i // 250}.{i % 250}.0/24")
+            for i in range(args.nodes)
+        )
+    )
     for service in range(args.services):
         api.put(kube.kube_service(f"s{service}", namespace(service)), slice_of(service))
     node = start_node(kubernetes=api.config())
@@ -243,10 +271,16 @@ def with_api(args, pods):
 
 
 def main():
-    args = harness.start(__doc__, nodes=(1000, "scripted members"), services=(10000, "services, at least 200"),
-                         pods=(50000, "pods"), percent=(10, "how many of the pods move each minute"),
-                         seconds=(20, "of churn in real time"), minutes=(24, "of churn at full speed"),
-                         api=(False, "a scripted Kubernetes API server reports the pods, instead of gossip"))
+    args = harness.start(
+        __doc__,
+        nodes=(1000, "scripted members"),
+        services=(10000, "services, at least 200"),
+        pods=(50000, "pods"),
+        percent=(10, "how many of the pods move each minute"),
+        seconds=(20, "of churn in real time"),
+        minutes=(24, "of churn at full speed"),
+        api=(False, "a scripted Kubernetes API server reports the pods, instead of gossip"),
+    )
     sys.exit(0 if (with_api if args.api else with_gossip)(args, Pods(args)) else 1)
 
 

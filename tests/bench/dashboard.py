@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """How fast the dashboard shows a failure and a large mesh, in headless Chromium against real nodes.
 It exits with 1 if a figure is above 3 s."""
+
 import argparse
 import contextlib
 import itertools
@@ -22,8 +23,12 @@ from lib.wait import wait_for  # noqa: E402
 
 LIMIT_S = 3
 NODES = 4
-TIERS = ["gateway", "planner router intake", "billing catalog ranker writer review memory",
-         "search ledger vectors fetch render mailer audit cache files queue"]
+TIERS = [
+    "gateway",
+    "planner router intake",
+    "billing catalog ranker writer review memory",
+    "search ledger vectors fetch render mailer audit cache files queue",
+]
 NAMES = [tier.split() for tier in TIERS]
 PER_NAMESPACE = sum(map(len, NAMES))
 
@@ -36,23 +41,37 @@ class LargeMesh:
         rng, app = random.Random(1), mesh.app("app")
         app._judge = lambda request: app.requests.clear()
         spaces = [f"team-{i + 1}" for i in range(count // PER_NAMESPACE)]
-        self.calls = [((ns, rng.choice(above)), (ns, name))
-                      for ns in spaces for above, tier in zip(NAMES, NAMES[1:]) for name in tier]
+        self.calls = [
+            ((ns, rng.choice(above)), (ns, name))
+            for ns in spaces
+            for above, tier in zip(NAMES, NAMES[1:])
+            for name in tier
+        ]
         self.calls += [((ns, rng.choice(NAMES[1])), (ns, rng.choice(NAMES[2]))) for ns in spaces * 3]
-        self.calls += [((rng.choice(spaces[:i]), rng.choice(NAMES[2])), (spaces[i], "gateway"))
-                       for i in range(1, len(spaces))]
+        self.calls += [
+            ((rng.choice(spaces[:i]), rng.choice(NAMES[2])), (spaces[i], "gateway")) for i in range(1, len(spaces))
+        ]
         everyone = list(itertools.product(spaces, itertools.chain(*NAMES)))
         if flat:
             moved = {(ns, name): ("default", f"{name}-{ns[5:]}") for ns, name in everyone}
             everyone, self.calls = moved.values(), [(moved[a], moved[b]) for a, b in self.calls]
         self.proxies = {caller: (new_address(), 5141) for caller, _ in self.calls}
-        services = [{"name": name, "namespace": ns, "instances": [{"address": app.address, "health": {"interval": "60s"}}],
-                     **({"outbound": "%s:%d" % self.proxies[ns, name]} if (ns, name) in self.proxies else {})}
-                    for ns, name in everyone]
+        services = [
+            {
+                "name": name,
+                "namespace": ns,
+                "instances": [{"address": app.address, "health": {"interval": "60s"}}],
+                **({"outbound": "%s:%d" % self.proxies[ns, name]} if (ns, name) in self.proxies else {}),
+            }
+            for ns, name in everyone
+        ]
         for i in range(NODES):
             mesh.node(services[i::NODES], start=False).start()
-        wait_for("all services", lambda: all(
-            sum(s["healthy"] for s in n.api("GET", "services")["services"]) == count for n in mesh.nodes), 0.5)
+        wait_for(
+            "all services",
+            lambda: all(sum(s["healthy"] for s in n.api("GET", "services")["services"]) == count for n in mesh.nodes),
+            0.5,
+        )
         self.failing, self.ending = set(), threading.Event()
         for call in self.calls:
             self.send(*call)
@@ -104,19 +123,33 @@ def failure_times(large, page, rounds):
 
 def measure(rounds):
     with large_mesh(200) as (large, url, page):
-        yield "200 services: the graph appears", [
-            seconds_until(page, ".edge", lambda: page.open(url)) for _ in range(rounds)]
+        yield (
+            "200 services: the graph appears",
+            [seconds_until(page, ".edge", lambda: page.open(url)) for _ in range(rounds)],
+        )
         assert len(page.texts(".box.service")) == 200
         yield "200 services: a failure appears", list(failure_times(large, page, rounds))
     with large_mesh(200, flat=True) as (large, url, page):
-        yield "200 services in one namespace: the graph appears", [
-            seconds_until(page, ".edge", lambda: page.open(url)) for _ in range(rounds)]
+        yield (
+            "200 services in one namespace: the graph appears",
+            [seconds_until(page, ".edge", lambda: page.open(url)) for _ in range(rounds)],
+        )
     with large_mesh(2000) as (large, url, page):
-        yield "2,000 services: the namespaces appear", [
-            seconds_until(page, ".tile", lambda: page.open(url)) for _ in range(rounds)]
-        yield "2,000 services: the graph of a namespace appears", [
-            seconds_until(page, f'.box[data-key="team-{i}/queue"]', lambda: page.evaluate(f"location.hash = '#/graph?ns=team-{i}'"))
-            for i in range(rounds, 0, -1)]
+        yield (
+            "2,000 services: the namespaces appear",
+            [seconds_until(page, ".tile", lambda: page.open(url)) for _ in range(rounds)],
+        )
+        yield (
+            "2,000 services: the graph of a namespace appears",
+            [
+                seconds_until(
+                    page,
+                    f'.box[data-key="team-{i}/queue"]',
+                    lambda: page.evaluate(f"location.hash = '#/graph?ns=team-{i}'"),
+                )
+                for i in range(rounds, 0, -1)
+            ],
+        )
         yield "2,000 services: a failure appears there", list(failure_times(large, page, rounds))
         assert not page.errors, page.errors
 

@@ -2,6 +2,7 @@
 """Transfers over a link with delay: directly, and through two nodes.
 
 The link delays IP packets, so TCP sees the round trip. It needs /dev/net/tun."""
+
 import fcntl
 import os
 import struct
@@ -22,9 +23,13 @@ def open_tun(name):
 
 def start_link(args):
     """Returns the network at the far end."""
+
     def setup(device, own, peer):
-        return [f"addr add {own} dev {device}", f"link set {device} mtu 9000 txqlen 9000 up",
-                f"route add {peer} dev {device}" + (f" congctl {args.congestion}" if args.congestion else "")]
+        return [
+            f"addr add {own} dev {device}",
+            f"link set {device} mtu 9000 txqlen 9000 up",
+            f"route add {peer} dev {device}" + (f" congctl {args.congestion}" if args.congestion else ""),
+        ]
 
     far, near_end, far_end = harness.Network(), open_tun("near"), open_tun("far")
     harness.sh("ip -batch -", "\n".join([f"link set far netns {far.pid}", *setup("near", NEAR, FAR)]))
@@ -45,17 +50,25 @@ def measure(name, address, megabytes):
     time.sleep(2)
     beside, download = result(traffic(limit="4s", **small)), result(client)
     rate = 0 if download["failed"] else megabytes * 8000 / download["min"]
-    print(f"{name}: {rate:.1f} Mbit/s; small requests p50 {alone['p50']} ms alone, {beside['p50']} ms beside "
-          f"the download (p99 {beside['p99']}), failed {beside['failed'] + download['failed']}")
+    print(
+        f"{name}: {rate:.1f} Mbit/s; small requests p50 {alone['p50']} ms alone, {beside['p50']} ms beside "
+        f"the download (p99 {beside['p99']}), failed {beside['failed'] + download['failed']}"
+    )
     return rate
 
 
 def main():
-    args = harness.start(__doc__, rtt=(80, "round trip in ms"), mbit=(1000, "rate of the link"),
-                         mb=(60, "size of the download"), waiting=(0, "POSTs that wait for a response meanwhile"),
-                         body=(40000, "bytes of each waiting POST"), congestion=("", "TCP's algorithm, such as cubic"),
-                         haproxy=("", "use two HAProxies with this protocol: http/1.1 or h2"),
-                         workers=(2, "threads of each proxy"))
+    args = harness.start(
+        __doc__,
+        rtt=(80, "round trip in ms"),
+        mbit=(1000, "rate of the link"),
+        mb=(60, "size of the download"),
+        waiting=(0, "POSTs that wait for a response meanwhile"),
+        body=(40000, "bytes of each waiting POST"),
+        congestion=("", "TCP's algorithm, such as cubic"),
+        haproxy=("", "use two HAProxies with this protocol: http/1.1 or h2"),
+        workers=(2, "threads of each proxy"),
+    )
     far = start_link(args)
     traffic(far.prefix, kind="serve", addr=f"{FAR}:9000")
     proxy, _ = harness.pair(args.haproxy, NEAR, FAR, ((), far.prefix), args.workers)

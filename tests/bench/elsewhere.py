@@ -6,6 +6,7 @@ cases
   mcp, a2a  a task is created on one instance, and then read
 
 The instances are scripted. --instances 1 is the control, in which no call can fail."""
+
 import functools
 import json
 import sys
@@ -24,7 +25,13 @@ def respond(case, port, body):
     if case != "model":
         return 200, {"jsonrpc": "2.0", "id": request["id"], **respond_with_task(case, port, request)}
     if request["model"] != f"m{port}":
-        return 404, {"error": {"message": f"The model `{request['model']}` does not exist.", "type": "NotFoundError", "code": 404}}
+        return 404, {
+            "error": {
+                "message": f"The model `{request['model']}` does not exist.",
+                "type": "NotFoundError",
+                "code": 404,
+            }
+        }
     return 200, {"object": "chat.completion", "model": request["model"], "choices": [{"message": {"content": "x"}}]}
 
 
@@ -50,9 +57,14 @@ def call_model(node, port):
 
 def call_mcp(node, _):
     def send(method, **params):
-        headers = {"accept": "application/json, text/event-stream", "mcp-protocol-version": "2026-07-28",
-                   "mcp-method": method, "mcp-name": params.get("taskId") or params["name"]}
+        headers = {
+            "accept": "application/json, text/event-stream",
+            "mcp-protocol-version": "2026-07-28",
+            "mcp-method": method,
+            "mcp-name": params.get("taskId") or params["name"],
+        }
         return rpc(node, headers, method, **params)
+
     return send("tasks/get", taskId=send("tools/call", name="slow")["result"]["taskId"])
 
 
@@ -63,9 +75,16 @@ def call_a2a(node, _):
 
 
 def main():
-    args = harness.start(__doc__, case=("model", "model, mcp or a2a"), instances=(3, "all on one node"),
-                         models=(False, "add `models: auto` to the instances"), workers=(1, "of the node"))
-    call = {"model": call_model, "mcp": call_mcp, "a2a": call_a2a}.get(args.case) or sys.exit(f"unknown case '{args.case}'")
+    args = harness.start(
+        __doc__,
+        case=("model", "model, mcp or a2a"),
+        instances=(3, "all on one node"),
+        models=(False, "add `models: auto` to the instances"),
+        workers=(1, "of the node"),
+    )
+    call = {"model": call_model, "mcp": call_mcp, "a2a": call_a2a}.get(args.case) or sys.exit(
+        f"unknown case '{args.case}'"
+    )
     ports = range(9000, 9000 + args.instances)
     for port in ports:
         harness.serve_json(IP, port, functools.partial(respond, args.case, port))
@@ -73,7 +92,10 @@ def main():
     node = harness.Node(IP, workers=args.workers, services=[app]).run()
     harness.until("healthy instances", lambda: node.healthy("app") == len(ports))
     if args.models:
-        harness.until("the lists of models", lambda: len(harness.call(node.address, "/v1/models")[1].get("data", [])) == len(ports))
+        harness.until(
+            "the lists of models",
+            lambda: len(harness.call(node.address, "/v1/models")[1].get("data", [])) == len(ports),
+        )
     print(f"failed calls of {CALLS}: {sum('error' in call(node, ports[n % len(ports)]) for n in range(CALLS))}")
 
 

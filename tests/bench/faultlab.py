@@ -5,6 +5,7 @@
 
 Call start() instead of harness.start(). Packet filters exist only in the machines' namespaces.
 """
+
 import atexit
 import collections
 import concurrent.futures
@@ -41,8 +42,10 @@ def start(doc, **options):
     global provider
     args = harness.start(doc, **options)
     # A bridge without an address of its own changes it whenever it gets a port.
-    sh("ip -batch -", f"link add hub address 02:00:00:00:00:fe type bridge\naddr add {PROVIDER_IP}/24 dev hub\n"
-                      "link set hub up")
+    sh(
+        "ip -batch -",
+        f"link add hub address 02:00:00:00:00:fe type bridge\naddr add {PROVIDER_IP}/24 dev hub\nlink set hub up",
+    )
     provider = App("provider", PROVIDER_IP, 9100)
     return args
 
@@ -58,6 +61,7 @@ def background(function, *args):
 
 class Handler(http.server.BaseHTTPRequestHandler):
     """?id= is recorded, ?ms= delays the response, and ?events=N&every=MS makes it a stream."""
+
     protocol_version, disable_nagle_algorithm, wbufsize = "HTTP/1.1", True, -1
 
     def log_message(self, *_):
@@ -78,8 +82,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_POST = do_GET
 
     def send_document(self):
-        completion = {"object": "chat.completion", "model": "large", "choices": [],
-                      "usage": {"prompt_tokens": 900, "completion_tokens": 100}}
+        completion = {
+            "object": "chat.completion",
+            "model": "large",
+            "choices": [],
+            "usage": {"prompt_tokens": 900, "completion_tokens": 100},
+        }
         body = json.dumps(completion if self.path.startswith(CHAT_PATH) else {}).encode()
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
@@ -100,6 +108,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 class App(http.server.ThreadingHTTPServer):
     """`seen` has the id of each request, and `most` is the largest number of requests at the same time."""
+
     request_queue_size = 512
 
     def __init__(self, name, ip, port):
@@ -147,17 +156,26 @@ class Machine(harness.Node):
         machines.append(self)
         number = len(machines)
         self.network, self.has_rules = harness.Network(), False
-        sh("ip -batch -", f"link add v{number} type veth peer eth0 netns {self.network.pid}\n"
-                          f"link set v{number} master hub up")
+        sh(
+            "ip -batch -",
+            f"link add v{number} type veth peer eth0 netns {self.network.pid}\nlink set v{number} master hub up",
+        )
         self.network.ip("link set eth0 up", f"addr add 10.77.0.{number}/24 dev eth0")
         self.clock, prefix = harness.folder / f"clock-{number}", self.network.prefix
         if has_clock:
             self.shift_clock(0)
             library = pathlib.Path(CLOCK_SHIFT_LIB).resolve(strict=True)
             prefix = [*prefix, "env", f"LD_PRELOAD={library}", f"CLOCK_SHIFT_LINK={self.clock}"]
-        super().__init__(f"10.77.0.{number}", [f"10.77.0.{seed}" for seed in join], prefix, workers=1, services=[],
-                         proxy={"outbound": "127.0.0.1:4140", **(proxy or {})},
-                         external=[{"name": "llm", "targets": [f"http://{provider.address}"]}], **config)
+        super().__init__(
+            f"10.77.0.{number}",
+            [f"10.77.0.{seed}" for seed in join],
+            prefix,
+            workers=1,
+            services=[],
+            proxy={"outbound": "127.0.0.1:4140", **(proxy or {})},
+            external=[{"name": "llm", "targets": [f"http://{provider.address}"]}],
+            **config,
+        )
         self.address, self.state = self.config["proxy"]["outbound"], self.config["state_dir"]
         if disk_mb:
             sh(f"mkdir {self.state} && mount -t tmpfs -o size={disk_mb}m,mode=700 none {self.state}")
@@ -165,6 +183,7 @@ class Machine(harness.Node):
 
     def inside(self, function, *args):
         """Calls a function whose new sockets belong to this machine. A thread of its own enters the namespace."""
+
         def enter_and_call():
             enter_network(self.network.pid)
             return function(*args)
@@ -189,8 +208,11 @@ class Machine(harness.Node):
     def drop(self, match):
         """Silently drops the arriving packets that match, in the syntax of nft."""
         self.has_rules = True
-        self.nft("add table ip faults", "add chain ip faults in { type filter hook input priority 0; }",
-                 f"add rule ip faults in {match} drop")
+        self.nft(
+            "add table ip faults",
+            "add chain ip faults in { type filter hook input priority 0; }",
+            f"add rule ip faults in {match} drop",
+        )
 
     def received_bytes(self):
         return int(pathlib.Path(f"/proc/{self.network.pid}/net/dev").read_text().split("eth0:")[1].split()[0])
@@ -212,8 +234,9 @@ class Machine(harness.Node):
             began = time.monotonic()
             try:
                 connection.sock.connect(("127.0.0.1", port))
-                connection.request("POST" if body else "GET", path, body,
-                                   {"Content-Type": "application/json", **(headers or {})})
+                connection.request(
+                    "POST" if body else "GET", path, body, {"Content-Type": "application/json", **(headers or {})}
+                )
                 response = connection.getresponse()
                 response.read()
                 return Result(response.status, time.monotonic() - began, response.getheader("X-Machine"))
@@ -225,8 +248,12 @@ class Machine(harness.Node):
 
     def apply_budget(self, limit):
         """Applies the provider's prices, and a monthly budget for it."""
-        self.apply([manifest("Pricing", "own", models=[{"names": ["large"], "input": 1000, "output": 1000}]),
-                    manifest("RateLimit", "llm", host="llm", scope="mesh", limits=[{"reset": "monthly", **limit}])])
+        self.apply(
+            [
+                manifest("Pricing", "own", models=[{"names": ["large"], "input": 1000, "output": 1000}]),
+                manifest("RateLimit", "llm", host="llm", scope="mesh", limits=[{"reset": "monthly", **limit}]),
+            ]
+        )
 
 
 def manifest(kind, name, **spec):

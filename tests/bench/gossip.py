@@ -6,6 +6,7 @@ those at which the nodes log an event. An adapter file describes each program:
   start, start_seed       the command, and the further arguments to join a mesh
   event                   the command that publishes a change
   re_up, re_down, re_event   the log lines for a new member, a dead member and a change"""
+
 import json
 import random
 import re
@@ -33,10 +34,17 @@ def build_networks(count):
     harness.sh("nft -f -", COUNT_UDP)
     networks = [harness.Network() for _ in range(count)]
     for i, network in enumerate(networks):
-        harness.sh("ip -batch -", f"link add p{i} type veth peer name eth0 netns {network.pid}\n"
-                   f"addr add {ROUTER}/32 dev p{i}\nlink set p{i} up\nroute add {ip_of(i)}/32 dev p{i}\n")
-        network.ip(f"addr add {ip_of(i)}/32 dev eth0", "link set eth0 up", f"route add {ROUTER} dev eth0",
-                   f"route add default via {ROUTER}")
+        harness.sh(
+            "ip -batch -",
+            f"link add p{i} type veth peer name eth0 netns {network.pid}\n"
+            f"addr add {ROUTER}/32 dev p{i}\nlink set p{i} up\nroute add {ip_of(i)}/32 dev p{i}\n",
+        )
+        network.ip(
+            f"addr add {ip_of(i)}/32 dev eth0",
+            "link set eth0 up",
+            f"route add {ROUTER} dev eth0",
+            f"route add default via {ROUTER}",
+        )
     return networks
 
 
@@ -57,14 +65,29 @@ class Cluster:
         self.logged = {}  # (node, kind, subject) -> when the node first logged it
 
     def command(self, i, *keys, **more):
-        values = {**self.adapter["vars"], "bin": harness.GOSSAMER, "name": f"n{i}", "ip": ip_of(i), "seed": ip_of(0),
-                  "port": self.adapter["port"], "rpc": self.adapter["rpc"], "dir": self.folder, **more}
+        values = {
+            **self.adapter["vars"],
+            "bin": harness.GOSSAMER,
+            "name": f"n{i}",
+            "ip": ip_of(i),
+            "seed": ip_of(0),
+            "port": self.adapter["port"],
+            "rpc": self.adapter["rpc"],
+            "dir": self.folder,
+            **more,
+        }
         return [*self.networks[i].prefix, *(word.format(**values) for key in keys for word in self.adapter[key])]
 
     def start(self, i):
         command = self.command(i, "start", "start_seed") if i else self.command(i, "start")
-        self.nodes[i] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                         stderr=subprocess.STDOUT, text=True, errors="replace")
+        self.nodes[i] = subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+        )
         threading.Thread(target=self.read_log, args=(i, self.nodes[i].stdout), daemon=True).start()
 
     def read_log(self, i, output):
@@ -108,8 +131,10 @@ def idle(cluster, settle, seconds):
     rate = (udp_bytes() - before) / seconds / len(cluster.all)
     statuses = (open(f"/proc/{node.pid}/status").read() for node in cluster.nodes.values())
     kib = statistics.median(int(re.search(r"VmRSS:\s*(\d+)", status)[1]) for status in statuses)
-    return {"UDP traffic of an idle node, per second": f"{rate:.0f} bytes",
-            "resident memory of a node without proxy": f"{kib / 1024:.1f} MiB"}
+    return {
+        "UDP traffic of an idle node, per second": f"{rate:.0f} bytes",
+        "resident memory of a node without proxy": f"{kib / 1024:.1f} MiB",
+    }
 
 
 def median_ms(seconds):
@@ -140,22 +165,35 @@ def kill_and_restart(cluster, count):
         found.append(cluster.wait([(i, "up", f"n{victim}") for i in others]) - begin)
         finds.append(cluster.wait([(victim, "up", f"n{i}") for i in others]) - begin)
         time.sleep(2)
-    return {"all detect that a node was killed, median": f"{statistics.median(detected):.2f} s",
-            f"the same, worst of {count}": f"{max(detected):.2f} s",
-            "all find a restarted node, median": median_ms(found),
-            "a restarted node finds all, median": median_ms(finds)}
+    return {
+        "all detect that a node was killed, median": f"{statistics.median(detected):.2f} s",
+        f"the same, worst of {count}": f"{max(detected):.2f} s",
+        "all find a restarted node, median": median_ms(found),
+        "a restarted node finds all, median": median_ms(finds),
+    }
 
 
 def main():
-    args = harness.start(__doc__, nodes=(10, "size of the mesh"), changes=(20, "changes to publish"),
-                         kills=(8, "nodes to kill and restart"), settle=(15, "seconds before the idle time"),
-                         idle=(60, "seconds of idle time"))
+    args = harness.start(
+        __doc__,
+        nodes=(10, "size of the mesh"),
+        changes=(20, "changes to publish"),
+        kills=(8, "nodes to kill and restart"),
+        settle=(15, "seconds before the idle time"),
+        idle=(60, "seconds of idle time"),
+    )
     networks, columns = build_networks(args.nodes), []
     for name in ADAPTERS:
         random.seed(1)
         cluster = Cluster(name, networks)
-        columns.append({**form(cluster), **idle(cluster, args.settle, args.idle), **publish(cluster, args.changes),
-                        **kill_and_restart(cluster, args.kills)})
+        columns.append(
+            {
+                **form(cluster),
+                **idle(cluster, args.settle, args.idle),
+                **publish(cluster, args.changes),
+                **kill_and_restart(cluster, args.kills),
+            }
+        )
         for i in cluster.all:
             cluster.kill(i)
     print(f"| {args.nodes} nodes | {' | '.join(ADAPTERS)} |\n|---|---|---|")

@@ -11,6 +11,7 @@ Each kind of call starts at a fixed rate, whatever became of the earlier calls. 
   slow10, slow50  its instances take so many times as long
   slow-stream     its tokens come 40 times as slowly
   errors5         its instances fail 5 % of their requests"""
+
 import json
 import signal
 import sys
@@ -26,8 +27,10 @@ TCP_PORT = 5000
 KINDS = {
     "GET": (1, dict(host="app", path="/?ms=10")),
     "POST": (4, dict(host="app", path="/?ms=10", body=b"{}")),
-    "stream": (8, dict(host="model", path=faultlab.CHAT_PATH + "?events=5&every=10",
-                       body=b'{"model":"large","stream":true}')),
+    "stream": (
+        8,
+        dict(host="model", path=faultlab.CHAT_PATH + "?events=5&every=10", body=b'{"model":"large","stream":true}'),
+    ),
     "TCP": (8, dict(host="db", path="/?ms=10", port=TCP_PORT)),
 }
 
@@ -81,24 +84,36 @@ def load(caller, fault, args):
 
 
 def report(results, log, victim):
-    given_up = sorted(round(attempt["duration_ms"]) for line in log.read_text().splitlines()
-                      for attempt in json.loads(line).get("tries", [])[:-1])
+    given_up = sorted(
+        round(attempt["duration_ms"])
+        for line in log.read_text().splitlines()
+        for attempt in json.loads(line).get("tries", [])[:-1]
+    )
     times = f", after {given_up[0]} to {given_up[-1]} ms" if given_up else ""
     print(f"  the node gave up {len(given_up)} attempts{times}")
     for kind in KINDS:
         calls = [result for its_kind, result in results if its_kind == kind]
-        print(f"  {kind:6} {len(calls):4} calls, {sum(c.status != 200 for c in calls):3} failed, "
-              f"{sum(c.seconds > 0.25 for c in calls):3} over 0.25 s, {sum(c.seconds > 1 for c in calls):3} over 1 s, "
-              f"longest {max(c.seconds for c in calls):5.2f} s, "
-              f"{100 * sum(c.machine == victim.name for c in calls) / len(calls):4.1f} % at the victim")
+        print(
+            f"  {kind:6} {len(calls):4} calls, {sum(c.status != 200 for c in calls):3} failed, "
+            f"{sum(c.seconds > 0.25 for c in calls):3} over 0.25 s, {sum(c.seconds > 1 for c in calls):3} over 1 s, "
+            f"longest {max(c.seconds for c in calls):5.2f} s, "
+            f"{100 * sum(c.machine == victim.name for c in calls) / len(calls):4.1f} % at the victim"
+        )
 
 
 def main():
-    args = faultlab.start(__doc__, cases=("vanish,busy-node,errors5", "separated by commas"),
-                          seconds=(20, "of each case"), rate=(40, "GETs per second"), instances=(3, "one on each node"))
+    args = faultlab.start(
+        __doc__,
+        cases=("vanish,busy-node,errors5", "separated by commas"),
+        seconds=(20, "of each case"),
+        rate=(40, "GETs per second"),
+        instances=(3, "one on each node"),
+    )
     log = harness.folder / "access"
-    caller = Machine(proxy={"forward": [{"listen": f"127.0.0.1:{TCP_PORT}", "to": "db:80"}]},
-                     access_log={"format": "json", "file": str(log)})
+    caller = Machine(
+        proxy={"forward": [{"listen": f"127.0.0.1:{TCP_PORT}", "to": "db:80"}]},
+        access_log={"format": "json", "file": str(log)},
+    )
     servers = [Machine() for _ in range(args.instances)]
     apps = [[server.serve("app"), server.serve("model"), server.serve("db", protocol="tcp")] for server in servers]
     victim, names = servers[-1], {server.name for server in servers}
@@ -109,8 +124,11 @@ def main():
     for case in args.cases.split(","):
         log.unlink(missing_ok=True)
         faultlab.run(caller)  # a new process, which has learned nothing from the last case
-        harness.until("all instances to get calls",
-                      lambda: {caller.call("app").machine for _ in range(20 * args.instances)} == names, 90)
+        harness.until(
+            "all instances to get calls",
+            lambda: {caller.call("app").machine for _ in range(20 * args.instances)} == names,
+            90,
+        )
         results = load(caller, faults[case], args)
         print(f"{case}: {sum(caller.metrics('^mesh_connects_total').values()):.0f} connections to nodes")
         faultlab.heal()

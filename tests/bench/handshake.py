@@ -3,6 +3,7 @@
 
 Each connection ends after the server's first bytes. GOSSAMER_BIN names the binary.
 """
+
 import argparse
 import contextlib
 import pathlib
@@ -45,8 +46,9 @@ def listens(address):
 def haproxy(stack, folder, address, files):
     (folder / "certificate.key").symlink_to(files["key"])
     (folder / "conf").write_text(
-        "global\n nbthread 1\nfrontend in\n mode http\n timeout client 5s\n bind %s:%d" % address +
-        f" ssl crt {files['certificate']} ca-file {files['bundle']} verify required alpn h2\n")
+        "global\n nbthread 1\nfrontend in\n mode http\n timeout client 5s\n bind %s:%d" % address
+        + f" ssl crt {files['certificate']} ca-file {files['bundle']} verify required alpn h2\n"
+    )
     p = stack.enter_context(subprocess.Popen(["haproxy", "-q", "-f", folder / "conf"]))
     stack.callback(p.kill)
     wait_for("HAProxy", lambda: listens(address))
@@ -56,11 +58,17 @@ def haproxy(stack, folder, address, files):
 argparse.ArgumentParser(description=__doc__).parse_args()
 with contextlib.closing(Mesh()) as mesh, contextlib.ExitStack() as stack:
     node, ed, ec = mesh.node(proxy={"workers": 1}), mesh.folder / "ed", mesh.folder / "ec"
-    ours = Issuer.of_mesh(mesh.key, node.cli("node", "identity", "bundle")[0]).write(ed, NAME, key=Ed25519PrivateKey.generate())
-    servers = {"gossamer": (node.process.pid, node.inbound, ours),
-               "HAProxy, Ed25519": haproxy(stack, ed, (node.host, 5443), ours),
-               "HAProxy, P-256": haproxy(stack, ec, (node.host, 5444), Issuer().write(ec, NAME))}
+    ours = Issuer.of_mesh(mesh.key, node.cli("node", "identity", "bundle")[0]).write(
+        ed, NAME, key=Ed25519PrivateKey.generate()
+    )
+    servers = {
+        "gossamer": (node.process.pid, node.inbound, ours),
+        "HAProxy, Ed25519": haproxy(stack, ed, (node.host, 5443), ours),
+        "HAProxy, P-256": haproxy(stack, ec, (node.host, 5444), Issuer().write(ec, NAME)),
+    }
     rounds = [{name: measure(*server) for name, server in servers.items()} for _ in range(ROUNDS)]
     for name in servers:
-        print(f"{name}: {statistics.median(r[name] for r in rounds):.0f} us; gossamer takes "
-              f"{statistics.median(r['gossamer'] / r[name] for r in rounds):.2f} of that")
+        print(
+            f"{name}: {statistics.median(r[name] for r in rounds):.0f} us; gossamer takes "
+            f"{statistics.median(r['gossamer'] / r[name] for r in rounds):.2f} of that"
+        )

@@ -3,6 +3,7 @@
 start() moves a script into its own network and process namespaces. No packet leaves them, and
 every process that the script starts ends with it.
 """
+
 import argparse
 import atexit
 import base64
@@ -36,12 +37,16 @@ folder = None  # holds the configurations, state and logs of this run
 def parse(doc, **options):
     """Parses the arguments. Each option is a pair: default and help."""
     script = pathlib.Path(sys.argv[0]).resolve()
-    parser = argparse.ArgumentParser(prog=f"./run {script.parent.name} {script.stem}", description=doc,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        prog=f"./run {script.parent.name} {script.stem}",
+        description=doc,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     for name, (default, text) in options.items():
         kind = {"action": "store_true"} if default is False else {"type": type(default), "default": default}
-        parser.add_argument("--" + name.replace("_", "-"), **kind,
-                            help=f"{text} (default: {default})" if default else text)
+        parser.add_argument(
+            "--" + name.replace("_", "-"), **kind, help=f"{text} (default: {default})" if default else text
+        )
     return parser.parse_args()
 
 
@@ -155,8 +160,12 @@ def responds(address, host="app"):
 def call(address, path, body=None, headers=None):
     """Sends JSON to `app`, or a GET without a body. Returns the status and the JSON of the response."""
     with contextlib.closing(http.client.HTTPConnection(address, timeout=300)) as connection:
-        connection.request("POST" if body else "GET", path, body and json.dumps(body),
-                           {"host": "app", "content-type": "application/json", **(headers or {})})
+        connection.request(
+            "POST" if body else "GET",
+            path,
+            body and json.dumps(body),
+            {"host": "app", "content-type": "application/json", **(headers or {})},
+        )
         response = connection.getresponse()
         text = response.read()
     try:
@@ -167,6 +176,7 @@ def call(address, path, body=None, headers=None):
 
 def serve_json(ip, port, respond):
     """Starts an application in a thread. respond(body) gets the request's bytes, and returns a status and JSON."""
+
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
@@ -176,8 +186,11 @@ def serve_json(ip, port, respond):
         def do_GET(self):
             status, reply = respond(self.rfile.read(int(self.headers.get("content-length", 0))))
             text = json.dumps(reply).encode()
-            self.wfile.write(b"HTTP/1.1 %d -\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s"
-                             % (status, len(text), text))
+            self.wfile.write(
+                b"HTTP/1.1 %d -\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s"
+                % (status, len(text), text)
+            )
+
         do_POST = do_GET
 
     threading.Thread(target=http.server.ThreadingHTTPServer((ip, port), Handler).serve_forever, daemon=True).start()
@@ -186,9 +199,11 @@ def serve_json(ip, port, respond):
 @functools.cache
 def certificate():
     """Returns two files: a self-signed certificate with its key, and the certificate alone."""
-    sh(f"cd {folder} && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost "
-       "-addext subjectAltName=DNS:localhost,IP:127.0.0.1 -keyout tls.key -out ca.pem 2>/dev/null && "
-       "cat ca.pem tls.key >tls.pem")
+    sh(
+        f"cd {folder} && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost "
+        "-addext subjectAltName=DNS:localhost,IP:127.0.0.1 -keyout tls.key -out ca.pem 2>/dev/null && "
+        "cat ca.pem tls.key >tls.pem"
+    )
     return folder / "tls.pem", folder / "ca.pem"
 
 
@@ -234,8 +249,13 @@ class Process:
 
 
 def callgrind():
-    return ["valgrind", "--tool=callgrind", "--collect-systime=yes", f"--vgdb-prefix={folder}/vgdb",
-            f"--callgrind-out-file={folder}/profile.%p"]
+    return [
+        "valgrind",
+        "--tool=callgrind",
+        "--collect-systime=yes",
+        f"--vgdb-prefix={folder}/vgdb",
+        f"--callgrind-out-file={folder}/profile.%p",
+    ]
 
 
 class Profile:
@@ -285,7 +305,8 @@ class Node(Process):
             "gossip": {"bind": f"{ip}:4190", "key_file": f"{folder}/key", "join": list(join)},
             "proxy": {"outbound": self.address, "inbound": f"{ip}:4143", "workers": workers, **(proxy or {})},
             "admin": {"listen": f"{ip}:4191", "socket": self.socket},
-            **more}
+            **more,
+        }
         self.save()
         super().__init__(name, [*prefix, program, "run", "-c", self.file])
 
@@ -319,12 +340,18 @@ class Node(Process):
         return self.cli("endpoints", name).stdout.count(" healthy")
 
     def cli(self, *words, stdin=None):
-        return subprocess.run([GOSSAMER, *words], env={**os.environ, "GOSSAMER_SOCKET": self.socket},
-                              input=stdin, capture_output=True, text=True, timeout=120)
+        return subprocess.run(
+            [GOSSAMER, *words],
+            env={**os.environ, "GOSSAMER_SOCKET": self.socket},
+            input=stdin,
+            capture_output=True,
+            text=True,
+            timeout=120,
+        )
 
     def apply(self, manifests, *flags):
         for first in range(0, len(manifests), 250):
-            documents = "\n---\n".join(map(json.dumps, manifests[first:first + 250]))
+            documents = "\n---\n".join(map(json.dumps, manifests[first : first + 250]))
             done = self.cli("apply", *flags, "-f", "-", stdin=documents)
             if done.returncode != 0:
                 sys.exit(f"apply failed: {done.stdout}{done.stderr}")
@@ -344,9 +371,12 @@ class HAProxy(Process):
     """`tls` is the side that uses mutual TLS: "bind" or "server". `alpn` is the protocol of that side.
 
     Without `tls`, `server` adds options for the connections to the application."""
+
     options = ""
 
-    def __init__(self, address, to, prefix=(), workers=2, connections=9900, tls="", alpn="http/1.1", h2c=False, server=""):
+    def __init__(
+        self, address, to, prefix=(), workers=2, connections=9900, tls="", alpn="http/1.1", h2c=False, server=""
+    ):
         self.address, name = address, f"haproxy-{address}"
         sides = dict.fromkeys(("bind", "server"), "proto h2" if h2c else "")
         sides["server"] += server
@@ -364,8 +394,8 @@ defaults
   http-reuse always
   {self.options}
 listen proxy
-  bind {address} {sides['bind']}
-  server app {to} {sides['server']}
+  bind {address} {sides["bind"]}
+  server app {to} {sides["server"]}
 """)
         super().__init__(name, [*prefix, "haproxy", "-db", "-f", folder / name])
 
@@ -379,12 +409,16 @@ class Nginx(Process):
         home.mkdir()
         security = ""
         if tls == "bind":
-            security = ("ssl_certificate {0}; ssl_certificate_key {0}; ssl_client_certificate {1};"
-                        "ssl_verify_client on; ssl_protocols TLSv1.3;").format(*certificate())
+            security = (
+                "ssl_certificate {0}; ssl_certificate_key {0}; ssl_client_certificate {1};"
+                "ssl_verify_client on; ssl_protocols TLSv1.3;"
+            ).format(*certificate())
         elif tls == "server":
-            security = ("proxy_ssl_certificate {0}; proxy_ssl_certificate_key {0};"
-                        "proxy_ssl_trusted_certificate {1}; proxy_ssl_verify on; proxy_ssl_name localhost;"
-                        "proxy_ssl_protocols TLSv1.3;").format(*certificate())
+            security = (
+                "proxy_ssl_certificate {0}; proxy_ssl_certificate_key {0};"
+                "proxy_ssl_trusted_certificate {1}; proxy_ssl_verify on; proxy_ssl_name localhost;"
+                "proxy_ssl_protocols TLSv1.3;"
+            ).format(*certificate())
         paths = " ".join(f"{use}_temp_path {use};" for use in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
         keep_open = "keepalive_requests 1000000000; keepalive_timeout 600s;"
         (home / "nginx.conf").write_text(f"""daemon off; master_process off; user root; pid pid; error_log stderr crit;
@@ -393,9 +427,9 @@ http {{
   access_log off; {paths} {keep_open}
   upstream app {{ server {to}; keepalive 512; {keep_open} }}
   server {{
-    listen {address} {'ssl' if tls == 'bind' else ''} backlog=4096; {security}
+    listen {address} {"ssl" if tls == "bind" else ""} backlog=4096; {security}
     location / {{
-      proxy_pass {'https' if tls == 'server' else 'http'}://app;
+      proxy_pass {"https" if tls == "server" else "http"}://app;
       proxy_http_version 1.1;
       proxy_set_header Connection "";
       proxy_set_header X-Forwarded-For $remote_addr;

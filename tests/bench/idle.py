@@ -3,6 +3,7 @@
 
 It opens --low and then --high connections, with one request on each. The result is the growth between
 the two, so memory that a proxy allocates at its start does not count."""
+
 import http.client
 import select
 import sys
@@ -51,15 +52,22 @@ def bytes_per_connection(proxy, low, high):
 
 
 def main():
-    args = harness.start(__doc__, low=(2000, "connections"), high=(8000, "connections"),
-                         at_most=(0, "exit with 1 if gossamer needs more bytes for a connection"))
+    args = harness.start(
+        __doc__,
+        low=(2000, "connections"),
+        high=(8000, "connections"),
+        at_most=(0, "exit with 1 if gossamer needs more bytes for a connection"),
+    )
     if not args.low < args.high < harness.FILE_LIMIT // 2 - 100:
         sys.exit("--high must be above --low, and below half of `ulimit -Hn`")
     harness.Process("backend", [harness.tool("backend.c"), APP.split(":")[1]]).run()
-    proxies = {"gossamer": harness.Node("127.0.1.1", workers=1, timeouts={"idle": "600s"},
-                                        services=[harness.service("app", APP)]),
-               "HAProxy": harness.HAProxy("127.0.2.1:4140", APP, workers=1, connections=args.high + 100),
-               "nginx": harness.Nginx("127.0.3.1:4140", APP, connections=args.high)}
+    proxies = {
+        "gossamer": harness.Node(
+            "127.0.1.1", workers=1, timeouts={"idle": "600s"}, services=[harness.service("app", APP)]
+        ),
+        "HAProxy": harness.HAProxy("127.0.2.1:4140", APP, workers=1, connections=args.high + 100),
+        "nginx": harness.Nginx("127.0.3.1:4140", APP, connections=args.high),
+    }
     costs = {}
     for name, proxy in proxies.items():
         costs[name] = bytes_per_connection(proxy.run(), args.low, args.high)

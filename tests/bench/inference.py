@@ -21,6 +21,7 @@ policies (those of other projects are sketches of their ideas, not their code)
   pickers  that rule in each calling node, without shared state
   bids     the rule of proxy/agents/inference/bid.c, with the measurements of load.c
   free     the same, but only a free slot may win; if none is free, the shortest queue wins"""
+
 import collections
 import heapq
 import json
@@ -33,8 +34,10 @@ import harness
 
 BLOCK, READ_RATE, TOKEN_S = 512, 20000, 0.02
 TRACE_CACHE = 3000000  # tokens that each server caches in the workload chat
-TRACE_HELP = ("the path of conversation_trace.jsonl, plain or as .xz; it is published in FAST25-release/traces "
-              "of https://github.com/kvcache-ai/Mooncake")
+TRACE_HELP = (
+    "the path of conversation_trace.jsonl, plain or as .xz; it is published in FAST25-release/traces "
+    "of https://github.com/kvcache-ai/Mooncake"
+)
 UNSEEN_S = 0.005  # a bid does not yet show what other nodes have sent this recently
 
 # These follow bid.c, load.c and prefix.c in proxy/agents/inference, which explain them.
@@ -206,7 +209,10 @@ def chat(rng, args):
     for at, row in sorted(rows, key=lambda pair: pair[0]):
         ids = row["hash_ids"]
         key = ids[:2][-1]  # the first block is a common system prompt, so the second names a conversation
-        yield at / 3 / args.load, Request(rng.randrange(args.nodes), key, ids, row["input_length"], row["output_length"])
+        yield (
+            at / 3 / args.load,
+            Request(rng.randrange(args.nodes), key, ids, row["input_length"], row["output_length"]),
+        )
 
 
 def agent(rng, args, number):
@@ -251,7 +257,7 @@ def sources_of(workload, args):
 
 def percentiles(waits):
     """p50, p90 and p99 of waits in the order of their requests. The first tenth is left out as the cold start."""
-    waits = sorted(waits[len(waits) // 10:])
+    waits = sorted(waits[len(waits) // 10 :])
     return [waits[len(waits) * q // 100] for q in (50, 90, 99)]
 
 
@@ -277,8 +283,10 @@ def run(workload, policy, args):
         except StopIteration:
             pass
     cached, (p50, p90, p99) = 100 * (1 - new_tokens / tokens), percentiles(waits)
-    print(f"{workload:9}{policy.__name__:8}{slot_count:5}{args.load:6.2f}{len(waits):9}{cached:9.1f}"
-          f"{p50:9.2f}{p90:9.2f}{p99:9.2f}{busy / len(waits):9.1f}")
+    print(
+        f"{workload:9}{policy.__name__:8}{slot_count:5}{args.load:6.2f}{len(waits):9}{cached:9.1f}"
+        f"{p50:9.2f}{p90:9.2f}{p99:9.2f}{busy / len(waits):9.1f}"
+    )
     return cached, p90
 
 
@@ -295,15 +303,24 @@ def check(args):
 
 def main():
     args = harness.parse(
-        __doc__, trace=("", TRACE_HELP), workloads=("", "a list with commas (default: all; chat only with --trace)"),
-        policies=(",".join(POLICIES), "a list with commas"), instances=(8, "model servers"), nodes=(8, "that call"),
-        slots=(256, "of each instance"), load=(1.0, "a factor for the rate of requests, or the number of agents"),
+        __doc__,
+        trace=("", TRACE_HELP),
+        workloads=("", "a list with commas (default: all; chat only with --trace)"),
+        policies=(",".join(POLICIES), "a list with commas"),
+        instances=(8, "model servers"),
+        nodes=(8, "that call"),
+        slots=(256, "of each instance"),
+        load=(1.0, "a factor for the rate of requests, or the number of agents"),
         cache=(0, "tokens for each instance (default: chat 3,000,000, agents 600,000, otherwise 300,000)"),
         weight=(float(NEW_BLOCK_WEIGHT), "of a request's own new blocks in the cost of a bid"),
-        no_stream=(False, "responses are not streamed, so a node cannot see the first token"), seed=(1, "of the workloads"),
-        check=(False, "run the agents with 1, 2, 4 and 8 slots, and fail if bids cache too little or wait too long"))
-    print(f"{'seconds to the first token':>73}{'whole':>9}\n"
-          f"workload policy  slots  load requests cached %{'p50':>9}{'p90':>9}{'p99':>9}{'mean':>9}")
+        no_stream=(False, "responses are not streamed, so a node cannot see the first token"),
+        seed=(1, "of the workloads"),
+        check=(False, "run the agents with 1, 2, 4 and 8 slots, and fail if bids cache too little or wait too long"),
+    )
+    print(
+        f"{'seconds to the first token':>73}{'whole':>9}\n"
+        f"workload policy  slots  load requests cached %{'p50':>9}{'p90':>9}{'p99':>9}{'mean':>9}"
+    )
     if args.check:
         sys.exit(0 if check(args) else 1)
     for workload in (args.workloads or ("chat," if args.trace else "") + "agents,tenants,slots").split(","):

@@ -4,6 +4,7 @@
 The node has a rule by model and a budget of money, and calls a provider with TLS.
 With --litellm, it compares CPU time and memory with LiteLLM's proxy instead, on the same calls. LiteLLM gets the easier
 job: it has one worker and a master key, but no database, and so no budgets. The first run installs packages with pip."""
+
 import http.client
 import json
 import os
@@ -30,9 +31,21 @@ def python(args):
 
 def small_call(model):
     choice = {"index": 0, "message": {"role": "assistant", "content": "Done"}, "finish_reason": "stop"}
-    response = {"id": "c1", "object": "chat.completion", "created": 1, "model": model, "choices": [choice], "usage": bodies.USAGE}
-    return provider.Call("llm", provider.CHAT, bodies.compact({"model": model, "messages": [{"role": "user", "content": "Fix it."}]}),
-                         "application/json", bodies.compact(response))
+    response = {
+        "id": "c1",
+        "object": "chat.completion",
+        "created": 1,
+        "model": model,
+        "choices": [choice],
+        "usage": bodies.USAGE,
+    }
+    return provider.Call(
+        "llm",
+        provider.CHAT,
+        bodies.compact({"model": model, "messages": [{"role": "user", "content": "Fix it."}]}),
+        "application/json",
+        bodies.compact(response),
+    )
 
 
 def instructions(node, call, count):
@@ -51,7 +64,9 @@ def instructions(node, call, count):
 
 def compare_prices(args):
     script = harness.HERE.parents[1] / "examples" / "cost" / "prices.py"
-    listed = json.loads(subprocess.check_output([python(args), script, "openai", "anthropic", "google"], stderr=subprocess.DEVNULL))["spec"]["models"]
+    listed = json.loads(
+        subprocess.check_output([python(args), script, "openai", "anthropic", "google"], stderr=subprocess.DEVNULL)
+    )["spec"]["models"]
     print(f"the list has {sum(len(item['names']) for item in listed)} names")
     one = provider.start_node("127.0.1.1", harness.callgrind(), [{**provider.OWN_PRICE, "names": ["*"]}])
     many, ratios = provider.start_node("127.0.1.2", harness.callgrind(), listed), []
@@ -63,12 +78,30 @@ def compare_prices(args):
 
 
 def start_litellm(args):
-    base = {"model": "openai/large-1", "api_key": "placeholder", "input_cost_per_token": 2.5e-6, "output_cost_per_token": 1e-5}
+    base = {
+        "model": "openai/large-1",
+        "api_key": "placeholder",
+        "input_cost_per_token": 2.5e-6,
+        "output_cost_per_token": 1e-5,
+    }
     file = harness.folder / "litellm.yaml"
-    file.write_text(json.dumps({"model_list": [
-        {"model_name": "large-1", "litellm_params": {**base, "api_base": f"https://localhost:{port}/v1"}} for port in provider.PORTS]}))
-    os.environ.update(LITELLM_MASTER_KEY=KEY, LITELLM_LOCAL_MODEL_COST_MAP="True", SSL_CERT_FILE=str(harness.certificate()[1]))
-    proxy = harness.Process("litellm", [pathlib.Path(python(args)).with_name("litellm"), "--config", file, "--host", "127.0.2.1", "--port", "4000"])
+    file.write_text(
+        json.dumps(
+            {
+                "model_list": [
+                    {"model_name": "large-1", "litellm_params": {**base, "api_base": f"https://localhost:{port}/v1"}}
+                    for port in provider.PORTS
+                ]
+            }
+        )
+    )
+    os.environ.update(
+        LITELLM_MASTER_KEY=KEY, LITELLM_LOCAL_MODEL_COST_MAP="True", SSL_CERT_FILE=str(harness.certificate()[1])
+    )
+    proxy = harness.Process(
+        "litellm",
+        [pathlib.Path(python(args)).with_name("litellm"), "--config", file, "--host", "127.0.2.1", "--port", "4000"],
+    )
     proxy.address = "127.0.2.1:4000"
     proxy.run()
     harness.until("LiteLLM", lambda: not http.client.HTTPConnection(proxy.address).connect(), 180, 0.5)
@@ -89,8 +122,11 @@ def cpu_ms(proxy, call, count):
 def compare_litellm(args):
     node, other = provider.start_node("127.0.1.1"), start_litellm(args)
     bodies.rng.seed(1)
-    calls = {"a small call": small_call("large-1"), "a stream, 100 kB of prompt": bodies.prompt(100_000),
-             "a stream, 1 MB of prompt": bodies.prompt(1_000_000)}
+    calls = {
+        "a small call": small_call("large-1"),
+        "a stream, 100 kB of prompt": bodies.prompt(100_000),
+        "a stream, 1 MB of prompt": bodies.prompt(1_000_000),
+    }
     for name, call in calls.items():
         rounds = [[cpu_ms(proxy, call, 20) for proxy in (node, other)] for _ in range(5)]
         ours, theirs = (statistics.median(column) for column in zip(*rounds))
@@ -99,7 +135,9 @@ def compare_litellm(args):
 
 
 def main():
-    args = harness.start(__doc__, python, calls=(300, "measured calls for each model"), litellm=(False, "compare with LiteLLM's proxy"))
+    args = harness.start(
+        __doc__, python, calls=(300, "measured calls for each model"), litellm=(False, "compare with LiteLLM's proxy")
+    )
     provider.serve()
     (compare_litellm if args.litellm else compare_prices)(args)
 

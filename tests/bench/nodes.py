@@ -10,6 +10,7 @@ Steps:
   ask       the commands that show the mesh
   kill      one node is killed
   restart   all nodes are killed, and start again"""
+
 import json
 import pathlib
 import statistics
@@ -31,8 +32,12 @@ class Mesh:
         health = {"interval": args.health, "timeout": "30s"}
         self.args, self.nodes, self.services = args, [], set()
         for i, ip in enumerate(ips):
-            services = [harness.service(f"s{i // args.copies}-{k}", f"127.{100 + k // 250}.{i % 250}.{1 + k % 250}:9000",
-                                        health=health) for k in range(args.services)]
+            services = [
+                harness.service(
+                    f"s{i // args.copies}-{k}", f"127.{100 + k // 250}.{i % 250}.{1 + k % 250}:9000", health=health
+                )
+                for k in range(args.services)
+            ]
             self.nodes.append(harness.Node(ip, ips[:3], services=services))
             self.services.update(service["name"] for service in services)
         self.first = self.nodes[0]
@@ -44,11 +49,13 @@ class Mesh:
         note = action() or ""
         live = [node for node in self.nodes if node.running()]
         cpu = [node.cpu_ms() - before.get(node.pid, 0) for node in live]
-        print(f"{name}: {time.monotonic() - begin:.2f} s, CPU {statistics.mean(cpu):.1f} ms, "
-              f"{(loopback_bytes() - sent) / len(live) / 1000:.1f} kB, "
-              f"{statistics.median(node.mib() for node in live):.1f} MiB, "
-              f"{statistics.median(node.files() for node in live):.0f} files, {len(live)} nodes; "
-              f"first node {cpu[0]:.0f} ms, {self.first.mib()} MiB, {self.first.files()} files. {note}".rstrip())
+        print(
+            f"{name}: {time.monotonic() - begin:.2f} s, CPU {statistics.mean(cpu):.1f} ms, "
+            f"{(loopback_bytes() - sent) / len(live) / 1000:.1f} kB, "
+            f"{statistics.median(node.mib() for node in live):.1f} MiB, "
+            f"{statistics.median(node.files() for node in live):.0f} files, {len(live)} nodes; "
+            f"first node {cpu[0]:.0f} ms, {self.first.mib()} MiB, {self.first.files()} files. {note}".rstrip()
+        )
 
     def start_all(self):
         total, deadline = self.args.nodes * self.args.services, time.monotonic() + self.args.patience
@@ -77,7 +84,9 @@ class Mesh:
     def traffic(self):
         def call_all():
             succeeded = sum(harness.responds(self.first.address, name) for name in self.services)
-            return f"{succeeded} of {len(self.services)} succeeded; /metrics {len(self.first.get('/metrics')) // 1000} kB"
+            return (
+                f"{succeeded} of {len(self.services)} succeeded; /metrics {len(self.first.get('/metrics')) // 1000} kB"
+            )
 
         self.measure("traffic", call_all)
 
@@ -114,10 +123,15 @@ class Mesh:
 
 
 def main():
-    args = harness.start(__doc__, nodes=(25, "size of the mesh"), services=(15, "instances on each node"),
-                         copies=(3, "nodes on which each service runs"), health=("2s", "interval of health checks"),
-                         patience=(180, "seconds to wait for the mesh to form"),
-                         steps=(",".join(STEPS), "separated by commas"))
+    args = harness.start(
+        __doc__,
+        nodes=(25, "size of the mesh"),
+        services=(15, "instances on each node"),
+        copies=(3, "nodes on which each service runs"),
+        health=("2s", "interval of health checks"),
+        patience=(180, "seconds to wait for the mesh to form"),
+        steps=(",".join(STEPS), "separated by commas"),
+    )
     steps = [step for step in args.steps.split(",") if step]
     for step in set(steps) - set(STEPS):
         sys.exit(f"unknown step '{step}'; see --help")

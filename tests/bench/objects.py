@@ -3,6 +3,7 @@
 
 The node that joins has a local service for every fifth one, because their rulesets depend on the policy.
 It measures 1,000 and 5,000 objects. If a cost grows faster than the objects, some code compares each with each."""
+
 import json
 import statistics
 import time

@@ -1,4 +1,5 @@
 """A provider of models and a server of tools that give prepared responses, and a node in front of them."""
+
 import dataclasses
 import http.server
 import ssl
@@ -14,6 +15,7 @@ OWN_PRICE = {"names": ["large-*"], "input": 2.5, "output": 10}
 @dataclasses.dataclass
 class Call:
     """A request, and the response that the servers give to it. Only one call may be under way at a time."""
+
     host: str
     path: str
     body: bytes
@@ -26,8 +28,17 @@ class Call:
 
     def send(self, connection, **headers):
         Handler.call = self
-        connection.request("POST", self.path, self.body, {"Host": self.host, "Content-Type": "application/json",
-                                                          "Accept": "application/json, text/event-stream", **headers})
+        connection.request(
+            "POST",
+            self.path,
+            self.body,
+            {
+                "Host": self.host,
+                "Content-Type": "application/json",
+                "Accept": "application/json, text/event-stream",
+                **headers,
+            },
+        )
         response = connection.getresponse()
         text = response.read()
         # A proxy may remove the event with the usage, for which the caller has not asked.
@@ -42,8 +53,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         self.rfile.read(int(self.headers["content-length"]))
-        self.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-type: %s\r\ntransfer-encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n"
-                         % (self.call.response_type.encode(), len(self.call.response), self.call.response))
+        self.wfile.write(
+            b"HTTP/1.1 200 OK\r\ncontent-type: %s\r\ntransfer-encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n"
+            % (self.call.response_type.encode(), len(self.call.response), self.call.response)
+        )
 
 
 def serve():
@@ -60,23 +73,41 @@ def serve():
 
 def start_node(ip, prefix=(), prices=(OWN_PRICE,)):
     """Starts a node with one worker. It has a rule by model, a rule by tool, prices, and a budget for each caller."""
+
     def manifest(group, kind, name, **spec):
         return {**harness.manifest(kind, name, **spec), "apiVersion": f"{group}/v1"}
 
     def deny(name, header, value):
-        return manifest("security.istio.io", "AuthorizationPolicy", name, targetRefs=[{"kind": "Service", "name": name}], action="DENY",
-                        rules=[{"when": [{"key": f"request.headers[{header}]", "values": [value]}]}])
+        return manifest(
+            "security.istio.io",
+            "AuthorizationPolicy",
+            name,
+            targetRefs=[{"kind": "Service", "name": name}],
+            action="DENY",
+            rules=[{"when": [{"key": f"request.headers[{header}]", "values": [value]}]}],
+        )
 
     headers = harness.folder / "headers"
     headers.touch(0o600)
     headers.write_text("Authorization: Bearer placeholder\n")
     targets = [{"url": f"https://localhost:{port}", "headers_file": str(headers)} for port in PORTS]
-    node = harness.Node(ip, prefix=prefix, workers=1, timeouts={"idle": "1h"},
-                        services=[harness.service("tools", "127.0.0.1:9000", health={"enabled": False})],
-                        external=[{"name": "llm", "targets": targets, "ca_file": str(harness.certificate()[1])}]).run()
+    node = harness.Node(
+        ip,
+        prefix=prefix,
+        workers=1,
+        timeouts={"idle": "1h"},
+        services=[harness.service("tools", "127.0.0.1:9000", health={"enabled": False})],
+        external=[{"name": "llm", "targets": targets, "ca_file": str(harness.certificate()[1])}],
+    ).run()
     harness.until("the node", lambda: node.request("GET", "/ready")[0] == 200, 180, 0.3)
     budget = {"name": "each", "cost": 1000000, "reset": "daily", "per": {"caller": True}}
-    node.apply([deny("llm", "x-gateway-model-name", "huge*"), deny("tools", "mcp-name", "delete_*"),
-                manifest("gossamer.dev", "Pricing", "own", models=list(prices)),
-                manifest("gossamer.dev", "RateLimit", "llm", host="llm", scope="mesh", limits=[budget])], "--force")
+    node.apply(
+        [
+            deny("llm", "x-gateway-model-name", "huge*"),
+            deny("tools", "mcp-name", "delete_*"),
+            manifest("gossamer.dev", "Pricing", "own", models=list(prices)),
+            manifest("gossamer.dev", "RateLimit", "llm", host="llm", scope="mesh", limits=[budget]),
+        ],
+        "--force",
+    )
     return node

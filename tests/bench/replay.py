@@ -8,6 +8,7 @@ A server sends its response headers with the first token, and all further tokens
 The load is that of the workload `chat` in inference.py, which lasts 20 minutes. --speed shortens all times by a factor,
 and the results are multiplied by it again. That also magnifies the time which the nodes and this script take.
 So if the script's lag comes near the times to the first token, use a lower speed."""
+
 import asyncio
 import random
 import re
@@ -27,15 +28,17 @@ MODES = {"today": {}, "bids": {"models": ["m"]}}
 
 def body_of(r):
     text = b"".join(b"%07d " % block * (BLOCK_BYTES // 8) for block in r.blocks)
-    text = text[len(MODEL + OPENING):r.tokens * TOKEN_BYTES - len(CLOSING)]
+    text = text[len(MODEL + OPENING) : r.tokens * TOKEN_BYTES - len(CLOSING)]
     return b'{"model":%s,"stream":true,"max_tokens":%d,"messages":%s%s%s}' % (MODEL, r.output, OPENING, text, CLOSING)
 
 
 def request_of(body):
     """The server gets nothing but the bytes, so it finds the blocks again by hashing them."""
-    prompt = MODEL + body[body.index(OPENING):-1]
-    blocks = [hash(prompt[at:at + BLOCK_BYTES]) for at in range(0, len(prompt), BLOCK_BYTES)]
-    return inference.Request(None, None, blocks, len(prompt) // TOKEN_BYTES, int(re.search(rb'"max_tokens":(\d+)', body)[1]))
+    prompt = MODEL + body[body.index(OPENING) : -1]
+    blocks = [hash(prompt[at : at + BLOCK_BYTES]) for at in range(0, len(prompt), BLOCK_BYTES)]
+    return inference.Request(
+        None, None, blocks, len(prompt) // TOKEN_BYTES, int(re.search(rb'"max_tokens":(\d+)', body)[1])
+    )
 
 
 def chunk(data):
@@ -65,12 +68,15 @@ class Replay:
                     new, _, first, end = server.serve(self.now(), r)
                     self.tokens, self.new_tokens = self.tokens + r.tokens, self.new_tokens + new
                     await self.sleep_until(first)
-                    writer.write(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n"
-                                 b"transfer-encoding: chunked\r\n\r\n" + chunk(TOKEN))
+                    writer.write(
+                        b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n"
+                        b"transfer-encoding: chunked\r\n\r\n" + chunk(TOKEN)
+                    )
                     await self.sleep_until(end)
                     writer.write(chunk(TOKEN + b"data: [DONE]\n\n") + chunk(b""))
             except (asyncio.IncompleteReadError, asyncio.CancelledError, OSError):
                 writer.close()
+
         return await asyncio.start_server(connection, ip, 9000, limit=1 << 20)
 
     async def call(self, ip, r, due):
@@ -78,8 +84,10 @@ class Replay:
         body, began = body_of(r), self.now()
         self.lags.append(began - due)
         reader, writer = await asyncio.open_connection(ip, 4140)
-        writer.write(b"POST /v1/chat/completions HTTP/1.1\r\nhost: app\r\nconnection: close\r\n"
-                     b"content-type: application/json\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
+        writer.write(
+            b"POST /v1/chat/completions HTTP/1.1\r\nhost: app\r\nconnection: close\r\n"
+            b"content-type: application/json\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body)
+        )
         try:
             await reader.readuntil(b"data:")
             wait = self.now() - began
@@ -102,10 +110,18 @@ class Replay:
             sys.exit(f"{mode}: {waits.count(None)} of {len(waits)} requests have failed; --keep saves the logs")
         cached, (p50, p90, p99) = 100 * (1 - self.new_tokens / self.tokens), inference.percentiles(waits)
         print(f"{mode}: {cached:.1f} % cached; first token after p50 {p50:.2f} s, p90 {p90:.2f}, p99 {p99:.2f}")
-        print("  the script's lag, on the same scale: p50 {:.2f} s, p90 {:.2f}, p99 {:.2f}".format(*inference.percentiles(self.lags)))
-        asked, missed = (sum(sum(node.metrics(f"bids.*{kind}").values()) for node in nodes) for kind in ("asked", "missed"))
-        print(f"  {len(waits)} requests in {(self.now() - began) / self.speed:.0f} real seconds; "
-              f"{missed:.0f} of {asked:.0f} bids were late or lost")
+        print(
+            "  the script's lag, on the same scale: p50 {:.2f} s, p90 {:.2f}, p99 {:.2f}".format(
+                *inference.percentiles(self.lags)
+            )
+        )
+        asked, missed = (
+            sum(sum(node.metrics(f"bids.*{kind}").values()) for node in nodes) for kind in ("asked", "missed")
+        )
+        print(
+            f"  {len(waits)} requests in {(self.now() - began) / self.speed:.0f} real seconds; "
+            f"{missed:.0f} of {asked:.0f} bids were late or lost"
+        )
         for node in nodes:
             node.kill()
         for listener in listeners:
@@ -114,14 +130,23 @@ class Replay:
 
 
 def main():
-    args = harness.start(__doc__, trace=("", inference.TRACE_HELP), speed=(10.0, "the factor by which time runs faster"),
-                         nodes=(8, "each with one server"), load=(1.0, "a factor for the rate of requests"),
-                         count=(0, "replay only this many requests"), seed=(1, "of the arrivals and their nodes"))
+    args = harness.start(
+        __doc__,
+        trace=("", inference.TRACE_HELP),
+        speed=(10.0, "the factor by which time runs faster"),
+        nodes=(8, "each with one server"),
+        load=(1.0, "a factor for the rate of requests"),
+        count=(0, "replay only this many requests"),
+        seed=(1, "of the arrivals and their nodes"),
+    )
     ips = [f"127.0.1.{i + 1}" for i in range(args.nodes)]
-    plan = list(inference.chat(random.Random(args.seed), args))[:args.count or None]
+    plan = list(inference.chat(random.Random(args.seed), args))[: args.count or None]
     today, bids = (asyncio.run(Replay(args.speed).run(mode, ips, plan)) for mode in MODES)
-    print("bids against today: {:.2f} times the cached share; first token: {:.2f} of p50, {:.2f} of p90".format(
-        *(a / b for a, b in zip(bids, today))))
+    print(
+        "bids against today: {:.2f} times the cached share; first token: {:.2f} of p50, {:.2f} of p90".format(
+            *(a / b for a, b in zip(bids, today))
+        )
+    )
 
 
 if __name__ == "__main__":

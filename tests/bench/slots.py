@@ -3,6 +3,7 @@
 
 Each node has one instance, and calls the service. Requests arrive at random, and take 0.2 s on average.
 The figure for one common queue is computed from the same arrivals and durations."""
+
 import asyncio
 import collections
 import heapq
@@ -74,18 +75,32 @@ async def measure(args):
     if args.policy and (done := nodes[0].cli("apply", "-f", args.policy)).returncode != 0:
         sys.exit(f"apply failed: {done.stdout}{done.stderr}")
     waits = await asyncio.gather(*map(wait_of, plan))
-    print(f"{100 * instances.beside_idle / len(plan):.0f} % of the requests waited inside an instance while another was idle")
+    print(
+        f"{100 * instances.beside_idle / len(plan):.0f} % of the requests waited inside an instance while another was idle"
+    )
     ours, common = show("waits", waits), show("one common queue", [call.common_wait for call in plan])
     print(f"the mean wait as a multiple of one common queue's: {ours / common:.1f}")
 
 
 def main():
-    asyncio.run(measure(harness.start(
-        __doc__, slots=(False, "add `slots: 1` to the instances"), nodes=(8, "each with one instance"),
-        busy=(0.7, "the share of the time in which an instance works"), count=(1200, "requests"),
-        seed=(1, "of the arrivals and durations"), policy=("", "a file with manifests to apply first"),
-        direct=(False, "the control: send each request straight to the instance that one common queue would choose"),
-        workers=(1, "of each node"))))
+    asyncio.run(
+        measure(
+            harness.start(
+                __doc__,
+                slots=(False, "add `slots: 1` to the instances"),
+                nodes=(8, "each with one instance"),
+                busy=(0.7, "the share of the time in which an instance works"),
+                count=(1200, "requests"),
+                seed=(1, "of the arrivals and durations"),
+                policy=("", "a file with manifests to apply first"),
+                direct=(
+                    False,
+                    "the control: send each request straight to the instance that one common queue would choose",
+                ),
+                workers=(1, "of each node"),
+            )
+        )
+    )
 
 
 if __name__ == "__main__":

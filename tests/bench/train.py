@@ -4,6 +4,7 @@
 The compiler makes fast what happens often here, so the mix should look like that of users: small and large bodies, HTTP/2,
 streams of tokens, and the calls of agents. Each kind goes through one node and through two with mutual TLS, first without
 policies and then with them. Any failed request ends the run, because the profile would then favor the code for errors."""
+
 import concurrent.futures
 import contextlib
 import http.client
@@ -21,9 +22,14 @@ NEAR, FAR = "127.0.1.1", "127.0.1.2"
 WEB, AGENTS = "127.0.0.1:9000", "127.0.0.1:9001"
 TOKENS = 120
 TEXT = 'The parcel of order 7 is "in transit".\nWhere is it now, and when does it reach Malmö? '
-SDK_HEADERS = {"accept": "application/json, text/event-stream", "accept-encoding": "gzip, deflate",
-               "content-type": "application/json", "user-agent": "OpenAI/Python 3.76.1", "authorization": "Bearer unused",
-               **{f"x-stainless-{name}": "unknown" for name in "lang package-version os arch runtime async retry-count".split()}}
+SDK_HEADERS = {
+    "accept": "application/json, text/event-stream",
+    "accept-encoding": "gzip, deflate",
+    "content-type": "application/json",
+    "user-agent": "OpenAI/Python 3.76.1",
+    "authorization": "Bearer unused",
+    **{f"x-stainless-{name}": "unknown" for name in "lang package-version os arch runtime async retry-count".split()},
+}
 TRACE = {"traceparent": "00-4d2baf73066ebb0951440de37f0ad2be-00f067aa0ba902b7-00"}
 
 
@@ -33,26 +39,43 @@ def compact(value):
 
 # ---- a model, a tool and an agent ----
 
-COMPLETION = {"id": "chatcmpl-B9MHDbslfkBeAs8l4bebGdFOJ6PeG", "object": "chat.completion.chunk", "created": 1798300000,
-              "model": "small", "service_tier": "default", "system_fingerprint": "fp_44709d6fcb"}
+COMPLETION = {
+    "id": "chatcmpl-B9MHDbslfkBeAs8l4bebGdFOJ6PeG",
+    "object": "chat.completion.chunk",
+    "created": 1798300000,
+    "model": "small",
+    "service_tier": "default",
+    "system_fingerprint": "fp_44709d6fcb",
+}
 USAGE = {"prompt_tokens": 500, "completion_tokens": TOKENS}
-RESULTS = {"tools/call": {"content": [{"type": "text", "text": TEXT * 4}], "isError": False},
-           "message/send": {"kind": "task", "id": "t1", "contextId": "c1", "status": {"state": "completed"}}}
+RESULTS = {
+    "tools/call": {"content": [{"type": "text", "text": TEXT * 4}], "isError": False},
+    "message/send": {"kind": "task", "id": "t1", "contextId": "c1", "status": {"state": "completed"}},
+}
 
 
 def openai_events():
     def chunk(delta, reason):
-        return {**COMPLETION, "choices": [{"index": 0, "delta": delta, "logprobs": None, "finish_reason": reason}], "usage": None}
+        return {
+            **COMPLETION,
+            "choices": [{"index": 0, "delta": delta, "logprobs": None, "finish_reason": reason}],
+            "usage": None,
+        }
 
-    chunks = [chunk({"content": " parcel"}, None)] * TOKENS + [chunk({}, "stop"), {**COMPLETION, "choices": [], "usage": USAGE}]
+    chunks = [chunk({"content": " parcel"}, None)] * TOKENS + [
+        chunk({}, "stop"),
+        {**COMPLETION, "choices": [], "usage": USAGE},
+    ]
     return [f"data: {data}\n\n" for data in (*map(compact, chunks), "[DONE]")]
 
 
 def anthropic_events():
-    events = [{"type": "message_start", "message": {"model": "small", "usage": {"input_tokens": 500, "output_tokens": 1}}},
-              *[{"type": "content_block_delta", "index": 0, "delta": {"type": "text_delta", "text": " parcel"}}] * TOKENS,
-              {"type": "message_delta", "delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": TOKENS}},
-              {"type": "message_stop"}]
+    events = [
+        {"type": "message_start", "message": {"model": "small", "usage": {"input_tokens": 500, "output_tokens": 1}}},
+        *[{"type": "content_block_delta", "index": 0, "delta": {"type": "text_delta", "text": " parcel"}}] * TOKENS,
+        {"type": "message_delta", "delta": {"stop_reason": "end_turn"}, "usage": {"output_tokens": TOKENS}},
+        {"type": "message_stop"},
+    ]
     return [f"event: {event['type']}\ndata: {compact(event)}\n\n" for event in events]
 
 
@@ -69,11 +92,15 @@ class Agents(http.server.BaseHTTPRequestHandler):
         elif "jsonrpc" in call:
             self.reply({"jsonrpc": "2.0", "id": call["id"], "result": RESULTS[call["method"]]})
         else:
-            self.reply({**COMPLETION, "choices": [{"message": {"content": TEXT * 8}, "finish_reason": "stop"}], "usage": USAGE})
+            self.reply(
+                {**COMPLETION, "choices": [{"message": {"content": TEXT * 8}, "finish_reason": "stop"}], "usage": USAGE}
+            )
 
     def reply(self, value):
         body = compact(value).encode()
-        self.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body))
+        self.wfile.write(
+            b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body)
+        )
 
     def stream(self, events):
         self.wfile.write(b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n")
@@ -128,34 +155,58 @@ def call_agents(node):
         post(host, "/v1/chat/completions", 64, {**prompt, "stream": True})
         post(host, "/v1/messages", 24, {**prompt, "stream": True})
     message = {"role": "user", "messageId": "m1", "parts": [{"kind": "text", "text": TEXT}]}
-    for path, method, params in (("/mcp", "tools/call", {"name": "search", "arguments": {"query": TEXT}}),
-                                 ("/", "message/send", {"message": message})):
+    for path, method, params in (
+        ("/mcp", "tools/call", {"name": "search", "arguments": {"query": TEXT}}),
+        ("/", "message/send", {"message": message}),
+    ):
         post("agents", path, 1200, {"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
 
 
 def policies():
     def deny(name, rule):
-        return {**manifest("AuthorizationPolicy", name, targetRefs=[{"kind": "Service", "name": name}], action="DENY", rules=[rule]),
-                "apiVersion": "security.istio.io/v1"}
+        return {
+            **manifest(
+                "AuthorizationPolicy", name, targetRefs=[{"kind": "Service", "name": name}], action="DENY", rules=[rule]
+            ),
+            "apiVersion": "security.istio.io/v1",
+        }
 
     def limit(name, scope, **amount):
-        return {**manifest("RateLimit", name, host=name, scope=scope, limits=[{"name": "each", "per": {"caller": True}, **amount}]),
-                "apiVersion": "gossamer.dev/v1"}
+        return {
+            **manifest(
+                "RateLimit", name, host=name, scope=scope, limits=[{"name": "each", "per": {"caller": True}, **amount}]
+            ),
+            "apiVersion": "gossamer.dev/v1",
+        }
 
     to = [{"destination": {"host": "web"}}]
-    return [manifest("VirtualService", "web", hosts=["web"], http=[
-                {"match": [{"headers": {"x-canary": {"exact": "1"}}}, {"uri": {"regex": "/orders/[0-9]+"}}], "route": to},
-                {"route": to, "timeout": "60s", "retries": {"attempts": 2}}]),
-            deny("web", {"to": [{"operation": {"paths": ["/admin/*"]}}]}),
-            deny("agents", {"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}),
-            limit("web", "node", requests=1000000), limit("llm", "mesh", tokens=1000000000, reset="daily")]
+    return [
+        manifest(
+            "VirtualService",
+            "web",
+            hosts=["web"],
+            http=[
+                {
+                    "match": [{"headers": {"x-canary": {"exact": "1"}}}, {"uri": {"regex": "/orders/[0-9]+"}}],
+                    "route": to,
+                },
+                {"route": to, "timeout": "60s", "retries": {"attempts": 2}},
+            ],
+        ),
+        deny("web", {"to": [{"operation": {"paths": ["/admin/*"]}}]}),
+        deny("agents", {"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}),
+        limit("web", "node", requests=1000000),
+        limit("llm", "mesh", tokens=1000000000, reset="daily"),
+    ]
 
 
 def main():
     harness.start(__doc__)
     harness.Process("backend", [harness.tool("backend.c"), "9000"]).run()
     http.server.ThreadingHTTPServer.request_queue_size = 128
-    threading.Thread(target=http.server.ThreadingHTTPServer(("127.0.0.1", 9001), Agents).serve_forever, daemon=True).start()
+    threading.Thread(
+        target=http.server.ThreadingHTTPServer(("127.0.0.1", 9001), Agents).serve_forever, daemon=True
+    ).start()
     common = {"workers": 1, "external": [{"name": "llm", "targets": [f"http://{AGENTS}"]}]}
     services = [service("web", WEB), {**service("rpc", WEB), "protocol": "http2"}, service("agents", AGENTS)]
     nodes = [Node(FAR, services=services, **common).run(), Node(NEAR, [FAR], **common).run()]

@@ -3,6 +3,7 @@
 
 Each sender makes four calls a second, for 130 users. One call is 2.5 % of an allowance. The result is what all nodes
 together receive for one call, on any port and with the provider's response. It should not grow with the senders."""
+
 import sys
 import time
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """portable.py BINARY [GLIBC-FOLDER] - the binary needs only glibc, finds each distribution's CA bundle,
 and ignores the host's OpenSSL configuration. Needs root."""
+
 import http.client
 import http.server
 import os
@@ -43,8 +44,13 @@ def put(path, data):
 
 
 def serve(root):
-    subprocess.run("openssl req -x509 -newkey ed25519 -noenc -subj /CN=api -keyout key -out certificate "
-                   "-addext subjectAltName=IP:127.0.0.1".split(), cwd=root, check=True, capture_output=True)
+    subprocess.run(
+        "openssl req -x509 -newkey ed25519 -noenc -subj /CN=api -keyout key -out certificate "
+        "-addext subjectAltName=IP:127.0.0.1".split(),
+        cwd=root,
+        check=True,
+        capture_output=True,
+    )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(root / "certificate", root / "key")
     server = http.server.HTTPServer(("127.0.0.1", 0), Handler)
@@ -54,8 +60,12 @@ def serve(root):
 
 
 def call(root):
-    node = subprocess.Popen([shutil.which("chroot"), root, "/gossamer", "run"], stderr=subprocess.PIPE,
-                            text=True, env={"LD_LIBRARY_PATH": "/glibc"})
+    node = subprocess.Popen(
+        [shutil.which("chroot"), root, "/gossamer", "run"],
+        stderr=subprocess.PIPE,
+        text=True,
+        env={"LD_LIBRARY_PATH": "/glibc"},
+    )
     try:
         log = ""
         while "node.ready" not in log:
@@ -75,8 +85,10 @@ def main(root, binary, glibc=None):
     put(root / "gossamer", pathlib.Path(binary).read_bytes())
     libraries = subprocess.check_output(["ldd", binary], text=True)
     for folder, name in re.findall(r"/(\S+)/(ld-linux\S+|lib[cm]\.so\.6)", libraries):
-        put(root / (folder if name.startswith("ld-") else "glibc") / name,
-            pathlib.Path(glibc or "/" + folder, name).read_bytes())
+        put(
+            root / (folder if name.startswith("ld-") else "glibc") / name,
+            pathlib.Path(glibc or "/" + folder, name).read_bytes(),
+        )
     put(root / "usr/lib/ssl/openssl.cnf", OPENSSL_CNF.encode())
     put(root / "etc/gossamer/gossamer.yaml", (CONFIG % serve(root)).encode())
     for bundle, trusted in BUNDLES.items():

@@ -1,4 +1,5 @@
 """Fixtures: nodes and applications for one test, or for all tests of a file."""
+
 import contextlib
 import os
 import pathlib
@@ -28,7 +29,11 @@ def shared():
 @pytest.fixture
 def cgroup():
     """A new cgroup v2 that is a slice; removed with all below it."""
-    roots = [r for r in map(pathlib.Path, ("/sys/fs/cgroup", "/sys/fs/cgroup/unified")) if (r / "cgroup.controllers").exists()]
+    roots = [
+        r
+        for r in map(pathlib.Path, ("/sys/fs/cgroup", "/sys/fs/cgroup/unified"))
+        if (r / "cgroup.controllers").exists()
+    ]
     if not roots or os.geteuid() != 0 or not os.access(roots[0] / "cgroup.procs", os.W_OK):
         pytest.skip("this user cannot create cgroups: what depends on them was not tested")
     top = roots[0] / f"gossamer{os.getpid()}.slice"

@@ -5,6 +5,7 @@ With --pids, it also sees only its own processes.
 
 If that is not possible here, the command runs all the same, and GOSSAMER_NOT_PRIVATE has the reason.
 """
+
 import ctypes
 import os
 import pathlib
@@ -57,8 +58,12 @@ def enter(folder):
     etc.mkdir()
     os.environ["TMPDIR"] = str(folder)  # pytest's folder in /tmp may be that of the real root
     mount("/etc", real, None, MS_BIND | MS_REC)
-    own = {"hosts": "127.0.0.1 localhost\n", "resolv.conf": "nameserver 127.0.0.1\n",
-           "nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n", MARK.name: ""}
+    own = {
+        "hosts": "127.0.0.1 localhost\n",
+        "resolv.conf": "nameserver 127.0.0.1\n",
+        "nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
+        MARK.name: "",
+    }
     for name in set(os.listdir(real)) - {*own, "ssh", "nftables.conf"}:
         (etc / name).symlink_to(real / name)
     for name, text in own.items():

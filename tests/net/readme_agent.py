@@ -4,6 +4,7 @@ It answers a GET with its port and with the answer of a model. Like OpenAI's SDK
 URL, the key and the proxy from its environment. It also plays the provider, who answers a POST with
 the key that it has received.
 """
+
 import http.server
 import json
 import os
@@ -15,16 +16,23 @@ PORT = int(sys.argv[1])
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        call = urllib.request.Request(os.environ["OPENAI_BASE_URL"] + "/chat/completions", b'{"model": "m"}',
-                                      {"Authorization": "Bearer " + os.environ["OPENAI_API_KEY"],
-                                       "Content-Type": "application/json"})
+        call = urllib.request.Request(
+            os.environ["OPENAI_BASE_URL"] + "/chat/completions",
+            b'{"model": "m"}',
+            {"Authorization": "Bearer " + os.environ["OPENAI_API_KEY"], "Content-Type": "application/json"},
+        )
         with urllib.request.urlopen(call) as response:
             self.respond({"port": PORT, "answer": json.load(response)["choices"][0]["message"]["content"]})
 
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
-        self.respond({"model": "m", "choices": [{"message": {"content": self.headers["Authorization"]}}],
-                      "usage": {"prompt_tokens": 7, "completion_tokens": 3}})
+        self.respond(
+            {
+                "model": "m",
+                "choices": [{"message": {"content": self.headers["Authorization"]}}],
+                "usage": {"prompt_tokens": 7, "completion_tokens": 3},
+            }
+        )
 
     def respond(self, value):
         body = json.dumps(value).encode() + b"\n"

@@ -1,8 +1,9 @@
 """The admin server: every route, who may use it, and what it counts.
 
-    TCP           /live /ready /metrics and nothing else
-    unix socket   everything; the command line uses nothing else
+TCP           /live /ready /metrics and nothing else
+unix socket   everything; the command line uses nothing else
 """
+
 import os
 import socket
 import stat
@@ -14,16 +15,37 @@ from lib.gossamer import documents, note, routes, service, subsets
 from lib.http1 import Client, request
 from lib.wait import wait_for
 
-READS = ["version", "config", "members", "events", "services", "endpoints", "stat", "objects",
-         "analyze", "check", "debug/blocks", "debug/log"]
-WRITES = ["apply", "delete", "split", "drain", "undrain", "weight", "leave", "debug/block",
-          "debug/unblock", "debug/log"]
+READS = [
+    "version",
+    "config",
+    "members",
+    "events",
+    "services",
+    "endpoints",
+    "stat",
+    "objects",
+    "analyze",
+    "check",
+    "debug/blocks",
+    "debug/log",
+]
+WRITES = [
+    "apply",
+    "delete",
+    "split",
+    "drain",
+    "undrain",
+    "weight",
+    "leave",
+    "debug/block",
+    "debug/unblock",
+    "debug/log",
+]
 
 
 @pytest.fixture(scope="module")
 def node(shared):
-    n = shared.node([service("tools", v1=shared.app("v1"), v2=shared.app("v2"))],
-                    args=["--allow-faults"])
+    n = shared.node([service("tools", v1=shared.app("v1"), v2=shared.app("v2"))], args=["--allow-faults"])
     shared.apply(n, subsets("tools", "v1", "v2"), routes("tools", v1=1, v2=0))
     return n
 
@@ -100,8 +122,12 @@ def test_the_socket_is_for_its_group(node):
 
 
 def test_junk_does_not_hurt(node):
-    for junk in (b"\0\1\2", b"GET /metr", b"GET  / HTTP/1.1\r\n\r\n",
-                 b"POST /api/v1/apply HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n"):
+    for junk in (
+        b"\0\1\2",
+        b"GET /metr",
+        b"GET  / HTTP/1.1\r\n\r\n",
+        b"POST /api/v1/apply HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n",
+    ):
         with socket.create_connection(node.admin) as s:
             s.sendall(junk)
         with socket.socket(socket.AF_UNIX) as s:

@@ -1,4 +1,5 @@
 """Each API of proxy/agents/read/apis.def works alike at a target and at an instance."""
+
 import contextlib
 import json
 import re
@@ -23,6 +24,7 @@ APIS = re.findall(r"^API\((\w+)", TABLE, re.M)
 
 def server(mesh, name="provider"):
     """It sends app.reply on any path."""
+
     def respond(stream, m):
         stream.body(m)
         stream.sock.sendall(app.reply)
@@ -50,7 +52,9 @@ def streamed(events, lines=False):
 
 
 def spent(node, by="model"):
-    return {r[by]: (r["input_tokens"], r["output_tokens"]) for r in node.json("cost", "--since", "2d", "--by", by)["cost"]}
+    return {
+        r[by]: (r["input_tokens"], r["output_tokens"]) for r in node.json("cost", "--since", "2d", "--by", by)["cost"]
+    }
 
 
 @pytest.mark.parametrize("place", ["target", "instance"])
@@ -64,8 +68,11 @@ def test_the_sample(mesh, api, place):
     sample, app, collector = SAMPLES[api], server(mesh), Collector()
     events, lines = sample.get("stream"), sample.get("lines")
     tracing = {"endpoint": f"http://{collector.address}", "sample": "100%"}
-    n = (mesh.node(external=[{"name": "llm", "targets": [{"url": app.url, "serves": ["m"]}]}], tracing=tracing) if place == "target" else
-         with_instances(mesh, {app: "m", server(mesh, "other"): "other"}, tracing=tracing))
+    n = (
+        mesh.node(external=[{"name": "llm", "targets": [{"url": app.url, "serves": ["m"]}]}], tracing=tracing)
+        if place == "target"
+        else with_instances(mesh, {app: "m", server(mesh, "other"): "other"}, tracing=tracing)
+    )
     assert call(response(sample["response"])).status == 200
     wait_for("the tokens of the response", lambda: spent(n) == {"m": (100, 20)})
     if events:
@@ -81,15 +88,25 @@ def test_the_sample(mesh, api, place):
     refusal = call(b"")
     assert json.loads(refusal.body) == sample["error"] and b"budget used up" in refusal.body
     n.stop()  # it sends its spans
-    wait_for("the span", lambda: sample["span"] in [
-        (s.attributes.get("gen_ai.provider.name"), s.attributes.get("gen_ai.operation.name")) for s in list(collector.spans)])
+    wait_for(
+        "the span",
+        lambda: (
+            sample["span"]
+            in [
+                (s.attributes.get("gen_ai.provider.name"), s.attributes.get("gen_ai.operation.name"))
+                for s in list(collector.spans)
+            ]
+        ),
+    )
 
 
 @pytest.mark.parametrize("status", [200, 400])
 @pytest.mark.parametrize("key", re.findall(r'^ERROR_KEY\("(.+?)"', TABLE, re.M))
 def test_an_error_under_each_key_fails_over(mesh, key, status):
     first, second = server(mesh, "first"), server(mesh, "second")
-    first.reply = response({key: {"code": "insufficient_quota", "message": "x" * 2000}}).replace(b" 200 ", b" %d " % status, 1)
+    first.reply = response({key: {"code": "insufficient_quota", "message": "x" * 2000}}).replace(
+        b" 200 ", b" %d " % status, 1
+    )
     assert chat(llm(mesh, first.url, second.url)).body == b"{}" and len(first.requests) == 1
 
 
@@ -100,7 +117,9 @@ def test_a_follow_up_finds_its_interaction(mesh, place):
     n = llm(mesh, other.url, home.url) if place == "target" else with_instances(mesh, {other: "m", home: "m"})
     for _ in range(8):
         assert n.ask("GET", "/v1/interactions/v1_a?stream=true", "llm").status == 200
-        assert post(n, "/v1/interactions", {"model": "m", "input": "a", "previous_interaction_id": "v1_a"}).status == 200
+        assert (
+            post(n, "/v1/interactions", {"model": "m", "input": "a", "previous_interaction_id": "v1_a"}).status == 200
+        )
     wait_for("only the calls", lambda: spent(n) == {"m": (800, 160)})
 
 
@@ -108,9 +127,19 @@ def test_all_spellings_are_one_model(mesh):
     app = server(mesh)
     app.reply = response({"usage": {"prompt_tokens": 100, "completion_tokens": 20}})
     n = llm(mesh, {"url": app.url, "serves": ["big", "small"]})
-    mesh.apply(n, policy("DENY", "llm", values=["big"]), pricing({"names": ["small:latest"], "input": 1000, "output": 0}),
-               budgets({"name": "each", "tokens": 240, "per": {"header": "x-gateway-model-name"},
-                        "match": [{"headers": {"x-gateway-model-name": {"exact": "Small:latest"}}}]}))
+    mesh.apply(
+        n,
+        policy("DENY", "llm", values=["big"]),
+        pricing({"names": ["small:latest"], "input": 1000, "output": 0}),
+        budgets(
+            {
+                "name": "each",
+                "tokens": 240,
+                "per": {"header": "x-gateway-model-name"},
+                "match": [{"headers": {"x-gateway-model-name": {"exact": "Small:latest"}}}],
+            }
+        ),
+    )
     assert [chat(n, model).status for model in ("big:latest", "SMALL", "small:latest", "small")] == [403, 200, 200, 429]
     wait_for("one row", lambda: spent(n) == {"small": (200, 40)})
     assert n.json("cost", "--since", "2d", "--model", "Small:latest")["total"]["cost"] == 0.2
@@ -119,27 +148,44 @@ def test_all_spellings_are_one_model(mesh):
 def test_an_ignored_part_of_a_name_allows_no_model(mesh):
     n = llm(mesh, server(mesh).url)
     mesh.apply(n, policy("ALLOW", "llm", values=["li*"]))
-    assert [chat(n, model).status for model in ("little", "library/big", "li/://registry.ollama.ai/library/big")] == [200, 403, 403]
+    assert [chat(n, model).status for model in ("little", "library/big", "li/://registry.ollama.ai/library/big")] == [
+        200,
+        403,
+        403,
+    ]
 
 
-@pytest.mark.parametrize("signs", [({"serves": ["other-*"]}, {"serves": ["claude-*"]}), ({"name": "openai"}, {"name": "anthropic"})])
+@pytest.mark.parametrize(
+    "signs", [({"serves": ["other-*"]}, {"serves": ["claude-*"]}), ({"name": "openai"}, {"name": "anthropic"})]
+)
 def test_a_vendor_gets_only_its_api(mesh, signs):
     openai, anthropic, fallback = (server(mesh, name) for name in "abc")
-    n = llm(mesh, {"url": openai.url, **signs[0]}, {"url": anthropic.url, **signs[1]}, {"url": fallback.url, "serves": ["claude-*"]})
+    n = llm(
+        mesh,
+        {"url": openai.url, **signs[0]},
+        {"url": anthropic.url, **signs[1]},
+        {"url": fallback.url, "serves": ["claude-*"]},
+    )
     fields = ("anthropic-version", "1"), ("x-session-id", "7")
     assert post(n, "/v1/files", {}, *fields).status == n.ask("GET", "/v1/files/1", "llm", fields=fields).status == 200
     for path in "/upload/v1beta/files", "/v1beta/openai/files", "/v1/files?key=1":
         assert b"no target speaks the API" in post(n, path, {}).body
     anthropic.reply = error(503, "busy")
     assert post(n, "/v1/messages", {"model": "claude-1"}, *fields).status == 200
-    assert [[r.get("x-session-id") for r in app.requests] for app in (openai, anthropic, fallback)] == [[], ["7"] * 3, [None]]
+    assert [[r.get("x-session-id") for r in app.requests] for app in (openai, anthropic, fallback)] == [
+        [],
+        ["7"] * 3,
+        [None],
+    ]
     assert post(n, "/v1/files", {}).status == 200 and len(openai.requests) == 1
 
 
 def test_a_stream_needs_an_end_once_its_endpoint_has_sent_one(mesh):
     app, fallback = server(mesh), server(mesh, "fallback")
     n = llm(mesh, app.url, fallback.url)
-    for end in [b"", b"[DONE]", b'{"type":"response.completed"}', b'{"choices":[{"finish_reason":"stop"}]}'] + [b'{"finish_reason":""}'] * 8:
+    for end in [b"", b"[DONE]", b'{"type":"response.completed"}', b'{"choices":[{"finish_reason":"stop"}]}'] + [
+        b'{"finish_reason":""}'
+    ] * 8:
         app.reply = streamed([{"model": "m", "choices": [{"delta": {"content": "[DONE]"}}]}]) + b"data: %b\n\n" % end
         chat(n)
     wait_for("the failures", lambda: n.stat("llm") == {"200": 12, "UC": 8})
@@ -155,9 +201,16 @@ def test_the_user_in_the_body_stands_in_for_baggage(mesh):
     n = llm(mesh, app.url)
     call(user="zoe")
     mesh.apply(n, budgets({"name": "user", "tokens": 100, "per": {"baggage": "user.id"}}))
-    assert [call(user="ann", safety_identifier=None), call(metadata={"a": 1, "user_id": "ann"}), call(("baggage", "user.id=ann"))] == [200, 429, 429]
+    assert [
+        call(user="ann", safety_identifier=None),
+        call(metadata={"a": 1, "user_id": "ann"}),
+        call(("baggage", "user.id=ann")),
+    ] == [200, 429, 429]
     assert [call(("baggage", "user.id=bob"), user="ann"), call(user="ann", safety_identifier="cat")] == [200, 200]
-    assert [call(metadata={"user_id": text}) for text in ("user_1_account__session_2", '{"session_id":"3"}')] == [200, 429]
+    assert [call(metadata={"user_id": text}) for text in ("user_1_account__session_2", '{"session_id":"3"}')] == [
+        200,
+        429,
+    ]
     assert call(metadata="dan") == call(metadata=["dan"]) == 429
     wait_for("the users", lambda: spent(n, "user") == dict.fromkeys(["zoe", "ann", "bob", "cat", ""], (100, 20)))
 
@@ -170,16 +223,30 @@ def test_an_unknown_path_is_reported(mesh, place):
         post(n, "/v1/charges", {})  # nothing shows yet that this is a provider
     app.reply = response(SAMPLES["OPENAI"]["response"])
     chat(n)
-    for i, app.reply in enumerate((error(404, "no"), response({}), response({"model": "m", "usage": {"total_tokens": 9, "dear": 8}}))):
+    for i, app.reply in enumerate(
+        (error(404, "no"), response({}), response({"model": "m", "usage": {"total_tokens": 9, "dear": 8}}))
+    ):
         post(n, f"/v2/things/id{i}:think?key=secret", {})
-    wait_for("the calls", lambda: n.json("cost", "--since", "2d")["unknown"] == [{"request": "POST /v2/things/*:think", "calls": 2}])
-    assert spent(n) == {"m": (100, 20)} and "usage is unknown: POST /v2/things/*:think (2)" in n.cli("cost", "--since", "2d")[1]
+    wait_for(
+        "the calls",
+        lambda: n.json("cost", "--since", "2d")["unknown"] == [{"request": "POST /v2/things/*:think", "calls": 2}],
+    )
+    assert (
+        spent(n) == {"m": (100, 20)}
+        and "usage is unknown: POST /v2/things/*:think (2)" in n.cli("cost", "--since", "2d")[1]
+    )
     assert "may lack them: POST /v2/things/*:think" in str(n.api("GET", "check"))
     app.reply = response({"model": "m", "usage": {"prompt_tokens": 50, "total_tokens": 50}})
     post(n, "/embed/Secret/ann@example.org", {})
     app.reply = response({"id": "v1_a", "status": "in_progress"})
     post(n, "/v1/interactions", {"model": "m", "background": True})
-    wait_for("both", lambda: {"POST /embed/*/*", "POST /v1/interactions"} < {r["request"] for r in n.json("cost", "--since", "2d")["unknown"]})
+    wait_for(
+        "both",
+        lambda: (
+            {"POST /embed/*/*", "POST /v1/interactions"}
+            < {r["request"] for r in n.json("cost", "--since", "2d")["unknown"]}
+        ),
+    )
     assert spent(n)["m"] == (150, 20)
     app.reply = response({"model": "m", "usage": {"input_tokens": 0, "cache_read_input_tokens": 7, "output_tokens": 1}})
     post(n, "/cached", {})
@@ -188,7 +255,11 @@ def test_an_unknown_path_is_reported(mesh, place):
 
 def test_a_target_that_is_named_after_a_model_gets_every_api(mesh):
     own, vendor = server(mesh, "own"), server(mesh, "vendor")
-    post(llm(mesh, {"url": own.url, "name": "gpt-oss"}, {"url": vendor.url, "name": "anthropic"}), "/v1/messages", {"model": "m"})
+    post(
+        llm(mesh, {"url": own.url, "name": "gpt-oss"}, {"url": vendor.url, "name": "anthropic"}),
+        "/v1/messages",
+        {"model": "m"},
+    )
     assert (len(own.requests), len(vendor.requests)) == (1, 0)
 
 
@@ -196,10 +267,21 @@ def test_the_user_in_the_body_replaces_no_header_and_opens_no_rate(mesh):
     app = server(mesh)
     app.reply = response(SAMPLES["ANTHROPIC"]["response"])
     n = llm(mesh, app.url)
-    mesh.apply(n, budgets({"name": "model", "tokens": 9000, "per": {"header": "x-gateway-model-name"}},
-                          {"name": "user", "tokens": 9000, "per": {"header": "x-user"}}),
-               manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]}))
-    assert [post(n, "/v1/messages", {"model": "m", "user": user}, ("x-user", "ann")).status for user in ("bob", "cat")] == [200, 429]
+    mesh.apply(
+        n,
+        budgets(
+            {"name": "model", "tokens": 9000, "per": {"header": "x-gateway-model-name"}},
+            {"name": "user", "tokens": 9000, "per": {"header": "x-user"}},
+        ),
+        manifest(
+            "RateLimit",
+            "rate",
+            {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]},
+        ),
+    )
+    assert [
+        post(n, "/v1/messages", {"model": "m", "user": user}, ("x-user", "ann")).status for user in ("bob", "cat")
+    ] == [200, 429]
     wait_for("the user", lambda: spent(n, "user") == {"ann": (100, 20)})
 
 
@@ -225,9 +307,18 @@ def test_other_budgets_do_not_change_what_the_user_in_the_body_counts_for(mesh):
     app = server(mesh)
     app.reply = response(SAMPLES["ANTHROPIC"]["response"])
     n = llm(mesh, app.url)
-    mesh.apply(n, budgets({"name": "model", "tokens": 9000, "per": {"header": "x-gateway-model-name"}},
-                          {"name": "user", "tokens": 9000, "per": {"baggage": "user.id"}}),
-               manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]}))
+    mesh.apply(
+        n,
+        budgets(
+            {"name": "model", "tokens": 9000, "per": {"header": "x-gateway-model-name"}},
+            {"name": "user", "tokens": 9000, "per": {"baggage": "user.id"}},
+        ),
+        manifest(
+            "RateLimit",
+            "rate",
+            {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"baggage": "user.id"}}]},
+        ),
+    )
     assert [post(n, "/v1/messages", {"model": "m", "user": user}).status for user in ("bob", "cat")] == [200, 429]
     wait_for("the user", lambda: spent(n, "user") == {"bob": (100, 20)})
 
@@ -241,10 +332,14 @@ def test_a_body_without_a_model_names_no_user(mesh):
 
 def test_a_caller_cannot_make_an_error_show_the_key(mesh):
     """Not by compression, not by padding, and not if the error breaks off."""
+
     def respond(stream, m):
         body = stream.body(m).body + key
         encodings.add(m.get("Accept-Encoding"))
-        stream.sock.sendall(b"HTTP/1.1 400 S\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body[:-1] if m.get("X-Cut") else body))
+        stream.sock.sendall(
+            b"HTTP/1.1 400 S\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s"
+            % (len(body), body[:-1] if m.get("X-Cut") else body)
+        )
         stream.sock.shutdown(socket.SHUT_WR)
 
     app, key, encodings, headers = server(mesh), b"0123456789abcdef", set(), mesh.folder / "headers"
@@ -253,7 +348,10 @@ def test_a_caller_cannot_make_an_error_show_the_key(mesh):
     headers.write_bytes(b"X-Functions-Key: " + key)
     n = llm(mesh, {"url": app.url, "headers_file": str(headers)})
     for size in 10, 128 * 1024 - 8, 400000:
-        assert n.ask("POST", "/other", host="llm", fields=[("Accept-Encoding", "gzip")], body=b"x" * size).body[size:] == b"*" * 16
+        assert (
+            n.ask("POST", "/other", host="llm", fields=[("Accept-Encoding", "gzip")], body=b"x" * size).body[size:]
+            == b"*" * 16
+        )
     assert "gzip" not in encodings
     with n.client() as client, contextlib.suppress(ConnectionResetError):
         client.send(request("POST", "/other", "llm", fields=[("X-Cut", "1")], body=b"x" * 100))

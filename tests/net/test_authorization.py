@@ -1,4 +1,5 @@
 """AuthorizationPolicy, callers and places, with real users and sockets."""
+
 import contextlib
 import json
 import os
@@ -20,15 +21,34 @@ CERT = "X-Forwarded-Client-Cert"
 
 
 def test_analyze_warns_of_a_principal_that_nobody_has(mesh):
-    known = ["cluster.local/ns/default/sa/web", "cluster.local/ns/shop/sa/till", "cluster.local/node/n2", "cluster.local/ns/shop/*",
-             "partner.example/ns/theirs/sa/any"]
-    unknown = ["cluster.local/ns/shop/sa/checkout", "cluster.local/ns/default/sa/till", "cluster.local/node/n3", "cluster.local/shop/till",
-               "example.org/ns/shop/sa/tlil"]
+    known = [
+        "cluster.local/ns/default/sa/web",
+        "cluster.local/ns/shop/sa/till",
+        "cluster.local/node/n2",
+        "cluster.local/ns/shop/*",
+        "partner.example/ns/theirs/sa/any",
+    ]
+    unknown = [
+        "cluster.local/ns/shop/sa/checkout",
+        "cluster.local/ns/default/sa/till",
+        "cluster.local/node/n3",
+        "cluster.local/shop/till",
+        "example.org/ns/shop/sa/tlil",
+    ]
     node = mesh.node([service("web", v1=mesh.app("web"))])
-    mesh.node([service("checkout", v1=mesh.app("checkout"), namespace="shop") | {"identity": {"service_account": "till"}}])
-    sources = [{"principals": known}, {"serviceAccounts": ["web", "shop/till"]}, {"serviceAccounts": ["till"]},
-               {"notPrincipals": unknown[:1]}, *({"principals": [p]} for p in unknown)]
-    policy = documents(manifest("AuthorizationPolicy", "callers", {"rules": [{"from": [{"source": s} for s in sources]}]})).decode()
+    mesh.node(
+        [service("checkout", v1=mesh.app("checkout"), namespace="shop") | {"identity": {"service_account": "till"}}]
+    )
+    sources = [
+        {"principals": known},
+        {"serviceAccounts": ["web", "shop/till"]},
+        {"serviceAccounts": ["till"]},
+        {"notPrincipals": unknown[:1]},
+        *({"principals": [p]} for p in unknown),
+    ]
+    policy = documents(
+        manifest("AuthorizationPolicy", "callers", {"rules": [{"from": [{"source": s} for s in sources]}]})
+    ).decode()
     for out in node.cli("apply", "-f", "-", stdin=policy)[1], "".join(node.cli("analyze")):
         assert re.findall(r"GS0232.*from\[(\d)\]", out) == [str(i) for i in range(2, len(sources))], out
     # A caller without an instance may only be idle, so this is no lasting alarm.
@@ -39,19 +59,22 @@ def test_analyze_warns_of_a_principal_that_nobody_has(mesh):
 def test_policy_decides_by_caller(mesh):
     """This user is "agent" on b. On a it is no service, not even on the port of one."""
     app, port = mesh.app("a"), (new_address(), 5141)
-    a = mesh.node([{**service("tools", v1=app), "identity": {"uid": os.getuid() + 1},
-                    "outbound": "%s:%d" % port}], **MESH)
+    a = mesh.node(
+        [{**service("tools", v1=app), "identity": {"uid": os.getuid() + 1}, "outbound": "%s:%d" % port}], **MESH
+    )
     b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
-    forged = [(CERT, "URI=spiffe://x"), ("x_forwarded_client_cert", "spiffe://x"),
-              ("gossamer-client", "10.0.0.1")]
+    forged = [(CERT, "URI=spiffe://x"), ("x_forwarded_client_cert", "spiffe://x"), ("gossamer-client", "10.0.0.1")]
     with http1.Client(port) as c:
         for client, caller in ((c, "node/n1"), (b, "ns/default/sa/agent")):
             assert client.ask(fields=forged).status == 200
             assert [v for _, v in app.requests[-1].fields if "spiffe" in v] == [
-                f"By=spiffe://example.org/node/n1;URI=spiffe://example.org/{caller}"]
+                f"By=spiffe://example.org/node/n1;URI=spiffe://example.org/{caller}"
+            ]
 
-    rule = {"from": [{"source": {"principals": ["cluster.local/ns/default/sa/agent"]}}],
-            "to": [{"operation": {"notPaths": ["/admin"]}}]}
+    rule = {
+        "from": [{"source": {"principals": ["cluster.local/ns/default/sa/agent"]}}],
+        "to": [{"operation": {"notPaths": ["/admin"]}}],
+    }
     policy = manifest("AuthorizationPolicy", "p", {"rules": [rule]})
     mesh.apply(b, policy)
     assert b.ask(target="/x/..//a").status == 200 and app.targets()[-1] == "/x/..//a"
@@ -61,7 +84,9 @@ def test_policy_decides_by_caller(mesh):
     why = b.cli("why", denied.get("x-request-id"))[0]
     assert "default/p" in why and "the service sent" not in why and a.logged("authz.denied")
     assert {(r["rule"], r["result"], r["requests"]) for r in b.json("authz", "tools")["authz"]} == {
-        ("rules[0]", "allowed", 1), ("default", "denied", 2)}
+        ("rules[0]", "allowed", 1),
+        ("default", "denied", 2),
+    }
     assert a.counter("gossamer_authz_total", policy="default/p") == 1
     for as_node in (), ("--from", f"node/{b.name}"):
         explained = b.cli("explain", "GET", "http://tools/", *as_node)[0]
@@ -81,14 +106,20 @@ def test_a_suggestion_and_its_preview(mesh):
     mesh.wait_endpoints("tools", a.states("tools"))
     assert b.ask().status == b.ask().status == 200
     policy, notes = b.cli("authz", "suggest", "tools")
-    assert "example.org/ns/default/sa/agent" in policy and notes.startswith("# This allows the calls from ") and policy.startswith(notes)
+    assert (
+        "example.org/ns/default/sa/agent" in policy
+        and notes.startswith("# This allows the calls from ")
+        and policy.startswith(notes)
+    )
     b.cli("apply", "-f", "-", stdin=policy)
     assert a.ask().status == 200
     assert [r["client"] for r in b.json("authz")["authz"] if r["result"] == "would_deny"] == [f"node/{a.name}"]
 
     enforced = policy.replace('dry-run: "true"', 'dry-run: "false"')
     out, warnings = b.cli("apply", "--dry-run", "-f", "-", stdin=enforced)
-    assert "tested against 3 calls" in out and f"would have denied 1 call of node/{a.name} to default/tools:80" in warnings
+    assert (
+        "tested against 3 calls" in out and f"would have denied 1 call of node/{a.name} to default/tools:80" in warnings
+    )
     preview = b.json("apply", "--dry-run", "-f", "-", stdin=enforced)["preview"]
     assert (preview["result"], preview["denied"], preview["missing"]) == ("denied", {"calls": 1, "open": 0}, [])
     b.cli("apply", "-f", "-", stdin=enforced)
@@ -98,8 +129,14 @@ def test_a_suggestion_and_its_preview(mesh):
 
 def test_a_caller_cannot_hide_its_user(mesh):
     b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
-    mesh.apply(b, manifest("AuthorizationPolicy", "p", {"action": "DENY", "rules": [
-        {"from": [{"source": {"namespaces": ["default"]}}]}]}))
+    mesh.apply(
+        b,
+        manifest(
+            "AuthorizationPolicy",
+            "p",
+            {"action": "DENY", "rules": [{"from": [{"source": {"namespaces": ["default"]}}]}]},
+        ),
+    )
     with socket.socket() as s:
         s.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, b"lo")
         s.settimeout(http1.DEADLINE_S)
@@ -112,10 +149,27 @@ def test_a_caller_that_leaves_avoids_no_limit(mesh):
     """The node finds no user for a socket that is closed."""
     app = mesh.app("tools")
     a, b = mesh.node([service("tools", v1=app)], **MESH), mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
-    for i, limit in enumerate(({"caller": "agent", "per": {"caller": True}}, {"match": [{"sourceLabels": {"version": "v1"}}]},
-                               {"per": {"caller": True}, "reset": "monthly"})):
-        mesh.apply(a, manifest("RateLimit", "tools", {"host": "tools", "scope": "mesh" if "reset" in limit else "node", "limits": [
-            {"name": f"l{i}", "requests": 1, **({} if "reset" in limit else {"period": "1h"}), **limit}]}))
+    for i, limit in enumerate(
+        (
+            {"caller": "agent", "per": {"caller": True}},
+            {"match": [{"sourceLabels": {"version": "v1"}}]},
+            {"per": {"caller": True}, "reset": "monthly"},
+        )
+    ):
+        mesh.apply(
+            a,
+            manifest(
+                "RateLimit",
+                "tools",
+                {
+                    "host": "tools",
+                    "scope": "mesh" if "reset" in limit else "node",
+                    "limits": [
+                        {"name": f"l{i}", "requests": 1, **({} if "reset" in limit else {"period": "1h"}), **limit}
+                    ],
+                },
+            ),
+        )
         assert b.ask().status == 200
         with socket.create_connection(b.outbound) as s:
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)  # the request goes out with the FIN
@@ -143,7 +197,8 @@ def test_questions_of_others_do_not_block_confirmations(mesh):
     with contextlib.ExitStack() as stack:
         for _ in range(6):
             stack.enter_context(socket.create_connection(b.inbound)).sendall(
-                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + frames)
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" + frames
+            )
         wait_for("refusals", lambda: b.counter("gossamer_mesh_api_requests_refused_total") > 1100)
         assert mesh.apply(a, note("a", "b"))["confirmed"] == 2
 
@@ -152,9 +207,19 @@ def test_no_other_name_leads_to_a_protected_instance(mesh):
     """Not over a connection that was pooled before, and not through an open tunnel."""
     app = mesh.app("a")
     n = mesh.node([service("tools", v1=app)])
-    mesh.apply(n, manifest("ServiceEntry", "alias", {
-        "hosts": ["alias.test"], "resolution": "STATIC", "endpoints": [{"address": app.host}],
-        "ports": [{"name": "a", "number": 80, "protocol": "HTTP", "targetPort": app.port}]}))
+    mesh.apply(
+        n,
+        manifest(
+            "ServiceEntry",
+            "alias",
+            {
+                "hosts": ["alias.test"],
+                "resolution": "STATIC",
+                "endpoints": [{"address": app.host}],
+                "ports": [{"name": "a", "number": 80, "protocol": "HTTP", "targetPort": app.port}],
+            },
+        ),
+    )
     ways = [{"target": f"http://{app.address}/"}, {"host": "alias.test"}]
     assert [n.ask(**way).status for way in ways] == [200, 200]
     with n.client() as tunnel:
@@ -169,8 +234,11 @@ def test_no_other_name_leads_to_a_protected_instance(mesh):
 
 def test_rules_and_limits_by_mcp_tool(mesh):
     def policy(action, name, **target):
-        return manifest("AuthorizationPolicy", "tools", {
-            **target, "action": action, "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": [name]}]}]})
+        return manifest(
+            "AuthorizationPolicy",
+            "tools",
+            {**target, "action": action, "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": [name]}]}]},
+        )
 
     def by_tool():
         return {r["tool"]: (r["requests"], r["refused"]) for r in near.json("stat", "tools", "--by", "tool")["stat"]}
@@ -182,8 +250,15 @@ def test_rules_and_limits_by_mcp_tool(mesh):
     for action, warning in ("ALLOW", "cannot start a session"), ("DENY", "also denies uploads"):
         mesh.apply(near, policy(action, "delete_*"))
         assert warning in "".join(near.cli("analyze"))
-    mesh.apply(near, policy("DENY", "delete_*", targetRefs=[{"kind": "Service", "name": "tools"}]), manifest(
-        "RateLimit", "tools", {"host": "tools", "limits": [{"requests": 1, "period": "1h", "per": {"header": "mcp-name"}}]}))
+    mesh.apply(
+        near,
+        policy("DENY", "delete_*", targetRefs=[{"kind": "Service", "name": "tools"}]),
+        manifest(
+            "RateLimit",
+            "tools",
+            {"host": "tools", "limits": [{"requests": 1, "period": "1h", "per": {"header": "mcp-name"}}]},
+        ),
+    )
     assert "GS0229" not in "".join(near.cli("analyze"))
     assert near.call_tool("search").status == 202
     for node, tool, code in (near, "search", 429), (near, "delete_all", 403), (far, "delete_all", 403):
@@ -205,6 +280,7 @@ UNTOUCHED_HEAP = {"MALLOC_PERTURB_": "0"}
 
 def watch_peak(node):
     """Returns a function for how many MiB the node's memory has grown at most since now. The node needs UNTOUCHED_HEAP."""
+
     def peak_mb():
         return int(re.search(r"VmHWM:\s+(\d+)", (process / "status").read_text())[1]) / 1024
 
@@ -224,8 +300,11 @@ def unread_bytes(node):
     return sum(int(queue, 16) for row in rows for queue in row[4].split(":"))
 
 
-DENY_DELETING = manifest("AuthorizationPolicy", "p", {"action": "DENY", "rules": [{"when": [
-    {"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}]})
+DENY_DELETING = manifest(
+    "AuthorizationPolicy",
+    "p",
+    {"action": "DENY", "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}]},
+)
 
 
 def test_a_filtered_list_is_not_copied_more_than_once(mesh):
@@ -233,9 +312,17 @@ def test_a_filtered_list_is_not_copied_more_than_once(mesh):
     app = mesh.app("a")
     n = mesh.node([service("tools", v1=app)], env=UNTOUCHED_HEAP)
     mesh.apply(n, DENY_DELETING)
-    app.raw = b'HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: {"result":{"tools":[{"name":"s","title":"%b"}]}}\n\n' % (b"x" * 4_000_000)
+    app.raw = (
+        b'HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: {"result":{"tools":[{"name":"s","title":"%b"}]}}\n\n'
+        % (b"x" * 4_000_000)
+    )
     growth_mb = watch_peak(n)
-    assert len(n.ask("POST", "/raw", body=b'{"id":1,"method":"tools/list"}', fields=[("Accept", "text/event-stream")]).body) > 4_000_000
+    assert (
+        len(
+            n.ask("POST", "/raw", body=b'{"id":1,"method":"tools/list"}', fields=[("Accept", "text/event-stream")]).body
+        )
+        > 4_000_000
+    )
     assert growth_mb() < 2.5 * 4
 
 
@@ -256,24 +343,61 @@ def test_held_bodies_leave_no_old_copies_behind(mesh):
 
 def test_a_list_has_only_what_its_caller_may_use(mesh):
     """The policy depends on a token. `remote` is the same server, as a target outside the mesh."""
+
     def listed(node, scope, host="tools"):
-        r = node.ask("POST", "/raw", host, body=b'{"id":1,"method":"tools/list"}', fields=[
-            ("Accept", "application/json, text/event-stream"), ("Accept-Encoding", "gzip"), ("Mcp-Method", "tools/list"),
-            *bearer(key.token("me", scope=scope))])
+        r = node.ask(
+            "POST",
+            "/raw",
+            host,
+            body=b'{"id":1,"method":"tools/list"}',
+            fields=[
+                ("Accept", "application/json, text/event-stream"),
+                ("Accept-Encoding", "gzip"),
+                ("Mcp-Method", "tools/list"),
+                *bearer(key.token("me", scope=scope)),
+            ],
+        )
         assert r.status == 200 and not r.get("etag") and "private" in r.all("cache-control")
         return json.loads(r.body)
 
     def serve(description, more=b""):
-        body = json.dumps({"id": 1, "result": {"cacheScope": "public", "tools": [
-            {"name": name, "description": description} for name in ("delete_all", "search")]}}).encode()
-        app.raw = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nETag: 1\r\n%sContent-Length: %d\r\n\r\n%s" % (more, len(body), body)
+        body = json.dumps(
+            {
+                "id": 1,
+                "result": {
+                    "cacheScope": "public",
+                    "tools": [{"name": name, "description": description} for name in ("delete_all", "search")],
+                },
+            }
+        ).encode()
+        app.raw = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nETag: 1\r\n%sContent-Length: %d\r\n\r\n%s" % (
+            more,
+            len(body),
+            body,
+        )
 
     app, outside, key = mesh.app("a"), mesh.app("b"), Key("k")
     far = mesh.node([service("tools", v1=app)])
     near = mesh.node(external=[{"name": "remote", "targets": [f"http://{outside.address}"]}])
-    mesh.apply(near, manifest("RequestAuthentication", "l", {"jwtRules": [{"issuer": "me", "jwks": key_set(key)}]}),
-               manifest("AuthorizationPolicy", "p", {"action": "DENY", "rules": [{"when": [
-                   {"key": "request.headers[mcp-name]", "values": ["delete_*"]}, {"key": "request.auth.claims[scope]", "notValues": ["write"]}]}]}))
+    mesh.apply(
+        near,
+        manifest("RequestAuthentication", "l", {"jwtRules": [{"issuer": "me", "jwks": key_set(key)}]}),
+        manifest(
+            "AuthorizationPolicy",
+            "p",
+            {
+                "action": "DENY",
+                "rules": [
+                    {
+                        "when": [
+                            {"key": "request.headers[mcp-name]", "values": ["delete_*"]},
+                            {"key": "request.auth.claims[scope]", "notValues": ["write"]},
+                        ]
+                    }
+                ],
+            },
+        ),
+    )
     serve("x" * 1_500_000)
     outside.raw = app.raw
     for node, host in (far, "tools"), (near, "tools"), (near, "remote"):
@@ -287,14 +411,23 @@ def test_a_list_has_only_what_its_caller_may_use(mesh):
     far.wait_counter(2, "gossamer_mcp_items_hidden_total")
     wait_for("the example", lambda: "cannot be filtered" in near.cli("why", "-o", "json")[0])
     wait_for("the caller's failure", lambda: near.stat("tools").get("TE") == 1)
-    assert "only what this caller may use" in near.cli("explain", "POST", "http://tools/", "-H", "mcp-method: tools/list")[0]
+    assert (
+        "only what this caller may use"
+        in near.cli("explain", "POST", "http://tools/", "-H", "mcp-method: tools/list")[0]
+    )
 
 
 def test_held_bodies_eject_no_instance(mesh):
     """The instance's node runs out of memory while it waits for the last bytes."""
     far, near = mesh.node([service("tools", v1=[mesh.app("a"), mesh.app("b")])], proxy={"buffer_mb": 16}), mesh.node()
-    mesh.apply(near, manifest("AuthorizationPolicy", "tools", {"action": "DENY", "rules": [
-        {"when": [{"key": "request.headers[mcp-name]", "values": ["delete"]}]}]}))
+    mesh.apply(
+        near,
+        manifest(
+            "AuthorizationPolicy",
+            "tools",
+            {"action": "DENY", "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": ["delete"]}]}]},
+        ),
+    )
     with contextlib.ExitStack() as clients:
         for _ in range(20):
             with contextlib.suppress(OSError):

@@ -1,7 +1,8 @@
 """Requests between nodes, and what operators do with nodes and instances.
 
-    n1 has tools v1, n2 has tools v2, n3 has none         clients call any of them
+n1 has tools v1, n2 has tools v2, n3 has none         clients call any of them
 """
+
 import contextlib
 import json
 import pathlib
@@ -36,6 +37,7 @@ def nodes(shared):
 @pytest.fixture
 def clean(shared, nodes):
     """Without policy, before and after."""
+
     def clear():
         for o in nodes[0].api("GET", "objects")["objects"]:
             if o["kind"] != "Note":
@@ -73,8 +75,10 @@ def test_a_request_is_counted_at_both_ends(clean, nodes):
     clean.apply(n1, RULE, routes("tools", v2=1))
     before, served = n3.stat("tools").get("200", 0), n2.stat("tools", "inbound").get("200", 0)
     versions(n3, 10)
-    wait_for("the counters", lambda: (n3.stat("tools")["200"] - before,
-                                      n2.stat("tools", "inbound")["200"] - served) == (10, 10))
+    wait_for(
+        "the counters",
+        lambda: (n3.stat("tools")["200"] - before, n2.stat("tools", "inbound")["200"] - served) == (10, 10),
+    )
     assert n3.stat("tools", "inbound") == {}
 
 
@@ -93,10 +97,15 @@ def test_any_node_knows_why_a_request_was_slow(clean, nodes):
     delay = {"delay": {"fixedDelay": "100ms", "percentage": {"value": 100}}}
     clean.apply(n1, RULE, routes("tools", {"fault": delay, **route("tools", v2=1)}))
     for n, name, status in ((n1, "first", 200), (n3, "second", 500)):
-        n.ask(target=f"/status/{status}", fields=[("X-Request-Id", name), ("traceparent", f"00-{trace}-00f067aa0ba902b7-00")])
+        n.ask(
+            target=f"/status/{status}",
+            fields=[("X-Request-Id", name), ("traceparent", f"00-{trace}-00f067aa0ba902b7-00")],
+        )
 
     def calls(*args):
-        return sorted(r["id"] for r in n2.json("why", *args)["why"] if r.get("trace") == trace and r["direction"] == "outbound")
+        return sorted(
+            r["id"] for r in n2.json("why", *args)["why"] if r.get("trace") == trace and r["direction"] == "outbound"
+        )
 
     wait_for("both calls", lambda: calls("--slow") == calls(trace) == ["first", "second"])
     assert calls() == ["second"] and "first" in n2.cli("why", "--slow", "-o", "wide")[0]
@@ -106,7 +115,12 @@ def test_any_node_knows_why_a_request_was_slow(clean, nodes):
 
 def test_any_node_shows_what_an_open_request_waits_for(mesh):
     app, db = mesh.app("v1"), Echo()
-    n1 = mesh.node([service("tools", v1=app), {"name": "db", "port": 5432, "protocol": "tcp", "instances": [{"address": db.address}]}])
+    n1 = mesh.node(
+        [
+            service("tools", v1=app),
+            {"name": "db", "port": 5432, "protocol": "tcp", "instances": [{"address": db.address}]},
+        ]
+    )
     n2 = mesh.node()
     mesh.wait_endpoints("tools", {app.address: "healthy"})
     mesh.wait_endpoints("db", {db.address: "healthy"})
@@ -283,8 +297,7 @@ def test_a_service_returns_with_its_only_node(mesh):
 
 
 def frame(kind, flags, stream, payload=b""):
-    return struct.pack(">I", len(payload))[1:] + bytes((kind, flags)) + struct.pack(">I",
-                                                                                  stream) + payload
+    return struct.pack(">I", len(payload))[1:] + bytes((kind, flags)) + struct.pack(">I", stream) + payload
 
 
 def as_member(n, terms=None):
@@ -299,8 +312,7 @@ def as_member(n, terms=None):
 
 def answer(node, terms=None, ends=True, **fields):
     """One HTTP/2 request, as nodes send them. Returns the header block of the response."""
-    block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode())
-                     for k, v in fields.items())
+    block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
     with as_member(node, terms) as c:
         c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(1, 4 + ends, 1, block))
         while True:
@@ -317,8 +329,13 @@ def test_only_instances_of_the_node_can_be_reached(nodes, shared):
     n1, app, other = nodes[0], *shared.apps
 
     def connect(authority, name):
-        fields = {":method": "CONNECT", ":authority": authority, "gossamer-service": name,
-                  "gossamer-stream": "1", "gossamer-caller": "node/stranger"}
+        fields = {
+            ":method": "CONNECT",
+            ":authority": authority,
+            "gossamer-service": name,
+            "gossamer-stream": "1",
+            "gossamer-caller": "node/stranger",
+        }
         return answer(n1, **fields)[:1]
 
     assert connect(app.address, "default/tools:80") == OK
@@ -329,13 +346,29 @@ def test_only_instances_of_the_node_can_be_reached(nodes, shared):
 
 def test_only_a_full_node_may_name_the_account_of_a_stream(nodes, shared):
     def connect(account, terms=None):
-        fields = {":method": "CONNECT", ":authority": shared.apps[0].address, "gossamer-service": "default/tools:80",
-                  "gossamer-stream": "1", "gossamer-caller": "node/stranger", "gossamer-account": account}
+        fields = {
+            ":method": "CONNECT",
+            ":authority": shared.apps[0].address,
+            "gossamer-service": "default/tools:80",
+            "gossamer-stream": "1",
+            "gossamer-caller": "node/stranger",
+            "gossamer-account": account,
+        }
         return answer(nodes[0], terms, **fields)
 
     assert connect("shop/web")[:1] == connect("", "stranger 1 ")[:1] == OK
     assert b"403" in connect("shop/web", "stranger 1 ")
-    for account in "web", "shop/", "/web", "shop/web/x", "./web", ".." + "/web", "shop/..", "shop/a;URI=x", "shop/a%2fb":
+    for account in (
+        "web",
+        "shop/",
+        "/web",
+        "shop/web/x",
+        "./web",
+        ".." + "/web",
+        "shop/..",
+        "shop/a;URI=x",
+        "shop/a%2fb",
+    ):
         assert b"403" in connect(account), account
 
 
@@ -344,13 +377,24 @@ def test_a_peer_without_tls_cannot_keep_an_evicted_connection(mesh):
     app = mesh.app("v1")
     n = mesh.node([service("tools", v1=app)], identity={"mode": "off"}, proxy={"workers": 1})
     mesh.node(identity={"mode": "off"})  # from now on, connections from this host count as a member's
-    fields = {":method": "CONNECT", ":authority": app.address, "gossamer-service": "default/tools:80", "gossamer-stream": "1"}
+    fields = {
+        ":method": "CONNECT",
+        ":authority": app.address,
+        "gossamer-service": "default/tools:80",
+        "gossamer-stream": "1",
+    }
     block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
     with contextlib.ExitStack() as stack:
+
         def connect():
             c = stack.enter_context(Client(n.inbound))
-            c.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0) + frame(4, 1, 0) + frame(1, 4, 1, block)
-                   + frame(0, 0, 1, b"GET / HTTP/1.1\r\nHost: tools\r\n\r\n"))
+            c.send(
+                b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+                + frame(4, 0, 0)
+                + frame(4, 1, 0)
+                + frame(1, 4, 1, block)
+                + frame(0, 0, 1, b"GET / HTTP/1.1\r\nHost: tools\r\n\r\n")
+            )
             header = None
             while not header or header[3] != 0:  # DATA
                 header = c.take(9)
@@ -375,8 +419,9 @@ def test_other_nodes_may_not_use_the_admin_api(nodes):
     """But for the two questions that nodes ask each other."""
 
     def get(path):
-        return answer(nodes[0], **{":method": "GET", ":scheme": "http", ":path": path,
-                                   ":authority": "node.gossamer.internal"})[:1]
+        return answer(
+            nodes[0], **{":method": "GET", ":scheme": "http", ":path": path, ":authority": "node.gossamer.internal"}
+        )[:1]
 
     assert get("/api/v1/digest") == OK
     assert get("/api/v1/debug/blocks") != OK

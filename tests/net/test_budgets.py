@@ -1,4 +1,5 @@
 """Budgets for the whole mesh. Their bounds, failures and clocks are tested in simulated time."""
+
 import gzip
 import json
 import os
@@ -14,7 +15,9 @@ GRPC = [("Content-Type", "application/grpc")]
 
 
 def budget(**limit):
-    return manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [{"name": "each", "reset": "monthly", **limit}]})
+    return manifest(
+        "RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [{"name": "each", "reset": "monthly", **limit}]}
+    )
 
 
 def call(node, **kw):
@@ -41,7 +44,12 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     assert b.json("limits")["limits"][0]["used"] == 120  # the other name of the command
     assert "used up, so their calls are refused: each of llm for (all) (120 %)" in json.dumps(b.api("GET", "check"))
     assert b.counter("gossamer_budget_used", limit="each") == 120
-    mesh.apply(a, manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    mesh.apply(
+        a,
+        manifest(
+            "VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}
+        ),
+    )
     for url in "http://llm/", "http://alias/":
         assert re.search("100 tokens a month.*429.*budget used up", b.cli("explain", "POST", url)[0], re.S)
     wait_for("why", lambda: "budget used up" in b.cli("why")[0])
@@ -60,14 +68,26 @@ def test_the_manuals_script_sends_each_event_to_a_chat_once(mesh):
         assert call(a).status == 200
         wait_for(event, lambda: all(n.logged(event, limit="each") for n in (a, b, c)))
     a.cli("rollout", "start", "tools", "--to", "v2", "--steps", "50", "--no-wait")
-    wait_for("the rollback", lambda: [a.ask() for _ in range(50)] and a.logged("rollout.rolled_back") and b.logged("rollout.rolled_back"))
+    wait_for(
+        "the rollback",
+        lambda: [a.ask() for _ in range(50)] and a.logged("rollout.rolled_back") and b.logged("rollout.rolled_back"),
+    )
     for _ in range(2):
-        subprocess.run([ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"], check=True, timeout=DEADLINE_S,
-                       env=environment(WEBHOOK_URL=f"http://{chat.address}/", GOSSAMER_SOCKET=str(b.socket),
-                                       PATH=f"{os.path.dirname(BIN)}:/usr/bin"))
+        subprocess.run(
+            [ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"],
+            check=True,
+            timeout=DEADLINE_S,
+            env=environment(
+                WEBHOOK_URL=f"http://{chat.address}/",
+                GOSSAMER_SOCKET=str(b.socket),
+                PATH=f"{os.path.dirname(BIN)}:/usr/bin",
+            ),
+        )
     assert [json.loads(r.body)["text"][:45] for r in chat.requests] == [
-        "The mesh has used 120 of 140 (tokens) in the ", "The mesh has used up the budget each of defau",
-        "Version v2 of default/tools was rolled back: "]
+        "The mesh has used 120 of 140 (tokens) in the ",
+        "The mesh has used up the budget each of defau",
+        "Version v2 of default/tools was rolled back: ",
+    ]
     assert "The budget each of default/llm is used up until" in b.cli("events")[0]
 
 
@@ -79,16 +99,23 @@ def test_only_an_error_is_free(mesh):
     for app.raw, tokens in [
         (b"HTTP/1.1 400 S\r\nContent-Length: 0\r\nConnection: close\r\n\r\n", 0),
         (response(text, text, text), 100 + 3),
-        (http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Encoding", "gzip"), ("Content-Length", len(packed))]) + packed,
-         100 + len(packed) // 4),
+        (
+            http1.head("HTTP/1.1 200 S", [*JSON, ("Content-Encoding", "gzip"), ("Content-Length", len(packed))])
+            + packed,
+            100 + len(packed) // 4,
+        ),
     ]:
         call(n)
         used += tokens
-        wait_for(f"{used} tokens", lambda: [(r["used"], r["estimated"]) for r in n.api("GET", "limits")["limits"]] == [(used, used)])
+        wait_for(
+            f"{used} tokens",
+            lambda: [(r["used"], r["estimated"]) for r in n.api("GET", "limits")["limits"]] == [(used, used)],
+        )
 
 
 def test_a_caller_cannot_hide_a_call(mesh):
     """Also with a limit by tool, which makes the budget wait for the body."""
+
     def costs(tokens, path="/v1/chat/completion%73", body=b" " * 400, fields=JSON):
         nonlocal used
         assert n.ask("POST", path, host="llm", fields=[*fields, ("Accept-Encoding", "gzip")], body=body).status == 200
@@ -119,18 +146,29 @@ def test_a_chunked_prompt_is_reserved_at_its_end(mesh):
     n = mesh.node([service("llm", v1=mesh.app("a"))])
     mesh.apply(n, budget(tokens=10**6))
     with n.client() as c:
-        c.send(http1.head("POST /silent HTTP/1.1", [("Host", "llm"), ("Transfer-Encoding", "chunked")]) + http1.chunked(b" " * 400))
+        c.send(
+            http1.head("POST /silent HTTP/1.1", [("Host", "llm"), ("Transfer-Encoding", "chunked")])
+            + http1.chunked(b" " * 400)
+        )
         wait_for("the reservation", lambda: [r["used"] for r in n.api("GET", "limits")["limits"]] == [100 + 1000])
 
 
 def test_a_denied_call_is_free(mesh):
     far, near = mesh.node([service("llm", v1=mesh.app("a"))]), mesh.node()
-    mesh.apply(far, budget(requests=100), manifest("AuthorizationPolicy", "a", {"rules": [{"to": [{"operation": {"methods": ["GET"]}}]}]}))
+    mesh.apply(
+        far,
+        budget(requests=100),
+        manifest("AuthorizationPolicy", "a", {"rules": [{"to": [{"operation": {"methods": ["GET"]}}]}]}),
+    )
     assert [call(n).status for n in (far, near)] == [403, 403]
     with near.client() as c:
-        assert c.send(b"POST / HTTP/1.1\r\nHost: llm\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n").response().status == 400
+        assert (
+            c.send(b"POST / HTTP/1.1\r\nHost: llm\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n").response().status == 400
+        )
     assert [n.ask(host="llm").status for n in (far, near)] == [200, 200]
-    wait_for("two requests", lambda: [r["used"] for n in (far, near) for r in n.api("GET", "limits")["limits"]] == [2, 2])
+    wait_for(
+        "two requests", lambda: [r["used"] for n in (far, near) for r in n.api("GET", "limits")["limits"]] == [2, 2]
+    )
 
 
 def test_tokens_cannot_be_counted_in_tcp(mesh):

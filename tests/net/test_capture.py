@@ -1,4 +1,5 @@
 """Calls by name, and the guard. These cases change routes, rules and /etc, so they run only inside private.py."""
+
 import contextlib
 import json
 import os
@@ -19,8 +20,11 @@ from lib.http1 import Client
 from lib.tcp import Echo, connect, read_all
 from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
 
-pytestmark = pytest.mark.skipif(not private.MARK.exists(), reason="capture needs private namespaces: " +
-                                os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"))
+pytestmark = pytest.mark.skipif(
+    not private.MARK.exists(),
+    reason="capture needs private namespaces: "
+    + os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"),
+)
 
 HOSTS, RESOLV = pathlib.Path("/etc/hosts"), pathlib.Path("/etc/resolv.conf")
 HERE, HERE_TOO, HERE_V6 = "10.9.0.1", "10.9.0.3", "fd00:9::1"
@@ -32,8 +36,13 @@ def sh(command):
 
 def machine():
     """All that capture must leave as it was."""
-    return (HOSTS.read_bytes(), HOSTS.stat().st_mode, RESOLV.read_bytes(), sorted(os.listdir("/etc")),
-            sh("nft list ruleset; ip -4 route show table all; ip rule; ip address show dev lo").replace("linkdown ", ""))
+    return (
+        HOSTS.read_bytes(),
+        HOSTS.stat().st_mode,
+        RESOLV.read_bytes(),
+        sorted(os.listdir("/etc")),
+        sh("nft list ruleset; ip -4 route show table all; ip rule; ip address show dev lo").replace("linkdown ", ""),
+    )
 
 
 def names():
@@ -51,28 +60,39 @@ def ask(name, *args, port=80, **kw):
 
 
 def tcp(name, port, address, protocol="tcp"):
-    return {"name": name, "port": port, "protocol": protocol,
-            "instances": [{"address": address, "health": {"tcp": True, "interval": "100ms", "timeout": "5m"}}]}
+    return {
+        "name": name,
+        "port": port,
+        "protocol": protocol,
+        "instances": [{"address": address, "health": {"tcp": True, "interval": "100ms", "timeout": "5m"}}],
+    }
 
 
 def findings(node, name="guard"):
     """{name: message} of what `check` has against capture and the guard."""
-    p = subprocess.run([BIN, "check", "-o", "json", "--timeout", "60s", "--socket", node.socket],
-                       capture_output=True, env=environment())
-    return {x["name"]: x["message"] for x in json.loads(p.stdout)["check"]
-            if x["result"] != "ok" and x["name"] != "podman"  # it depends on this machine's packages
-            and (x["group"] == "capture" or x["name"] == name)}
+    p = subprocess.run(
+        [BIN, "check", "-o", "json", "--timeout", "60s", "--socket", node.socket],
+        capture_output=True,
+        env=environment(),
+    )
+    return {
+        x["name"]: x["message"]
+        for x in json.loads(p.stdout)["check"]
+        if x["result"] != "ok"
+        and x["name"] != "podman"  # it depends on this machine's packages
+        and (x["group"] == "capture" or x["name"] == name)
+    }
 
 
 class Capture:
-
     def __init__(self, folder):
         self.log, self.process = folder / "capture.log", None
 
-    def start(self, path, program=(BIN, ), stdin=subprocess.DEVNULL, **env):
+    def start(self, path, program=(BIN,), stdin=subprocess.DEVNULL, **env):
         with open(self.log, "ab") as log:
-            self.process = subprocess.Popen([*program, "capture", "run"], stdin=stdin, stderr=log,
-                                            env=environment(GOSSAMER_SOCKET=path, **env))
+            self.process = subprocess.Popen(
+                [*program, "capture", "run"], stdin=stdin, stderr=log, env=environment(GOSSAMER_SOCKET=path, **env)
+            )
 
     def stop(self, how=signal.SIGINT):
         self.process.send_signal(how)
@@ -104,8 +124,11 @@ def reaches():
         sh(f"""ip link add here type veth peer name there netns {other.submit(threading.get_native_id).result()}
                ip address add {HERE}/24 dev here; ip address add {HERE_TOO}/24 dev here
                ip address add {HERE_V6}/64 dev here nodad; ip link set here up""")
-        other.submit(sh, """ip address add 10.9.0.2/24 dev there; ip address add fd00:9::2/64 dev there nodad
-                            ip link set there up""").result()
+        other.submit(
+            sh,
+            """ip address add 10.9.0.2/24 dev there; ip address add fd00:9::2/64 dev there nodad
+                            ip link set there up""",
+        ).result()
 
         def from_there(host, port):
             return other.submit(attempt, host, port).result()
@@ -120,14 +143,28 @@ def reaches():
 
 def test_every_protocol_works_by_name(mesh, capture):
     web, outside = mesh.app("web"), mesh.app("outside")
-    there = mesh.node([service("web", v1=web), service("cart", namespace="shop", v1=mesh.app("cart")),
-                       tcp("db", 5432, Echo(b"hello").address), tcp("mail", 2525, Echo(b"220").address, "auto"),
-                       tcp("any", 81, web.address, "auto")])
-    here = mesh.node(external=[{"name": "llm", "targets": [f"http://{outside.address}"], "preserve_host": True}],
-                     services=[{"name": "me", "identity": {"uid": 0}, "instances": []}])
+    there = mesh.node(
+        [
+            service("web", v1=web),
+            service("cart", namespace="shop", v1=mesh.app("cart")),
+            tcp("db", 5432, Echo(b"hello").address),
+            tcp("mail", 2525, Echo(b"220").address, "auto"),
+            tcp("any", 81, web.address, "auto"),
+        ]
+    )
+    here = mesh.node(
+        external=[{"name": "llm", "targets": [f"http://{outside.address}"], "preserve_host": True}],
+        services=[{"name": "me", "identity": {"uid": 0}, "instances": []}],
+    )
     mesh.wait_endpoints("web", there.states("web"))
-    mesh.apply(here, manifest("VirtualService", "front", {"hosts": ["front", "www.example.com"],
-                                                         "http": [{"route": [{"destination": {"host": "web"}}]}]}))
+    mesh.apply(
+        here,
+        manifest(
+            "VirtualService",
+            "front",
+            {"hosts": ["front", "www.example.com"], "http": [{"route": [{"destination": {"host": "web"}}]}]},
+        ),
+    )
     capture.start(here.socket)
     wait_names("web", "db", "mail", "any", "llm", "front")
 
@@ -157,7 +194,7 @@ def test_every_protocol_works_by_name(mesh, capture):
             s.shutdown(socket.SHUT_WR)
             assert read_all(s) == b"pingbye"
     with connect("web", 80) as s:  # HTTP/2: SETTINGS, and GET / with the :authority x
-        s.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0" b"\0\0\6\1\5\0\0\0\1\x82\x86\x84\x01\1x")
+        s.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0\0\0\6\1\5\0\0\0\1\x82\x86\x84\x01\1x")
         seen = b""
         while b"\0\0\0\1web" not in seen:
             assert (more := s.recv(4096))
@@ -188,13 +225,21 @@ def is_refused(host, port=5432):
 
 def test_a_tcp_service_without_endpoints_refuses_connections(mesh, capture):
     app = Echo(b"hi")
-    here = mesh.node([tcp("db", 5432, "127.0.0.1:1"), tcp("web", 80, "127.0.0.1:2", "http"), tcp("spare", 5432, Echo(b"ho").address)],
-                     start=False).start()
+    here = mesh.node(
+        [
+            tcp("db", 5432, "127.0.0.1:1"),
+            tcp("web", 80, "127.0.0.1:2", "http"),
+            tcp("spare", 5432, Echo(b"ho").address),
+        ],
+        start=False,
+    ).start()
     there = mesh.node()
     capture.start(here.socket)
     wait_names("db", "web")
     wait_for("the refusal", lambda: is_refused("db"))
-    assert f"db.default at {names()['db']}:5432, because none of its endpoints is ready" in here.cli("capture", "show")[0]
+    assert (
+        f"db.default at {names()['db']}:5432, because none of its endpoints is ready" in here.cli("capture", "show")[0]
+    )
     assert ask("web").status == 503
     here.take_over()
     assert is_refused("db")
@@ -208,7 +253,10 @@ def test_a_tcp_service_without_endpoints_refuses_connections(mesh, capture):
         assert is_refused("db")
         s.sendall(b"ping")
         assert s.recv(4) == b"ping"
-    mesh.apply(there, manifest("VirtualService", "db", {"hosts": ["db"], "tcp": [{"route": [{"destination": {"host": "spare"}}]}]}))
+    mesh.apply(
+        there,
+        manifest("VirtualService", "db", {"hosts": ["db"], "tcp": [{"route": [{"destination": {"host": "spare"}}]}]}),
+    )
     with connect("db", 5432) as s:
         assert s.recv(2) == b"ho"
 
@@ -242,11 +290,16 @@ def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
         wait_for("capture", lambda: "web" in names() and (node.api("GET", "capture")["process"] or {}).get("capturing"))
         assert RESOLV.read_text() == "nameserver 127.0.0.1\n"
         rules = [line.strip() for line in sh("nft flush ruleset; nft list ruleset").splitlines() if "daddr" in line]
-        assert rules == node.json("capture", "show")["process"]["rules"] == [
-            'iif "lo" ip daddr 240.66.0.0/16 tcp flags syn / syn,ack ip daddr . tcp dport @refused4 reject with tcp reset',
-            'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp tproxy ip to %s:%d accept' % node.outbound,
-            'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp reject with tcp reset',
-            "ip daddr 240.66.0.0/16 drop"]
+        assert (
+            rules
+            == node.json("capture", "show")["process"]["rules"]
+            == [
+                'iif "lo" ip daddr 240.66.0.0/16 tcp flags syn / syn,ack ip daddr . tcp dport @refused4 reject with tcp reset',
+                'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp tproxy ip to %s:%d accept' % node.outbound,
+                'iif "lo" ip daddr 240.66.0.0/16 meta l4proto tcp reject with tcp reset',
+                "ip daddr 240.66.0.0/16 drop",
+            ]
+        )
         assert names()["web"] in node.cli("capture", "show")[0] and ask("web").body == b"web"
         capture.process.send_signal(signal.SIGHUP)
         assert "another process owns" in cli("capture", "run", "--socket", node.socket, code=1)[1]
@@ -349,20 +402,41 @@ def serve_dns(server, known):
             name = bytes(c if c > 32 else 46 for c in query[13:end]).decode()
             exists = name in known or name.endswith(".wild.test")
             answer = b"\xc0\x0c\0\1\0\1\0\0\0\0\0\4\x0a\1\1\1" if exists and query[end + 2] == 1 else b""
-            header = struct.pack("!5H", 0x8180 if exists else 0x8182 if name == "flaky.corp.test" else 0x8183, 1, bool(answer), 0, 0)
-            server.sendto(query[:2] + header + query[12:end + 5] + answer, client)
+            header = struct.pack(
+                "!5H", 0x8180 if exists else 0x8182 if name == "flaky.corp.test" else 0x8183, 1, bool(answer), 0, 0
+            )
+            server.sendto(query[:2] + header + query[12 : end + 5] + answer, client)
 
 
 def test_a_real_name_is_never_hidden(mesh, capture):
     hosts, resolv, app = HOSTS.read_text(), RESOLV.read_text(), mesh.app("app")
-    real = {"db": "the DNS", "router": "the DNS", "n1": "a node", "printer": "/etc/hosts", "wpad": "/etc/hosts",
-            "flaky": "the DNS fails", "vault": "a server"}
+    real = {
+        "db": "the DNS",
+        "router": "the DNS",
+        "n1": "a node",
+        "printer": "/etc/hosts",
+        "wpad": "/etc/hosts",
+        "flaky": "the DNS fails",
+        "vault": "a server",
+    }
     HOSTS.write_text(hosts + "10.1.1.2 Printer\n")
     RESOLV.write_text(resolv + "search wild.test corp.test\n")
-    node = mesh.node([service(name, v1=app) for name in [*real, "web"]],
-                     external=[{"name": "secrets.example", "targets": ["https://vault"]}])
-    mesh.apply(node, manifest("ServiceEntry", "pg", {"hosts": ["pg.prod.svc.cluster.local"], "resolution": "DNS",
-                                                     "ports": [{"name": "a", "number": 1, "protocol": "TCP"}]}))
+    node = mesh.node(
+        [service(name, v1=app) for name in [*real, "web"]],
+        external=[{"name": "secrets.example", "targets": ["https://vault"]}],
+    )
+    mesh.apply(
+        node,
+        manifest(
+            "ServiceEntry",
+            "pg",
+            {
+                "hosts": ["pg.prod.svc.cluster.local"],
+                "resolution": "DNS",
+                "ports": [{"name": "a", "number": 1, "protocol": "TCP"}],
+            },
+        ),
+    )
     real |= {"web.default.svc.cluster.local": "the DNS has", "pg.prod.svc.cluster.local": "a server"}
 
     def omitted():
@@ -370,7 +444,9 @@ def test_a_real_name_is_never_hidden(mesh, capture):
 
     with socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 53))
-        server = threading.Thread(target=serve_dns, args=(dns, {"db.corp.test", "router", "web.default.svc.cluster.local"}))
+        server = threading.Thread(
+            target=serve_dns, args=(dns, {"db.corp.test", "router", "web.default.svc.cluster.local"})
+        )
         server.start()
         try:
             capture.start(node.socket)
@@ -405,8 +481,12 @@ def test_the_node_is_not_trusted(mesh, capture):
             size = struct.unpack("II", link.recv(8, socket.MSG_WAITALL))[0]
         return json.loads(link.recv(size, socket.MSG_WAITALL))["problems"]
 
-    with socket.socket(socket.AF_UNIX) as server, socket.socket() as unbound, socket.socket() as foreign, \
-            socket.create_server(("127.0.0.1", 0)) as local:
+    with (
+        socket.socket(socket.AF_UNIX) as server,
+        socket.socket() as unbound,
+        socket.socket() as foreign,
+        socket.create_server(("127.0.0.1", 0)) as local,
+    ):
         server.bind(str(mesh.folder / "evil"))
         server.listen()
         server.settimeout(DEADLINE_S)
@@ -519,14 +599,25 @@ def test_a_stranger_on_the_device_of_an_address_gets_no_request(mesh):
 def test_the_guard(mesh, reaches, capture):
     pathlib.Path("/etc/ssh").mkdir()
     pathlib.Path("/etc/ssh/sshd_config").write_text("Port 2222\n")
-    listeners = [socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
-                 socket.create_server((HERE, 8002)), socket.create_server(("0.0.0.0", 8003)),
-                 socket.create_server(("::", 8004), family=socket.AF_INET6), socket.create_server(("", 2222))]
+    listeners = [
+        socket.create_server(("::", 8001), family=socket.AF_INET6, dualstack_ipv6=True),
+        socket.create_server((HERE, 8002)),
+        socket.create_server(("0.0.0.0", 8003)),
+        socket.create_server(("::", 8004), family=socket.AF_INET6),
+        socket.create_server(("", 2222)),
+    ]
     listeners += [socket.create_server(("0.0.0.0", 8004)), socket.create_server((HERE_TOO, 8005))]
     for s in listeners:
         s.listen(1024)  # for the health checks
-    node = mesh.node([tcp("strict", 1, "127.0.0.1:8001"), tcp("one", 1, f"{HERE}:8002"), tcp("open", 1, "127.0.0.1:8003"),
-                      tcp("two", 1, "127.0.0.1:8004"), tcp("ssh", 1, "127.0.0.1:2222")])
+    node = mesh.node(
+        [
+            tcp("strict", 1, "127.0.0.1:8001"),
+            tcp("one", 1, f"{HERE}:8002"),
+            tcp("open", 1, "127.0.0.1:8003"),
+            tcp("two", 1, "127.0.0.1:8004"),
+            tcp("ssh", 1, "127.0.0.1:2222"),
+        ]
+    )
     node.config["services"][0]["instances"][0]["labels"] = {"app": "strict"}
     node.config["services"].append(tcp("down", 1, f"{HERE}:8005"))
 
@@ -537,9 +628,13 @@ def test_the_guard(mesh, reaches, capture):
         wait_for("the reload", lambda: len(node.logged("config.reloaded")) > count)
 
     reload()
-    mesh.apply(node, manifest("PeerAuthentication", "strict", {"selector": {"matchLabels": {"app": "strict"}},
-                                                              "mtls": {"mode": "STRICT"}}),
-               manifest("AuthorizationPolicy", "open", {"targetRefs": [{"kind": "Service", "name": "open"}]}))
+    mesh.apply(
+        node,
+        manifest(
+            "PeerAuthentication", "strict", {"selector": {"matchLabels": {"app": "strict"}}, "mtls": {"mode": "STRICT"}}
+        ),
+        manifest("AuthorizationPolicy", "open", {"targetRefs": [{"kind": "Service", "name": "open"}]}),
+    )
     assert "strict at" in findings(node)["guard"] and reaches(HERE, 8001)
     capture.start(node.socket)
     wait_for("the guard", lambda: (node.api("GET", "capture")["process"] or {}).get("guarded"))
@@ -563,27 +658,45 @@ def test_the_guard(mesh, reaches, capture):
 
 def test_direct_clients_are_named_before_and_after_strict(mesh, reaches, capture):
     strict = documents(manifest("PeerAuthentication", "all", {"mtls": {"mode": "STRICT"}})).decode()
-    with socket.create_server(("::", 8021), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024), \
-            socket.create_server(("", 8022), backlog=1024), socket.create_server(("", 8023)), \
-            reaches.connect(HERE, 8021), reaches.connect(HERE, 8021), reaches.connect(HERE_V6, 8021), \
-            reaches.connect(HERE, 8022), reaches.connect(HERE, 8023), connect(HERE, 8022):
+    with (
+        socket.create_server(("::", 8021), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024),
+        socket.create_server(("", 8022), backlog=1024),
+        socket.create_server(("", 8023)),
+        reaches.connect(HERE, 8021),
+        reaches.connect(HERE, 8021),
+        reaches.connect(HERE_V6, 8021),
+        reaches.connect(HERE, 8022),
+        reaches.connect(HERE, 8023),
+        connect(HERE, 8022),
+    ):
         node = mesh.node([tcp("db", 1, "127.0.0.1:8021"), tcp("cache", 1, f"{HERE}:8022")])
         other = mesh.node()
-        assert {(r["service"], r["client"], r["requests"]) for r in other.json("authz")["authz"] if r["result"] == "direct"} == {
-            ("db", "10.9.0.2", 2), ("db", "fd00:9::2", 1), ("cache", "10.9.0.2", 1)}
+        assert {
+            (r["service"], r["client"], r["requests"]) for r in other.json("authz")["authz"] if r["result"] == "direct"
+        } == {("db", "10.9.0.2", 2), ("db", "fd00:9::2", 1), ("cache", "10.9.0.2", 1)}
         assert "the connections of 10.9.0.2 to default/db:1" in " ".join(other.json("authz", "suggest")["notes"])
         assert "GS0243" in other.cli("apply", "--dry-run", "-", stdin=strict)[1]
         capture.start(node.socket)
         wait_names("db")
-        assert "10.9.0.2 has 2 connections straight to an instance of default/db:1, and STRICT would refuse" in other.cli(
-            "apply", "--dry-run", "-", stdin=strict)[1]
+        assert (
+            "10.9.0.2 has 2 connections straight to an instance of default/db:1, and STRICT would refuse"
+            in other.cli("apply", "--dry-run", "-", stdin=strict)[1]
+        )
         other.cli("apply", "-", stdin=strict)
         wait_for("the guard", lambda: not reaches(HERE, 8021) and not reaches(HERE_V6, 8021))
-        wait_for("the finding", lambda: all(f"{host} to db at port 8021" in findings(node, "guard_refused").get("guard_refused", "")
-                                            for host in ("10.9.0.2", "fd00:9::2")))
+        wait_for(
+            "the finding",
+            lambda: all(
+                f"{host} to db at port 8021" in findings(node, "guard_refused").get("guard_refused", "")
+                for host in ("10.9.0.2", "fd00:9::2")
+            ),
+        )
         rules = node.json("capture", "show")["process"]["rules"]
         listed = sh("nft list ruleset")
-        assert all(rule.rpartition(" tcp ")[2] in listed for rule in rules) and sum("goto guard" in rule for rule in rules) == 3
+        assert (
+            all(rule.rpartition(" tcp ")[2] in listed for rule in rules)
+            and sum("goto guard" in rule for rule in rules) == 3
+        )
 
 
 def test_the_guard_of_an_instance_at_an_anycast_address(mesh, reaches, capture):
@@ -597,15 +710,19 @@ def test_the_guard_of_an_instance_at_an_anycast_address(mesh, reaches, capture):
 
 
 def test_sshd_may_move_to_a_guarded_port(mesh, reaches, capture):
-    node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)],
-                     capture={"guard": True}, start=False).start()
+    node = mesh.node(
+        [tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)], capture={"guard": True}, start=False
+    ).start()
     (mesh.folder / "sshd").symlink_to(shutil.which("sh"))
     with socket.create_server(("::", 8008), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024) as former:
         capture.start(node.socket)
         wait_for("the guard", lambda: not reaches(HERE, 8008))
         # It also names a port on which it does not listen.
-        with subprocess.Popen([mesh.folder / "sshd", "-c", "echo; read x", "-p", "8008", "-p", "8009"],
-                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sshd:
+        with subprocess.Popen(
+            [mesh.folder / "sshd", "-c", "echo; read x", "-p", "8008", "-p", "8009"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        ) as sshd:
             sshd.stdout.readline()
             former.close()
             with socket.create_server(("::", 8008), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024):
@@ -615,11 +732,15 @@ def test_sshd_may_move_to_a_guarded_port(mesh, reaches, capture):
 
 def test_the_kernel_knows_where_sshd_listens(mesh, reaches, capture):
     """No file and no argument has the port."""
-    node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)],
-                     capture={"guard": True}, start=False).start()
+    node = mesh.node(
+        [tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)], capture={"guard": True}, start=False
+    ).start()
     (mesh.folder / "sshd").symlink_to(shutil.which("cat"))
-    with socket.create_server(("", 8008)) as own, socket.create_server(("", 8009), backlog=1024), \
-            subprocess.Popen([mesh.folder / "sshd"], stdin=subprocess.PIPE, pass_fds=[own.fileno()]):
+    with (
+        socket.create_server(("", 8008)) as own,
+        socket.create_server(("", 8009), backlog=1024),
+        subprocess.Popen([mesh.folder / "sshd"], stdin=subprocess.PIPE, pass_fds=[own.fileno()]),
+    ):
         capture.start(node.socket)
         wait_for("the guard", lambda: not reaches(HERE, 8009))
         assert reaches(HERE, 8008)
@@ -628,13 +749,19 @@ def test_the_kernel_knows_where_sshd_listens(mesh, reaches, capture):
 def test_a_forged_sshd_does_not_lift_the_guard(mesh, cgroup, reaches, capture):
     """Any user can give a setuid program that name, arguments and sockets. Some programs then make root their real user."""
     ports = range(8011, 8015)
-    node = mesh.node([tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in ports], capture={"guard": True}, start=False).start()
+    node = mesh.node(
+        [tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in ports], capture={"guard": True}, start=False
+    ).start()
     (mesh.folder / "sshd").symlink_to(shutil.which("sh"))
     with contextlib.ExitStack() as stack:
 
         def forge(*args, **popen):
-            p = subprocess.Popen([mesh.folder / "sshd", "-pc", "echo; read x", *args],
-                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, **popen)
+            p = subprocess.Popen(
+                [mesh.folder / "sshd", "-pc", "echo; read x", *args],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                **popen,
+            )
             assert stack.enter_context(p).stdout.readline()
 
         listeners = {port: stack.enter_context(socket.create_server(("", port), backlog=1024)) for port in ports}
@@ -642,7 +769,9 @@ def test_a_forged_sshd_does_not_lift_the_guard(mesh, cgroup, reaches, capture):
         for s in listeners[8013], own:
             os.fchown(s.fileno(), 4242, 0)
         forge("-p", "8011", preexec_fn=lambda: os.setresuid(4242, 0, 0))  # its real user is not root
-        forge("-p", "8012", preexec_fn=lambda: (cgroup / "cgroup.procs").write_text("0"))  # the listener is in another cgroup
+        forge(
+            "-p", "8012", preexec_fn=lambda: (cgroup / "cgroup.procs").write_text("0")
+        )  # the listener is in another cgroup
         forge("-p", "8013")  # the listener is not root's
         forge(pass_fds=[own.fileno()])  # it has inherited the user's socket with that port
         capture.start(node.socket)
@@ -735,8 +864,13 @@ def test_the_example(tmp_path):
     if not shutil.which("curl"):
         pytest.skip("curl is not installed: examples/transparent/run.sh was not tested")
     before = machine()
-    p = subprocess.run([ROOT / "examples/transparent/run.sh", BIN], capture_output=True, text=True,
-                       timeout=DEADLINE_S, env=environment(TMPDIR=str(tmp_path)))
+    p = subprocess.run(
+        [ROOT / "examples/transparent/run.sh", BIN],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        env=environment(TMPDIR=str(tmp_path)),
+    )
     assert p.returncode == 0 and '"path":"/hello"' in p.stdout, p.stdout + p.stderr
     assert machine() == before and not list(tmp_path.iterdir())
 

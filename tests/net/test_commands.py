@@ -1,4 +1,5 @@
 """Commands that need no node: help, version, keys, configuration, manual, completion."""
+
 import base64
 import json
 import os
@@ -17,10 +18,26 @@ from lib.gossamer import cli, documents, routes, subsets
 from lib.wait import BIN, DEADLINE_S, environment
 
 NEEDS_NODE = [
-    "get", "services", "endpoints", "stat", "members", "events", "node leave", "analyze",
-    "explain GET http://tools/", "split tools v1=1", "drain tools", "undrain tools",
-    "weight tools/n1 1", "rollback vs tools", "delete vs tools", "debug log", "debug blocks",
-    "edges", "edges --watch", "tap"
+    "get",
+    "services",
+    "endpoints",
+    "stat",
+    "members",
+    "events",
+    "node leave",
+    "analyze",
+    "explain GET http://tools/",
+    "split tools v1=1",
+    "drain tools",
+    "undrain tools",
+    "weight tools/n1 1",
+    "rollback vs tools",
+    "delete vs tools",
+    "debug log",
+    "debug blocks",
+    "edges",
+    "edges --watch",
+    "tap",
 ]
 
 
@@ -49,19 +66,38 @@ def test_help_groups_the_commands_by_task():
     assert max(g.count("\n") for g in groups) <= 10
 
 
-@pytest.mark.parametrize("args, hint", [(["chekc"], "check"), (["check", "--confg", "x"], "--config"),
-                                        (["version", "x"], "x"), ([], "gossamer"),
-                                        (["reload"], "systemctl reload"), (["status"], "gossamer check")])
+@pytest.mark.parametrize(
+    "args, hint",
+    [
+        (["chekc"], "check"),
+        (["check", "--confg", "x"], "--config"),
+        (["version", "x"], "x"),
+        ([], "gossamer"),
+        (["reload"], "systemctl reload"),
+        (["status"], "gossamer check"),
+    ],
+)
 def test_wrong_usage_exits_with_2(args, hint):
     out, err = cli(*args, code=2)
     assert out == "" and hint in err
 
 
-@pytest.mark.parametrize("line", [
-    "delete vs x --allow-unsupported", "split x v1=1 --no-wait --timeout 1s", "analyze -n x",
-    "analyze --allow-unsupported", "get vs x --history --version 1", "check --all --quiet",
-    "version --licenses -o json", "demo --json -o yaml", "demo --auto --keep",
-    "delete vs x -n a -n b", "keys rotate --without="])
+@pytest.mark.parametrize(
+    "line",
+    [
+        "delete vs x --allow-unsupported",
+        "split x v1=1 --no-wait --timeout 1s",
+        "analyze -n x",
+        "analyze --allow-unsupported",
+        "get vs x --history --version 1",
+        "check --all --quiet",
+        "version --licenses -o json",
+        "demo --json -o yaml",
+        "demo --auto --keep",
+        "delete vs x -n a -n b",
+        "keys rotate --without=",
+    ],
+)
 def test_an_option_that_would_have_no_effect_is_refused(line, tmp_path):
     cli(*line.split(), code=2, env=environment(GOSSAMER_SOCKET=str(tmp_path / "none")))
 
@@ -89,8 +125,7 @@ def test_version():
 
 def test_output_that_cannot_be_written_is_an_error():
     with open("/dev/full", "w") as full:
-        p = subprocess.run([BIN, "version"], stdout=full, stderr=subprocess.DEVNULL,
-                           env=environment())
+        p = subprocess.run([BIN, "version"], stdout=full, stderr=subprocess.DEVNULL, env=environment())
     assert p.returncode == 1
 
 
@@ -127,8 +162,19 @@ def config(tmp_path):
 
 
 def test_flags_override_the_environment_and_that_the_file(config):
-    out, _ = cli("config", "show", "-c", str(config), "--set", "log.level=debug", "--node", "b2",
-                 "-o", "json", env=environment(GOSSAMER_ZONE="z", GOSSAMER_LOG_LEVEL="warn"))
+    out, _ = cli(
+        "config",
+        "show",
+        "-c",
+        str(config),
+        "--set",
+        "log.level=debug",
+        "--node",
+        "b2",
+        "-o",
+        "json",
+        env=environment(GOSSAMER_ZONE="z", GOSSAMER_LOG_LEVEL="warn"),
+    )
     rows = {r["key"]: (r["value"], r["origin"]) for r in json.loads(out)["config"]}
     assert rows["timeouts.drain"] == ("5s", f"{config}:4")
     assert rows["zone"] == ("z", "GOSSAMER_ZONE")
@@ -167,8 +213,7 @@ def test_analyze_files(tmp_path):
     assert "GS0107" in cli("analyze", str(path))[0]  # a warning
     path.write_text(path.read_text().replace('"weight"', '"weigth"'))
     doc = json.loads(cli("analyze", str(path), "-o", "json", code=1)[0])
-    assert [(e["code"], e["field"]) for e in doc["errors"]] == [("GS0102",
-                                                                 "spec.http[0].route[0].weigth")]
+    assert [(e["code"], e["field"]) for e in doc["errors"]] == [("GS0102", "spec.http[0].route[0].weigth")]
 
 
 @pytest.mark.parametrize("field", ["delegate", "fault", "rewrite"])
@@ -241,10 +286,13 @@ def test_zsh_completion(folder, line, rest):
 def test_fish_completion(folder, line, rest):
     if not shutil.which("fish"):
         pytest.skip("fish is not installed: its completion was not tested")
-    p = subprocess.run(["fish", "--no-config", "-c",
-                        f"source {FILES}/gossamer.fish; complete -C '{line}'"],
-                       capture_output=True, text=True, timeout=DEADLINE_S,
-                       env=environment(PATH=f"{folder}:{os.environ['PATH']}", HOME=str(folder)))
+    p = subprocess.run(
+        ["fish", "--no-config", "-c", f"source {FILES}/gossamer.fish; complete -C '{line}'"],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        env=environment(PATH=f"{folder}:{os.environ['PATH']}", HOME=str(folder)),
+    )
     assert (p.stdout.split()[0], p.stderr) == ((line + rest).split()[-1], "")
 
 
@@ -253,6 +301,5 @@ def test_manual():
         page = (FILES / name).read_text()
         assert word in page.replace("\\-", "-")
         if shutil.which("groff"):
-            p = subprocess.run(["groff", "-man", "-Tutf8", "-ww"], input=page, text=True,
-                               capture_output=True)
+            p = subprocess.run(["groff", "-man", "-Tutf8", "-ww"], input=page, text=True, capture_output=True)
             assert p.returncode == 0 and p.stderr == ""

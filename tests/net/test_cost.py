@@ -1,4 +1,5 @@
 """Prices, budgets of money, and what was spent. `./run outside agents bill` compares the amounts with genai-prices."""
+
 import csv
 import json
 
@@ -9,14 +10,20 @@ from lib.wait import wait_for
 from test_providers import JSON, response
 from test_usage import external, provider
 
-USAGE = {"prompt_tokens": 1000, "completion_tokens": 100, "prompt_tokens_details": {"cached_tokens": 800, "cache_write_tokens": 100}}
+USAGE = {
+    "prompt_tokens": 1000,
+    "completion_tokens": 100,
+    "prompt_tokens_details": {"cached_tokens": 800, "cache_write_tokens": 100},
+}
 SMALL = {"names": ["small*"], "input": 10, "cachedInput": 1, "cacheWrite": 12, "output": 20}  # so USAGE costs 0.005
 LARGE = {"names": ["large"], "input": 100, "output": 200}  # 0.12
 
 
 def billing(mesh):
     """Like OpenAI, it responds with a longer name than the caller has used. Gemini may add "models/"."""
-    return provider(mesh, lambda call: response({"model": call["model"].replace("small", "models/small-2026"), "usage": USAGE}))
+    return provider(
+        mesh, lambda call: response({"model": call["model"].replace("small", "models/small-2026"), "usage": USAGE})
+    )
 
 
 def pricing(*models):
@@ -28,11 +35,17 @@ def in_currency(code, prices):
 
 
 def budgets(*limits, host="llm"):
-    return manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": [{"reset": "monthly", **limit} for limit in limits]})
+    return manifest(
+        "RateLimit",
+        host,
+        {"host": host, "scope": "mesh", "limits": [{"reset": "monthly", **limit} for limit in limits]},
+    )
 
 
 def ask(node, model, *fields, host="llm"):
-    return node.ask("POST", "/v1/chat/completions", host=host, fields=[*JSON, *fields], body=json.dumps({"model": model}).encode())
+    return node.ask(
+        "POST", "/v1/chat/completions", host=host, fields=[*JSON, *fields], body=json.dumps({"model": model}).encode()
+    )
 
 
 def used(node):
@@ -51,7 +64,10 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     wait_for("the new price, and the highest one", lambda: used(n) == [0.251])
     assert b"budget used up: RateLimit default/llm all: a cost of 0.2 a month" in ask(n, "small").body
 
-    assert round(n.counter("gossamer_llm_cost_total"), 9) == 0.131 and n.counter("gossamer_llm_unpriced_tokens_total") == 1100
+    assert (
+        round(n.counter("gossamer_llm_cost_total"), 9) == 0.131
+        and n.counter("gossamer_llm_unpriced_tokens_total") == 1100
+    )
     assert "so budgets assume a high one: new" in str(n.api("GET", "check"))
 
     mesh.apply(n, in_currency("USD", pricing(SMALL, LARGE)))
@@ -63,13 +79,25 @@ def test_a_budget_of_money_stops_a_caller(mesh):
     assert "name different currencies" in str(n.api("GET", "check")) and "currency" not in n.json("budgets")
 
 
-@pytest.mark.parametrize("details", [{"cache_creation": {"ephemeral_1h_input_tokens": 1000}},
-                                     {"prompt_tokens": 3000, "prompt_tokens_details": {"cache_creation_token_details": {"ephemeral_1h_input_tokens": 1000}}},
-                                     {"cacheDetails": [{"inputTokens": 1000, "ttl": "1h"}, {"inputTokens": 2000, "ttl": "5m"}]}])
+@pytest.mark.parametrize(
+    "details",
+    [
+        {"cache_creation": {"ephemeral_1h_input_tokens": 1000}},
+        {
+            "prompt_tokens": 3000,
+            "prompt_tokens_details": {"cache_creation_token_details": {"ephemeral_1h_input_tokens": 1000}},
+        },
+        {"cacheDetails": [{"inputTokens": 1000, "ttl": "1h"}, {"inputTokens": 2000, "ttl": "5m"}]},
+    ],
+)
 def test_a_new_model_of_a_family_writes_to_the_cache_of_one_hour(mesh, details):
     usage = {"input_tokens": 0, "cache_creation_input_tokens": 3000, **details}
     n = external(mesh, provider(mesh, lambda _: response({"model": "a-3", "usage": usage})))
-    mesh.apply(n, budgets({"name": "all", "cost": 9}), pricing({**SMALL, "names": ["a-1"]}, {**SMALL, "names": ["a-2"], "input": 1}, LARGE))
+    mesh.apply(
+        n,
+        budgets({"name": "all", "cost": 9}),
+        pricing({**SMALL, "names": ["a-1"]}, {**SMALL, "names": ["a-2"], "input": 1}, LARGE),
+    )
     assert ask(n, "alias").status == 200
     wait_for("2,000 tokens at 12, and 1,000 at 20", lambda: used(n) == [0.044])
 
@@ -77,8 +105,12 @@ def test_a_new_model_of_a_family_writes_to_the_cache_of_one_hour(mesh, details):
 def test_a_target_has_its_own_price_for_its_own_name(mesh):
     """The response names no model, so the request decides."""
     app = provider(mesh, lambda _: response({"usage": USAGE}))
-    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}", "name": "second", "models": {"*": "small"}}]}],
-                  access_log={"format": "json"})
+    n = mesh.node(
+        external=[
+            {"name": "llm", "targets": [{"url": f"http://{app.address}", "name": "second", "models": {"*": "small"}}]}
+        ],
+        access_log={"format": "json"},
+    )
     mesh.apply(n, pricing({**LARGE, "names": ["*"]}, {**SMALL, "target": "second"}))
     assert ask(n, "large").status == 200
     wait_for("the line", lambda: '"output_tokens":100,"cost":0.005' in n.log_file.read_text())
@@ -113,21 +145,39 @@ def test_what_was_spent_on_all_nodes(mesh):
     wait_for("the calls", lambda: first.json("cost", "--since", "2d")["total"]["cost"] == 0.13)
     rows = list(csv.DictReader(first.cli("cost", "--since", "2d", "--by", "user,model", "-o", "csv")[0].splitlines()))
     assert [(r["model"], r["user"], r["cached_tokens"], r["cost"]) for r in rows] == [
-        ("large", "'=1,2", "800", "0.12"), ("small-2026", "ann", "1600", "0.01")]
-    assert first.cli("cost", "--since", "2d")[0].splitlines()[-1].split() == ["total", "3", "3000", "2400", "300", "0.13"]
+        ("large", "'=1,2", "800", "0.12"),
+        ("small-2026", "ann", "1600", "0.01"),
+    ]
+    assert first.cli("cost", "--since", "2d")[0].splitlines()[-1].split() == [
+        "total",
+        "3",
+        "3000",
+        "2400",
+        "300",
+        "0.13",
+    ]
     assert "a month such as 2026-01" in first.cli("cost", "--since", "2026-02-30", code=1)[1]
 
 
 def test_a_ban_sets_cost_apart(mesh):
     app = billing(mesh)
     full = external(mesh, app)
-    limited = external(mesh, app, gossip={"key_file": write_key(mesh.folder / "invite", full.cli("invite", "n2", "--runs", "default/agent")[0])})
+    limited = external(
+        mesh,
+        app,
+        gossip={"key_file": write_key(mesh.folder / "invite", full.cli("invite", "n2", "--runs", "default/agent")[0])},
+    )
     mesh.apply(full, pricing(SMALL, LARGE))
     assert ask(full, "small").status == ask(limited, "large").status == 200
     wait_for("the calls", lambda: full.json("cost", "--since", "2d")["total"]["cost"] == 0.125)
     full.cli("keys", "ban", "n2")
     table, remark = full.cli("cost", "--since", "2d")[:2]
-    assert [line.split()[:2] for line in table.splitlines()[3:]] == [["total", "1"], [], ["BANNED", "INVITE"], ["n2", "1"]]
+    assert [line.split()[:2] for line in table.splitlines()[3:]] == [
+        ["total", "1"],
+        [],
+        ["BANNED", "INVITE"],
+        ["n2", "1"],
+    ]
     assert "--with-banned n2" in remark and "--with-banned n2" in full.cli("cost", "--since", "2d", "-o", "csv")[1]
     assert full.json("cost", "--since", "2d", "--with-banned", "n2")["total"]["cost"] == 0.125
 
@@ -136,9 +186,19 @@ def test_a_target_has_one_name(mesh):
     """Both targets have the same address, as two keys at one provider do."""
     app = mesh.app("provider")
     app.status = 400
-    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}/{name}", "name": name} for name in ("one", "two")]}])
+    n = mesh.node(
+        external=[
+            {
+                "name": "llm",
+                "targets": [{"url": f"http://{app.address}/{name}", "name": name} for name in ("one", "two")],
+            }
+        ]
+    )
     n.cli("drain", "llm/one")
-    assert {e["name"]: e["state"] for e in n.json("endpoints", "llm")["endpoints"]} == {"one": "draining", "two": "healthy"}
+    assert {e["name"]: e["state"] for e in n.json("endpoints", "llm")["endpoints"]} == {
+        "one": "draining",
+        "two": "healthy",
+    }
     assert ask(n, "small").status == 400
     wait_for("the failure", lambda: [r["endpoint"] for r in n.json("why")["why"]] == ["two"])
     n.cli("undrain", "llm/one")
@@ -147,15 +207,21 @@ def test_a_target_has_one_name(mesh):
 
 def test_cost_names_calls_at_another_tier(mesh):
     """OpenAI reports the tier beside the model, and Anthropic in the usage."""
-    app = provider(mesh, lambda call: response(
-        {"model": "large", "usage": {**USAGE, "service_tier": "batch"}} if call["model"] == "batch"
-        else {"model": "large", "service_tier": call["model"], "usage": USAGE}))
+    app = provider(
+        mesh,
+        lambda call: response(
+            {"model": "large", "usage": {**USAGE, "service_tier": "batch"}}
+            if call["model"] == "batch"
+            else {"model": "large", "service_tier": call["model"], "usage": USAGE}
+        ),
+    )
     n = external(mesh, app)
     mesh.apply(n, pricing(LARGE))
     assert [ask(n, tier).status for tier in ("default", "priority", "priority", "batch")] == [200] * 4
     wait_for("the calls", lambda: n.json("cost", "--since", "2d")["total"]["calls"] == 4)
-    assert {(t["model"], t["tier"], t["calls"]) for t in n.json("cost", "--since", "2d", "--model", "large")["tiers"]} == {
-        ("large", "priority", 2), ("large", "batch", 1)}
+    assert {
+        (t["model"], t["tier"], t["calls"]) for t in n.json("cost", "--since", "2d", "--model", "large")["tiers"]
+    } == {("large", "priority", 2), ("large", "batch", 1)}
     assert "at another tier: large, priority (2)" in n.cli("cost", "--since", "2d")[1]
 
 

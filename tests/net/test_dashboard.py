@@ -1,4 +1,5 @@
 """`gossamer dashboard`: who may use its server, and what it forwards to the node."""
+
 import contextlib
 import http.client
 import json
@@ -30,8 +31,11 @@ def board(node):
 
 
 def test_files_need_no_token(board):
-    for path, kind, text in [("/", "text/html", b"<title>"), ("/lib/chart.js", "text/javascript", b"Chart.js v"),
-                             ("/lib/dagre.js", "text/javascript", b"graphlib")]:
+    for path, kind, text in [
+        ("/", "text/html", b"<title>"),
+        ("/lib/chart.js", "text/javascript", b"Chart.js v"),
+        ("/lib/dagre.js", "text/javascript", b"graphlib"),
+    ]:
         with board.open(path, Authorization=None) as r:
             assert r.status == 200 and r.headers.get_content_type() == kind and text in r.read()
             policy = r.headers["Content-Security-Policy"]
@@ -44,8 +48,14 @@ def test_files_need_no_token(board):
 def test_data_needs_the_token(board, node):
     assert json.load(board.open("/api/v1/version")) == node.api("GET", "version")
     assert json.load(board.open("/dashboard.json")) == {"read_only": False}
-    for wrong in (None, "Bearer", "Bearer " + board.token[:-1], "Bearer " + board.token[:-1] + "x",
-                  "Bearer " + board.token + "0", "Basic " + board.token):
+    for wrong in (
+        None,
+        "Bearer",
+        "Bearer " + board.token[:-1],
+        "Bearer " + board.token[:-1] + "x",
+        "Bearer " + board.token + "0",
+        "Basic " + board.token,
+    ):
         assert board.status("/api/v1/services", Authorization=wrong) == 401
         assert board.status("/dashboard.json?token=" + board.token, Authorization=wrong) == 401
         assert board.status("/api/v1/split", "POST", SPLIT, Authorization=wrong) == 401
@@ -66,15 +76,32 @@ def test_other_origins_and_rebound_names_are_refused(board):
 
 
 def test_only_the_routes_of_the_page_are_forwarded(board, node):
-    for path in ("keys/export", "config", "identity", "debug/log", "stat/../keys/export", "keys/export?/api/v1/stat",
-                 "/keys/export", "stat%2f..%2fconfig", "stat;/../config", "STAT", "stat/"):
+    for path in (
+        "keys/export",
+        "config",
+        "identity",
+        "debug/log",
+        "stat/../keys/export",
+        "keys/export?/api/v1/stat",
+        "/keys/export",
+        "stat%2f..%2fconfig",
+        "stat;/../config",
+        "STAT",
+        "stat/",
+    ):
         assert board.status("/api/v1/" + path) == 403, path
     for path in ("objects/../keys/export", "objects/%2e%2e/keys/export", "objects/../../v1/config"):
         assert board.status("/api/v1/" + path) == 404, path  # the node has no such kind
     for path in ("takeover", "leave", "keys/rotate", "delete", "register", "drain", "split/../leave", "stat"):
         assert board.status("/api/v1/" + path, "POST", "{}") == 403, path
     route, policy = routes("tools", v1=1, v2=0), manifest("AuthorizationPolicy", "none", {})
-    for body in (documents(policy), documents(route, policy), documents({"kind": "List", "items": [policy]}), b"[]", b""):
+    for body in (
+        documents(policy),
+        documents(route, policy),
+        documents({"kind": "List", "items": [policy]}),
+        b"[]",
+        b"",
+    ):
         assert board.status("/api/v1/apply", "POST", body) == 403, body
     for query in "files=1", "applyset=git&prune=true", "%61pplyset=git":
         assert board.status("/api/v1/apply?" + query, "POST", documents(route)) == 403
@@ -119,8 +146,10 @@ def test_a_stranger_with_many_connections_locks_nobody_out(board, node):
 
 def test_a_bad_body_gets_a_response(board):
     head = f"POST /api/v1/split HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {board.token}\r\n"
-    for rest, status in [("Transfer-Encoding: chunked\r\n\r\nzz\r\n", b"400"),
-                         ("Content-Length: 300000\r\n\r\n" + "x" * (256 * 1024 + 1), b"413")]:
+    for rest, status in [
+        ("Transfer-Encoding: chunked\r\n\r\nzz\r\n", b"400"),
+        ("Content-Length: 300000\r\n\r\n" + "x" * (256 * 1024 + 1), b"413"),
+    ]:
         with socket.create_connection(board.address, DEADLINE_S) as s:
             s.sendall((head + rest).encode())
             assert s.recv(12)[9:] == status

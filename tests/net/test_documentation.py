@@ -1,4 +1,5 @@
 """What the documentation shows works: examples as they are written, the README, the demo."""
+
 import contextlib
 import io
 import json
@@ -29,8 +30,9 @@ EXAMPLES = ROOT / "examples"
 @contextlib.contextmanager
 def running(*args):
     """The program in the background. SIGTERM at the end, exit 0 demanded."""
-    p = subprocess.Popen([BIN, *args], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
-                         stderr=subprocess.DEVNULL, env=environment())
+    p = subprocess.Popen(
+        [BIN, *args], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=environment()
+    )
     try:
         yield p
         p.terminate()
@@ -68,9 +70,14 @@ def test_the_readme_puts_an_agent_on_the_mesh_and_releases_a_canary(tmp_path):
     commands = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
     commands = commands.replace("https://api.openai.com", "http://127.0.0.1:9000")
     # The reader lets each program start.
-    commands = re.sub(r"(?m)^gossamer run .*&$", r"\g<0>\nuntil gossamer endpoints llm; do sleep 0.05; done &>/dev/null", commands)
-    commands = re.sub(r"(?m)^gossamer exec .*--port (\d+) .*&$",
-                      r"\g<0>\nuntil gossamer endpoints | grep ':\1 .* healthy'; do sleep 0.05; done >/dev/null", commands)
+    commands = re.sub(
+        r"(?m)^gossamer run .*&$", r"\g<0>\nuntil gossamer endpoints llm; do sleep 0.05; done &>/dev/null", commands
+    )
+    commands = re.sub(
+        r"(?m)^gossamer exec .*--port (\d+) .*&$",
+        r"\g<0>\nuntil gossamer endpoints | grep ':\1 .* healthy'; do sleep 0.05; done >/dev/null",
+        commands,
+    )
     script = f"""python3 agent.py 9000 &
 until curl -s -d x 127.0.0.1:9000; do sleep 0.05; done >/dev/null
 {commands}
@@ -86,10 +93,13 @@ wait"""
     if subprocess.run([*private, *user, "sh", "-c", '[ -z "$GOSSAMER_NOT_PRIVATE" ]'], capture_output=True).returncode:
         pytest.skip("there are no namespaces here: the README's commands were not tested")
     with tempfile.TemporaryDirectory() as home:  # tmp_path is too long for the node's socket
-        p = subprocess.run([*private, "timeout", "--foreground", str(DEADLINE_S), *user, "bash", "-ec", script],
-                           cwd=tmp_path, capture_output=True, text=True,
-                           env={"PATH": f"{tmp_path}:/usr/bin:/bin", "HOME": home, "OPENAI_API_KEY": "real",
-                                "GOSSAMER_ABORT": "1"})
+        p = subprocess.run(
+            [*private, "timeout", "--foreground", str(DEADLINE_S), *user, "bash", "-ec", script],
+            cwd=tmp_path,
+            capture_output=True,
+            text=True,
+            env={"PATH": f"{tmp_path}:/usr/bin:/bin", "HOME": home, "OPENAI_API_KEY": "real", "GOSSAMER_ABORT": "1"},
+        )
     assert p.returncode == 0 and not re.search(r"(?i)error|warn", p.stderr), p.stdout + p.stderr
     assert re.findall(r'"port": (\d+), "answer": "Bearer real"', p.stdout) == ["9001", "9002"], p.stdout
     assert re.search(r"^default/triage +llm +1 +0 ", p.stdout, re.M), p.stdout
@@ -102,8 +112,13 @@ def test_the_canary_example(copy, tmp_path):
         pytest.skip("curl is not installed: examples/canary/run.sh was not tested")
     folder, _ = copy("canary")
     (tmp_path / "tmp").mkdir()
-    p = subprocess.run(["sh", str(folder / "run.sh"), BIN], capture_output=True, text=True,
-                       timeout=DEADLINE_S, env=environment(TMPDIR=str(tmp_path / "tmp")))
+    p = subprocess.run(
+        ["sh", str(folder / "run.sh"), BIN],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        env=environment(TMPDIR=str(tmp_path / "tmp")),
+    )
     assert p.returncode == 0, p.stdout + p.stderr
     counts = re.findall(r"^ *(\d+) \"version\":\"(v\d)\"", p.stdout, re.M)
     assert [v for _, v in counts] == ["v1", "v2", "v1", "v2", "v1", "v2"]
@@ -136,12 +151,22 @@ def test_the_grpc_example(copy, tmp_path):
     lines = re.findall(r"^    (.*)", (folder / "README.md").read_text(), re.M)
     wait = f"""timeout {DEADLINE_S} sh -c 'until [ "$(gossamer endpoints | grep -c " healthy")" = 4 ]
                do sleep 0.05; done' 2>/dev/null"""
-    script = ["trap 'kill $v1 $v2 $node 2>/dev/null; wait' EXIT", *lines[:3], wait,
-              *(f"{line} && echo ====" for line in lines[3:])]
+    script = [
+        "trap 'kill $v1 $v2 $node 2>/dev/null; wait' EXIT",
+        *lines[:3],
+        wait,
+        *(f"{line} && echo ====" for line in lines[3:]),
+    ]
     path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
-    p = subprocess.run(["sh", "-c", "\n".join(script)], cwd=folder, capture_output=True, text=True,
-                       env=environment(PATH=path, GOSSAMER_SOCKET=str(tmp_path / "admin.sock"),
-                                       RUNTIME_DIRECTORY=str(tmp_path), no_proxy=""))
+    p = subprocess.run(
+        ["sh", "-c", "\n".join(script)],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        env=environment(
+            PATH=path, GOSSAMER_SOCKET=str(tmp_path / "admin.sock"), RUNTIME_DIRECTORY=str(tmp_path), no_proxy=""
+        ),
+    )
     assert p.stdout.count("====\n") == len(lines[3:]), p.stdout + p.stderr
     outputs = list(zip(lines[3:], p.stdout.split("====\n")))
     calls = [{k: int(n) for n, k in map(str.split, text.splitlines())} for line, text in outputs if " call " in line]
@@ -156,15 +181,22 @@ def test_the_grpc_example(copy, tmp_path):
 def test_the_experiment_example(copy, tmp_path):
     """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has openai."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
-    if subprocess.run([python, "-c", "import importlib.util as u; assert u.find_spec('openai')"], capture_output=True).returncode:
+    if subprocess.run(
+        [python, "-c", "import importlib.util as u; assert u.find_spec('openai')"], capture_output=True
+    ).returncode:
         pytest.skip("openai is not installed: examples/experiment was not tested")
     folder, _ = copy("experiment")
     for path in folder.iterdir():
         path.write_text(path.read_text().replace("/tmp/gossamer-experiment", str(tmp_path / "s")))
     script = "\n".join(re.findall(r"^    (\S.*)", (folder / "README.md").read_text(), re.M))
     path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
-    p = subprocess.run(["timeout", str(2 * DEADLINE_S), "sh", "-c", script], cwd=folder, capture_output=True, text=True,
-                       env=environment(PATH=path, no_proxy=""))
+    p = subprocess.run(
+        ["timeout", str(2 * DEADLINE_S), "sh", "-c", script],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        env=environment(PATH=path, no_proxy=""),
+    )
     for row in r"input tokens per request .* worse", r"score .* better":
         assert re.search(row, p.stdout), p.stdout + p.stderr
 
@@ -174,9 +206,13 @@ def test_the_systemd_example(copy, tmp_path):
     folder, host = copy("systemd")
     sock = str(tmp_path / "s")
     run = ["run", "-c", str(folder / "gossamer.yaml")]
-    for key, value in {"state_dir": tmp_path / "state", "admin.socket": sock,
-                       "gossip.join": f"{host}:4190", "gossip.bind": f"{host}:4190",
-                       "proxy.inbound": f"{host}:4143"}.items():
+    for key, value in {
+        "state_dir": tmp_path / "state",
+        "admin.socket": sock,
+        "gossip.join": f"{host}:4190",
+        "gossip.bind": f"{host}:4190",
+        "proxy.inbound": f"{host}:4143",
+    }.items():
         run += ["--set", f"{key}={value}"]
     with running("demo", "serve", "--name", "web", "--listen", f"{host}:8080"), running(*run):
         wait_for("the socket", lambda: os.path.exists(sock))
@@ -191,9 +227,15 @@ def test_the_databases_example(copy, tmp_path):
     folder, host = copy("databases")
     sock = str(tmp_path / "s")
     run = ["run", "-c", str(folder / "gossamer.yaml")]
-    for key, value in {"state_dir": tmp_path / "state", "admin.socket": sock, "admin.listen": f"{host}:5191",
-                       "gossip.bind": f"{host}:5190", "gossip.key_file": tmp_path / "gossip.key",
-                       "proxy.inbound": f"{host}:5143", "proxy.outbound": f"{host}:5140"}.items():
+    for key, value in {
+        "state_dir": tmp_path / "state",
+        "admin.socket": sock,
+        "admin.listen": f"{host}:5191",
+        "gossip.bind": f"{host}:5190",
+        "gossip.key_file": tmp_path / "gossip.key",
+        "proxy.inbound": f"{host}:5143",
+        "proxy.outbound": f"{host}:5140",
+    }.items():
         run += ["--set", f"{key}={value}"]
     Echo(b"pg", address=(host, 5432)), Echo(b"redis", address=(host, 6379))
     with running(*run):
@@ -221,26 +263,47 @@ def test_the_systemd_unit(tmp_path, name, threshold):
 
 
 def test_the_example_manifests():
-    assert " 0 warnings" in cli("analyze", str(EXAMPLES / "manifests"), str(EXAMPLES / "limits" / "limits.yaml"),
-                                str(EXAMPLES / "authorization" / "policy.yaml"),
-                                str(EXAMPLES / "authorization" / "strict.yaml"), str(EXAMPLES / "rollout"),
-                                str(EXAMPLES / "grpc" / "canary.yaml"))[0]
+    assert (
+        " 0 warnings"
+        in cli(
+            "analyze",
+            str(EXAMPLES / "manifests"),
+            str(EXAMPLES / "limits" / "limits.yaml"),
+            str(EXAMPLES / "authorization" / "policy.yaml"),
+            str(EXAMPLES / "authorization" / "strict.yaml"),
+            str(EXAMPLES / "rollout"),
+            str(EXAMPLES / "grpc" / "canary.yaml"),
+        )[0]
+    )
 
 
 # ---- guides ----
 
-GUIDES = [ROOT / "README.md", *EXAMPLES.glob("**/README.md"),
-          *(page for folder in ("coming-from", "kubernetes", "providers") for page in EXAMPLES.glob(f"{folder}/[a-z]*.md"))]
+GUIDES = [
+    ROOT / "README.md",
+    *EXAMPLES.glob("**/README.md"),
+    *(page for folder in ("coming-from", "kubernetes", "providers") for page in EXAMPLES.glob(f"{folder}/[a-z]*.md")),
+]
 
 
 def test_guides_use_commands_that_exist():
     """Every command line in a code block, by its command and its long options."""
-    commands = ["".join(found) for found in re.findall(r"^  (\w+) |; (\w+) reverses it|; see also (\w+)", cli("--help")[0], re.M)]
+    commands = [
+        "".join(found)
+        for found in re.findall(r"^  (\w+) |; (\w+) reverses it|; see also (\w+)", cli("--help")[0], re.M)
+    ]
     for path in GUIDES:
         for line in re.findall(r"^(?:\w*\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
-            words = line.partition("#")[0].partition(" | ")[0].partition(" -- ")[0].split()  # the rest is another command
+            words = (
+                line.partition("#")[0].partition(" | ")[0].partition(" -- ")[0].split()
+            )  # the rest is another command
             assert words[0] in commands, (path, line)
-            command = words[:2] if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout") or words[:2] in (["budgets", "reset"], ["authz", "suggest"]) else words[:1]
+            command = (
+                words[:2]
+                if words[0] in ("capture", "config", "debug", "demo", "keys", "rollout")
+                or words[:2] in (["budgets", "reset"], ["authz", "suggest"])
+                else words[:1]
+            )
             options = {w for w in words if w.startswith("--")} - {"--help"}
             if options:
                 text = cli(*command, "--help")[0]
@@ -259,7 +322,9 @@ def test_guides_link_to_files_that_exist():
         assert f"`{folder.name}/`" in (EXAMPLES / "README.md").read_text()
 
 
-@pytest.mark.parametrize("page", ["machines/README.md", *(f"coming-from/{tool}.md" for tool in ("istio", "linkerd", "consul", "litellm"))])
+@pytest.mark.parametrize(
+    "page", ["machines/README.md", *(f"coming-from/{tool}.md" for tool in ("istio", "linkerd", "consul", "litellm"))]
+)
 def test_the_yaml_in_a_page_is_valid(page, tmp_path):
     """Except for LiteLLM's own configuration, and the Sidecar that istio.md shows as an error."""
     blocks = re.findall(r"^```yaml\n(.*?)^```", (EXAMPLES / page).read_text(), re.M | re.S)
@@ -325,7 +390,7 @@ def test_without_apt_run_prints_the_container_commands_of_the_guides(command, tm
 def test_an_image_has_its_architecture_and_a_tmp_for_all_users():
     data = subprocess.check_output([ROOT / "mesh/install/image.py", "--arch=arm64", "a:1", f"{ROOT}/LICENSE=/LICENSE"])
     with tarfile.open(fileobj=io.BytesIO(data)) as image:
-        manifest, = json.load(image.extractfile("manifest.json"))
+        (manifest,) = json.load(image.extractfile("manifest.json"))
         assert json.load(image.extractfile(manifest["Config"]))["architecture"] == "arm64"
         with tarfile.open(fileobj=image.extractfile(manifest["Layers"][0])) as layer:
             assert layer.getmember("tmp").mode == 0o1777
@@ -347,8 +412,13 @@ def demo(tmp_path):
         return found
 
     def start(*args, **variables):
-        return subprocess.Popen([BIN, "demo", *args], stdin=subprocess.DEVNULL, text=True,
-                                stdout=subprocess.PIPE, env=environment(TMPDIR=str(tmp_path), **variables))
+        return subprocess.Popen(
+            [BIN, "demo", *args],
+            stdin=subprocess.DEVNULL,
+            text=True,
+            stdout=subprocess.PIPE,
+            env=environment(TMPDIR=str(tmp_path), **variables),
+        )
 
     yield start
     wait_for("its processes to end", lambda: not processes())
@@ -357,12 +427,17 @@ def demo(tmp_path):
 
 def broken_promises(steps):
     """Judged here, not by the demo. A kind of promise that is not listed is an error."""
-    holds = {"is": lambda got, p: abs(got - p["is"]) <= p.get("within", 0),
-             "at_most": lambda got, p: got <= p["at_most"],
-             "at_least": lambda got, p: got >= p["at_least"]}
-    return {(step["step"], name): (step["measured"][name], promise, step.get("why"))
-            for step in steps for name, promise in step["promised"].items()
-            if not holds[next(iter(promise))](step["measured"][name], promise)}
+    holds = {
+        "is": lambda got, p: abs(got - p["is"]) <= p.get("within", 0),
+        "at_most": lambda got, p: got <= p["at_most"],
+        "at_least": lambda got, p: got >= p["at_least"],
+    }
+    return {
+        (step["step"], name): (step["measured"][name], promise, step.get("why"))
+        for step in steps
+        for name, promise in step["promised"].items()
+        if not holds[next(iter(promise))](step["measured"][name], promise)
+    }
 
 
 def test_the_demo_keeps_its_promises(demo):
@@ -382,8 +457,11 @@ def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
         rows = json.loads(cli("edges", "-o", "json", "--socket", socket)[0])["edges"]
         return {(e["caller"], e["service"]) for e in rows if e["requests"] > 0}
 
-    expected = {("node/n1", "triage"), ("default/triage", "specialist"),
-                *(("default/specialist", tool) for tool in ("search", "store", "model"))}
+    expected = {
+        ("node/n1", "triage"),
+        ("default/triage", "specialist"),
+        *(("default/specialist", tool) for tool in ("search", "store", "model")),
+    }
     try:
         wait_for("all edges", lambda: edges() >= expected)
         assert edges() == expected
@@ -391,11 +469,22 @@ def test_the_demo_shows_who_calls_whom_in_tables_that_fit(demo):
         assert cost["total"]["cost"] > 0 and cost["total"]["unpriced_tokens"] == 0
         assert all(row["user"] for row in cost["cost"])
         assert "acme-ai" in cli("endpoints", "model", "--socket", socket)[0]
-        for command in ("services", "endpoints", "members", "stat", "edges", "edges --watch", "get", "authz",
-                        "compare specialist", "keys rotate --dry-run", "get vs specialist --history"):
+        for command in (
+            "services",
+            "endpoints",
+            "members",
+            "stat",
+            "edges",
+            "edges --watch",
+            "get",
+            "authz",
+            "compare specialist",
+            "keys rotate --dry-run",
+            "get vs specialist --history",
+        ):
             lines = cli(*command.split(), "--socket", socket)[0].splitlines()
             if command.startswith("compare"):  # notes may follow the table
-                lines = lines[:(lines + [""]).index("")]
+                lines = lines[: (lines + [""]).index("")]
             assert all(len(line) <= 100 for line in lines), lines
             assert lines or command == "authz", command  # the demo has no AuthorizationPolicy
         # Sentences depend on what has happened so far, and they wrap only on a terminal.
@@ -447,8 +536,9 @@ def test_run_shows_the_progress_of_a_build(terminal, tmp_path):
         }}
         compile gossamer"""
     ours, theirs = pty.openpty() if terminal else os.pipe()
-    done = subprocess.run(["sh", "-c", script], cwd=tmp_path, env=environment(TERM="xterm"),
-                          stdout=subprocess.PIPE, stderr=theirs)
+    done = subprocess.run(
+        ["sh", "-c", script], cwd=tmp_path, env=environment(TERM="xterm"), stdout=subprocess.PIPE, stderr=theirs
+    )
     os.close(theirs)
     shown = b""
     with open(ours, "rb", 0) as output, contextlib.suppress(OSError):  # EIO at the end of a terminal
@@ -456,5 +546,8 @@ def test_run_shows_the_progress_of_a_build(terminal, tmp_path):
             shown += data
     steps, erase = [f"run: compiling, step {i} of 9" for i in (1, 2, 3, 4)], "\r\033[K"
     assert (done.returncode, done.stdout) == (3, b"")
-    assert shown.decode() == (erase.join(["", *steps, "a.c:1: error: \\n %s\r\n", ""]) if terminal else
-                              f"{steps[1]}\n{steps[3]}\na.c:1: error: \\n %s\n")
+    assert shown.decode() == (
+        erase.join(["", *steps, "a.c:1: error: \\n %s\r\n", ""])
+        if terminal
+        else f"{steps[1]}\n{steps[3]}\na.c:1: error: \\n %s\n"
+    )

@@ -1,4 +1,5 @@
 """Services outside the mesh, and TLS to endpoints. Failover and DNS are in tests/sim/node."""
+
 import contextlib
 import json
 import socket
@@ -16,9 +17,26 @@ from lib.wait import DEADLINE_S, wait_for
 def certificate(folder, name, names):
     """Self-signed. Returns the paths of certificate and key."""
     paths = str(folder / f"{name}.pem"), str(folder / f"{name}.key")
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-out", paths[0],
-                    "-keyout", paths[1], "-subj", f"/CN={name}", "-addext",
-                    f"subjectAltName={names}"], check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ed25519",
+            "-nodes",
+            "-out",
+            paths[0],
+            "-keyout",
+            paths[1],
+            "-subj",
+            f"/CN={name}",
+            "-addext",
+            f"subjectAltName={names}",
+        ],
+        check=True,
+        capture_output=True,
+    )
     return paths
 
 
@@ -35,10 +53,18 @@ def tls_app(mesh, name, client_ca=None):
 
 
 def entry(host, app, port=80, protocol="HTTP", namespace="default", **more):
-    return manifest("ServiceEntry", host, {
-        "hosts": [host], "resolution": "STATIC",
-        "ports": [{"name": "a", "number": port, "protocol": protocol}],
-        "endpoints": [{"address": app.host, "ports": {"a": app.port}}], **more}, namespace)
+    return manifest(
+        "ServiceEntry",
+        host,
+        {
+            "hosts": [host],
+            "resolution": "STATIC",
+            "ports": [{"name": "a", "number": port, "protocol": protocol}],
+            "endpoints": [{"address": app.host, "ports": {"a": app.port}}],
+            **more,
+        },
+        namespace,
+    )
 
 
 def with_tls(host, **tls):
@@ -60,25 +86,36 @@ def test_a_provider_fails_over_with_its_own_key(mesh):
     a.status = 429
     assert n.ask("POST", "/?key=a&monkey=1", host="llm", fields=[("Authorization", "a")]).body == b"b"
     assert a.targets() + b.targets() == ["/?key=a&monkey=1", "/?monkey=1"]
-    assert [(r.get("Authorization"), r.get("X-Api-Key"), r.get("Host"))
-            for r in a.requests + b.requests] == [("a", None, a.address),
-                                                  (None, "secret-1", b.address)]
-    mesh.apply(n, routes("llm", {"route": [{"destination": {"host": "llm"}}],
-                                 "headers": {"request": {"set": {"x-copy": "%REQ(authorization)%"}}}}))
-    wait_for("the first target", lambda: n.ask(host="llm", fields=[("Authorization", "a")]) and
-             a.requests[-1].get("X-Copy") == "a")
+    assert [(r.get("Authorization"), r.get("X-Api-Key"), r.get("Host")) for r in a.requests + b.requests] == [
+        ("a", None, a.address),
+        (None, "secret-1", b.address),
+    ]
+    mesh.apply(
+        n,
+        routes(
+            "llm",
+            {
+                "route": [{"destination": {"host": "llm"}}],
+                "headers": {"request": {"set": {"x-copy": "%REQ(authorization)%"}}},
+            },
+        ),
+    )
+    wait_for(
+        "the first target",
+        lambda: n.ask(host="llm", fields=[("Authorization", "a")]) and a.requests[-1].get("X-Copy") == "a",
+    )
     assert [r.get("X-Copy") for r in b.requests] == [None] * len(b.requests)
     headers.write_text("X-Api-Key: secret-2\n")
     n.signal("HUP")
-    wait_for("the new key",
-             lambda: n.ask(host="llm") and b.requests[-1].get("X-Api-Key") == "secret-2")
+    wait_for("the new key", lambda: n.ask(host="llm") and b.requests[-1].get("X-Api-Key") == "secret-2")
     assert "secret-" not in json.dumps(n.api("GET", "config")) + n.tail()
 
 
 def test_a_key_goes_only_to_the_service_that_was_called(mesh):
     a, b, c = mesh.app("a"), mesh.app("b"), mesh.app("c")
-    n = mesh.node([service("tools", v1=c)],
-                  external=[{"name": x.name, "targets": [f"http://{x.address}"]} for x in (a, b)])
+    n = mesh.node(
+        [service("tools", v1=c)], external=[{"name": x.name, "targets": [f"http://{x.address}"]} for x in (a, b)]
+    )
     mesh.apply(n, entry("b.test", b), entry("inside.test", b, location="MESH_INTERNAL"))
 
     def to(host, **more):
@@ -86,25 +123,28 @@ def test_a_key_goes_only_to_the_service_that_was_called(mesh):
 
     copy = {"request": {"set": {"x-copy": "%REQ(authorization)%"}}}
     for called, rules, app, gets_key in [
-            ("a", [{"route": [to("a")], "mirror": {"host": "b"}}], b, False),
-            ("a", [{"route": [to("a")], "mirror": {"host": "tools"}}], c, False),
-            ("a", [{"route": [to("a")], "mirror": {"host": "tools"}, "headers": copy}], c, False),
-            ("a", [{"route": [to("a")], "mirror": {"host": "b"},
-                    "rewrite": {"authority": b.host}}], b, False),
-            ("b.test", [{"route": [to("b.test")], "mirror": {"host": "tools"}}], c, False),
-            ("a", [{"route": [to("b")], "headers": copy}], b, False),
-            ("a", [{"route": [to("tools")]}], c, False),
-            ("a", [{"route": [to("b.test")]}], b, False),
-            ("a", [{"route": [to("a", weight=100), to("b", weight=0)]}], a, True),
-            ("tools", [{"route": [to("a")]}], a, False),
-            ("tools", [{"route": [to("tools")], "mirror": {"host": "b.test"}}], b, False),
-            ("tools", [{"route": [to("inside.test")]}], b, True),
-            ("alias", [{"route": [to("a")]}], a, True),
-            ("alias", [{"route": [to("a", weight=0), to("b", weight=100)]}], b, False)]:
+        ("a", [{"route": [to("a")], "mirror": {"host": "b"}}], b, False),
+        ("a", [{"route": [to("a")], "mirror": {"host": "tools"}}], c, False),
+        ("a", [{"route": [to("a")], "mirror": {"host": "tools"}, "headers": copy}], c, False),
+        ("a", [{"route": [to("a")], "mirror": {"host": "b"}, "rewrite": {"authority": b.host}}], b, False),
+        ("b.test", [{"route": [to("b.test")], "mirror": {"host": "tools"}}], c, False),
+        ("a", [{"route": [to("b")], "headers": copy}], b, False),
+        ("a", [{"route": [to("tools")]}], c, False),
+        ("a", [{"route": [to("b.test")]}], b, False),
+        ("a", [{"route": [to("a", weight=100), to("b", weight=0)]}], a, True),
+        ("tools", [{"route": [to("a")]}], a, False),
+        ("tools", [{"route": [to("tools")], "mirror": {"host": "b.test"}}], b, False),
+        ("tools", [{"route": [to("inside.test")]}], b, True),
+        ("alias", [{"route": [to("a")]}], a, True),
+        ("alias", [{"route": [to("a", weight=0), to("b", weight=100)]}], b, False),
+    ]:
         mesh.apply(n, routes(called, *rules))
         before = len(app.requests)
-        n.ask(target="/?key=SECRET", host=called,
-              fields=[(name, "SECRET") for name in ("Authorization", "xi-api-key", "Cookie")])
+        n.ask(
+            target="/?key=SECRET",
+            host=called,
+            fields=[(name, "SECRET") for name in ("Authorization", "xi-api-key", "Cookie")],
+        )
         wait_for("the request", lambda: len(app.requests) > before)
         got = app.requests[-1]
         assert repr((got.target, got.fields)).count("SECRET") == 4 * gets_key, (called, rules)
@@ -115,10 +155,13 @@ def test_policy_protects_the_key_of_a_target(mesh):
     headers.touch(0o600)
     headers.write_text("X-Api-Key: secret\n")
     target = {"url": f"https://{app.address}", "headers_file": str(headers)}
-    n = mesh.node(external=[{"name": "llm", "targets": [target], "ca_file": app.ca},
-                            {"name": "impostor", "targets": [target]},
-                            {"name": "front", "targets": [target], "ca_file": app.ca,
-                             "preserve_host": True}])
+    n = mesh.node(
+        external=[
+            {"name": "llm", "targets": [target], "ca_file": app.ca},
+            {"name": "impostor", "targets": [target]},
+            {"name": "front", "targets": [target], "ca_file": app.ca, "preserve_host": True},
+        ]
+    )
     for method, fields in (("GET", []), ("TRACE", []), ("GET", [("X-HTTP-Method-Override", "trace")])):
         assert n.ask(method, host="llm", fields=fields).status == 200
     assert [r.get("X-Api-Key") for r in app.requests] == ["secret", None, None]
@@ -129,12 +172,18 @@ def test_policy_protects_the_key_of_a_target(mesh):
         assert "cannot change how" in n.cli("apply", "-", stdin=rule)[1]
         assert "self-signed" in n.ask(host="impostor").get("Proxy-Status")
 
-    for edit in ({"rewrite": {"authority": "thief.test"}},
-                 {"headers": {"request": {"set": {"host": "thief.test"}}}}):
+    for edit in ({"rewrite": {"authority": "thief.test"}}, {"headers": {"request": {"set": {"host": "thief.test"}}}}):
         mesh.apply(n, routes("front", {"route": [{"destination": {"host": "front"}}], **edit}))
         assert n.ask(host="front").status == 200
         assert app.requests[-1].get("Host") == app.address
-    mesh.apply(n, manifest("VirtualService", "front", {"hosts": ["*.cdn.test"], "http": [{"route": [{"destination": {"host": "front"}}]}]}))
+    mesh.apply(
+        n,
+        manifest(
+            "VirtualService",
+            "front",
+            {"hosts": ["*.cdn.test"], "http": [{"route": [{"destination": {"host": "front"}}]}]},
+        ),
+    )
     for host, sent in ("thief.cdn.test", app.address), ("front", "front"):
         assert n.ask(host=host).status == 200 and app.requests[-1].get("Host") == sent
 
@@ -145,16 +194,19 @@ def test_policy_protects_the_key_of_a_target(mesh):
     assert "/files" not in app.targets()
 
 
-@pytest.mark.parametrize("tls, error", [
-    ({}, None),
-    ({"sni": "other.test"}, "hostname mismatch"),
-    ({"sni": "other.test", "subjectAltNames": ["x.test", "spiffe://a/b"]}, None),
-    ({"subjectAltNames": ["spiffe://a", ".test"]}, "hostname mismatch"),
-    ({"caCertificates": "", "insecureSkipVerify": True}, None),
-    ({"caCertificates": ""}, "self-signed"),
-    ({"caCertificates": "/none.pem"}, "cannot use /none.pem"),
-    ({"caCrl": __file__}, "no usable PEM"),
-])
+@pytest.mark.parametrize(
+    "tls, error",
+    [
+        ({}, None),
+        ({"sni": "other.test"}, "hostname mismatch"),
+        ({"sni": "other.test", "subjectAltNames": ["x.test", "spiffe://a/b"]}, None),
+        ({"subjectAltNames": ["spiffe://a", ".test"]}, "hostname mismatch"),
+        ({"caCertificates": "", "insecureSkipVerify": True}, None),
+        ({"caCertificates": ""}, "self-signed"),
+        ({"caCertificates": "/none.pem"}, "cannot use /none.pem"),
+        ({"caCrl": __file__}, "no usable PEM"),
+    ],
+)
 def test_the_certificate_is_verified(shared, api, tls, error):
     n = shared.nodes[0]
     shared.apply(n, with_tls("api.test", **{"mode": "SIMPLE", "caCertificates": api.ca, **tls}))
@@ -200,14 +252,12 @@ def test_egress_deny_reaches_open_tunnels(mesh):
             return s.recv(1) == b""
         return True
 
-    with tunnel(app.address) as passed, tunnel("kept.test:443") as kept, \
-            tunnel("gone.test:443") as gone:
+    with tunnel(app.address) as passed, tunnel("kept.test:443") as kept, tunnel("gone.test:443") as gone:
         n.config["egress"] = "deny"
         n.write()
         n.signal("HUP")
         assert is_cut(passed)
-        mesh.apply(n, dict(entry("other.test", app, 443, "TCP"),
-                           metadata=entry("gone.test", app)["metadata"]))
+        mesh.apply(n, dict(entry("other.test", app, 443, "TCP"), metadata=entry("gone.test", app)["metadata"]))
         assert is_cut(gone)
         kept.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
         assert kept.recv(1000).startswith(b"HTTP/1.1 200")
@@ -215,9 +265,11 @@ def test_egress_deny_reaches_open_tunnels(mesh):
 
 def test_addresses_and_export_of_an_entry(shared, api):
     n, app = shared.nodes[0], shared.app("plain")
-    shared.apply(n, entry("hidden.test", app, namespace="other", exportTo=["."]),
-                 entry("none.test", app, app.port, addresses=[app.host], resolution="NONE",
-                       endpoints=[]))
+    shared.apply(
+        n,
+        entry("hidden.test", app, namespace="other", exportTo=["."]),
+        entry("none.test", app, app.port, addresses=[app.host], resolution="NONE", endpoints=[]),
+    )
     assert n.ask(host="hidden.test").status == 404
     assert n.ask(host=app.address).body == b"plain"
 
@@ -248,8 +300,10 @@ def test_operators_see_a_target_that_cannot_be_reached(mesh):
     assert n.states("llm") == {closed: "unreachable", app.address: "healthy"}
     out = n.cli("check")[0]
     assert f"llm at {closed} (connection refused" in out and "can be reached" not in out
-    wait_for("the retry", lambda: f"retried after: connection refused or unreachable, endpoint {closed}"
-             in n.cli("why", "-o", "wide")[0])
+    wait_for(
+        "the retry",
+        lambda: f"retried after: connection refused or unreachable, endpoint {closed}" in n.cli("why", "-o", "wide")[0],
+    )
     assert f"{app.address} outside the mesh" in n.cli("why", app.requests[-1].get("X-Request-Id"))[0]
 
 
@@ -266,13 +320,21 @@ def test_a_revoked_key_fails_over_and_is_reported(mesh):
     a, b, headers = mesh.app("a"), mesh.app("b"), mesh.folder / "headers"
     headers.touch(0o600)
     headers.write_text("Authorization: Bearer revoked\n")
-    n = mesh.node(external=[{"name": "llm", "targets": [
-        {"url": f"http://{a.address}", "headers_file": str(headers)}, f"http://{b.address}"]}])
+    n = mesh.node(
+        external=[
+            {
+                "name": "llm",
+                "targets": [{"url": f"http://{a.address}", "headers_file": str(headers)}, f"http://{b.address}"],
+            }
+        ]
+    )
     a.status = 401
     assert [n.ask("POST", host="llm", body=b"{}").body for _ in range(3)] == [b"b"] * 3
-    assert {(r["direction"], r["subset"]): (r["requests"], r["failed"])
-            for r in n.json("stat", "llm")["stat"]} == {
-        ("outbound", ""): (3, 0), ("target", a.address): (3, 3), ("target", b.address): (3, 0)}
+    assert {(r["direction"], r["subset"]): (r["requests"], r["failed"]) for r in n.json("stat", "llm")["stat"]} == {
+        ("outbound", ""): (3, 0),
+        ("target", a.address): (3, 3),
+        ("target", b.address): (3, 0),
+    }
     assert f"refused this node's key, endpoint {a.address}" in n.cli("why", "-o", "wide")[0]
     assert f"llm at {a.address} (the provider refused" in n.cli("check")[0]
     a.status = 200
@@ -301,10 +363,17 @@ def test_alpn_chooses_the_version_of_a_target(mesh):
     new.tls.set_alpn_protocols(["h2"])
     with socket.create_server((new.host, 0)) as listener, ThreadPoolExecutor() as pool:
         listener.settimeout(60)
-        n = mesh.node(external=[
-            {"name": "old", "protocol": "http2", "targets": [f"https://{old.address}"], "ca_file": old.ca},
-            {"name": "new", "protocol": "http2", "ca_file": new.ca,
-             "targets": [f"https://{new.host}:{listener.getsockname()[1]}"]}])
+        n = mesh.node(
+            external=[
+                {"name": "old", "protocol": "http2", "targets": [f"https://{old.address}"], "ca_file": old.ca},
+                {
+                    "name": "new",
+                    "protocol": "http2",
+                    "ca_file": new.ca,
+                    "targets": [f"https://{new.host}:{listener.getsockname()[1]}"],
+                },
+            ]
+        )
         assert n.ask(host="old").body == b"old"
 
         response = pool.submit(n.ask, host="new")
@@ -319,9 +388,12 @@ def test_alpn_chooses_the_version_of_a_target(mesh):
 
 def test_targets_instances_and_collectors_take_the_same_names(mesh):
     hosts = ["my_model.invalid", "my_model.invalid."]
-    n = mesh.node([{"name": "web", "instances": [{"address": "localhost:9001", "health": {"enabled": False}}]}],
-                  external=[{"name": "llm", "targets": [f"http://{host}:8080" for host in hosts]}],
-                  tracing={"endpoint": f"http://{hosts[0]}:4318"}, start=False).start()
+    n = mesh.node(
+        [{"name": "web", "instances": [{"address": "localhost:9001", "health": {"enabled": False}}]}],
+        external=[{"name": "llm", "targets": [f"http://{host}:8080" for host in hosts]}],
+        tracing={"endpoint": f"http://{hosts[0]}:4318"},
+        start=False,
+    ).start()
     assert n.states("llm").keys() == {f"{host}:8080" for host in hosts}
     assert n.states("web").keys() == {"127.0.0.1:9001"}
 
@@ -331,8 +403,20 @@ def test_a_node_finds_its_service_although_the_short_name_is_ambiguous(mesh):
     app = mesh.app("mine")
     mesh.node([service("web", namespace="mesh", v1=app), service("web", namespace="shop", v1=mesh.app("other"))])
     n = mesh.node(egress="deny")
-    mesh.apply(n, manifest("ServiceEntry", "a", {"hosts": ["a.test"], "resolution": "STATIC", "workloadSelector": {"labels": {"version": "v1"}},
-                                                 "ports": [{"name": "http", "number": 80, "protocol": "HTTP"}]}, "mesh"))
+    mesh.apply(
+        n,
+        manifest(
+            "ServiceEntry",
+            "a",
+            {
+                "hosts": ["a.test"],
+                "resolution": "STATIC",
+                "workloadSelector": {"labels": {"version": "v1"}},
+                "ports": [{"name": "http", "number": 80, "protocol": "HTTP"}],
+            },
+            "mesh",
+        ),
+    )
     for host in "web.mesh.svc", "a.test":
         wait_for(host, lambda: n.ask(target="/", host=host).body == b"mine")
 

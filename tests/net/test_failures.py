@@ -2,6 +2,7 @@
 
 When and how often is tested in simulated time. Here the node does each of it at all.
 """
+
 import concurrent.futures
 import json
 import pathlib
@@ -143,8 +144,7 @@ def test_an_ejected_instance_is_tried_again(mesh):
     a.status = b.status = 500
     assert n.ask().status == 500
     a.status = b.status = 200
-    wait_for("both to be healthy", lambda: n.ask() and
-             set(n.states("tools").values()) == {"healthy"})
+    wait_for("both to be healthy", lambda: n.ask() and set(n.states("tools").values()) == {"healthy"})
     wait_for("the event", lambda: n.logged("endpoint.readmitted"))
 
 
@@ -164,6 +164,7 @@ def test_a_request_that_never_ends_is_408(mesh, part):
 
 class Lingering(App):
     """Sends a FIN with the third response of a connection, without announcing it, and reads on."""
+
     late = b""
 
     def _respond(self, stream, m):
@@ -217,8 +218,10 @@ def test_a_cool_down_holds_on_all_nodes_for_that_key(mesh, kind):
     limited, other = mesh.app("limited"), mesh.app("other")
     limited.raw = b"HTTP/1.1 429 S\r\nRetry-After: 300\r\nContent-Length: 0\r\n\r\n"
     other.raw = b"HTTP/1.1 200 S\r\nContent-Length: 0\r\n\r\n"
-    tools = {"services": service("tools", v1=[limited, other]),
-             "external": {"name": "tools", "targets": [f"http://{a.address}" for a in (limited, other)]}}
+    tools = {
+        "services": service("tools", v1=[limited, other]),
+        "external": {"name": "tools", "targets": [f"http://{a.address}" for a in (limited, other)]},
+    }
     n1, n2 = mesh.node(**{kind: [tools[kind]]}), mesh.node(external=[tools[kind]] * (kind == "external"))
     mesh.wait_endpoints("tools", {limited.address: "healthy", other.address: "healthy"})
     wait_for("a 429", lambda: n1.ask(target="/raw", fields=[("X-Api-Key", "a")]) and limited.requests)
@@ -269,7 +272,7 @@ def test_a_failed_assertion_ends_only_its_connection(buggy, mesh):
     for n in near, far:
         assert n.counter("gossamer_contained_assertions_total") == 10
         assert [x["at"].rpartition("/")[2].split(":")[0] for x in n.logged("assertion.contained")] == ["body_writer.c"]
-        finding, = (x for x in n.api("GET", "check")["check"] if x["name"] == "assertions")
+        (finding,) = (x for x in n.api("GET", "check")["check"] if x["name"] == "assertions")
         assert finding["result"] == "warning" and "10 assertions" in str(finding)
 
 

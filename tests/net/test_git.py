@@ -1,4 +1,5 @@
 """Policy from git: trees of folders, the difference of a dry run, pruning, and files that are applied again."""
+
 import json
 
 import pytest
@@ -22,7 +23,9 @@ class Tree:
         (self.path / name).unlink()
 
     def sync(self, *options, name="git", code=0):
-        return "".join(self.node.cli("apply", "-R", "-f", str(self.path), "--applyset", name, "--prune", *options, code=code))
+        return "".join(
+            self.node.cli("apply", "-R", "-f", str(self.path), "--applyset", name, "--prune", *options, code=code)
+        )
 
 
 def names(node, kind):
@@ -35,7 +38,13 @@ def responders(node):
 
 
 def promote(node, version):
-    wait_for("the start", lambda: (r := node.json("rollout", "status", "tools")["rollouts"][0])["state"] == "running" and r["canary"] == version)
+    wait_for(
+        "the start",
+        lambda: (
+            (r := node.json("rollout", "status", "tools")["rollouts"][0])["state"] == "running"
+            and r["canary"] == version
+        ),
+    )
     node.cli("rollout", "promote", "tools")
 
 
@@ -58,8 +67,12 @@ def test_pruning_deletes_only_what_has_left_its_set(mesh):
     tree.put("a.yaml", note("changed", "new"), note("same", "x"), note("added", "more"))
     tree.remove("deep/er/b.json")
     out = tree.sync("--dry-run")
-    assert '  spec:\n-   text: old\n+   text: new\n' in out.replace('"', ""), out
-    assert "+   name: added" in out.replace('"', "") and "Note default/gone: would be pruned" in out and "name: same" not in out.replace('"', "")
+    assert "  spec:\n-   text: old\n+   text: new\n" in out.replace('"', ""), out
+    assert (
+        "+   name: added" in out.replace('"', "")
+        and "Note default/gone: would be pruned" in out
+        and "name: same" not in out.replace('"', "")
+    )
     for name, text in ("broken.yaml", "kind: ["), ("wrong.yaml", json.dumps(manifest("Note", "x", {"txt": "x"}))):
         (tree.path / name).write_text(text)
         assert name in tree.sync(code=1)
@@ -85,7 +98,11 @@ def test_pruning_deletes_only_what_has_left_its_set(mesh):
 
 def test_a_pruning_that_opens_a_service_needs_force(mesh):
     def authorization(name, action, path, **more):
-        return manifest("AuthorizationPolicy", name, {"action": action, "rules": [{"to": [{"operation": {"paths": [path]}}]}], **more})
+        return manifest(
+            "AuthorizationPolicy",
+            name,
+            {"action": action, "rules": [{"to": [{"operation": {"paths": [path]}}]}], **more},
+        )
 
     def peer(name, mode, namespace="default", **more):
         return manifest("PeerAuthentication", name, {"mtls": {"mode": mode}, **more}, namespace)
@@ -96,8 +113,14 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
     n = mesh.node([service("tools", v1=mesh.app("one"), v2=mesh.app("two"))])
     tree = Tree(mesh, n)
     v1, v9 = ({"selector": {"matchLabels": {"version": v}}} for v in ("v1", "v9"))
-    allow, deny, strict = authorization("allow", "ALLOW", "/a"), authorization("deny", "DENY", "/b"), peer("strict", "STRICT")
-    tokens = manifest("RequestAuthentication", "tokens", {"jwtRules": [{"issuer": "me", "jwksUri": "http://127.0.0.1:1/"}]})
+    allow, deny, strict = (
+        authorization("allow", "ALLOW", "/a"),
+        authorization("deny", "DENY", "/b"),
+        peer("strict", "STRICT"),
+    )
+    tokens = manifest(
+        "RequestAuthentication", "tokens", {"jwtRules": [{"issuer": "me", "jwksUri": "http://127.0.0.1:1/"}]}
+    )
     for pruned, left, error in (
         (allow, [], "last ALLOW"),
         (allow, [authorization("other", "ALLOW", "/c")], None),
@@ -123,6 +146,7 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
 @pytest.mark.parametrize("weights", [{"v1": 100}, {"v1": 90, "v2": 10}])
 def test_an_unchanged_file_undoes_no_promotion(mesh, weights):
     """The files are applied without a set. With one, `split` is kept too, as the next test shows."""
+
     def apply(*options, code=0):
         return n.cli("apply", "-f", str(tree.path), *options, code=code)
 
@@ -160,8 +184,15 @@ def test_an_unchanged_file_undoes_no_promotion(mesh, weights):
 
 def test_a_split_lasts_until_the_weights_of_its_rule_change(mesh):
     def put(api, rest, **more):
-        tree.put("route.yaml", subsets("tools", "v1", "v2"),
-                 routes("tools", {"match": [{"uri": {"prefix": "/api"}}], **route("tools", **api)}, {**route("tools", **rest), **more}))
+        tree.put(
+            "route.yaml",
+            subsets("tools", "v1", "v2"),
+            routes(
+                "tools",
+                {"match": [{"uri": {"prefix": "/api"}}], **route("tools", **api)},
+                {**route("tools", **rest), **more},
+            ),
+        )
         return tree.sync()
 
     def versions():

@@ -5,6 +5,7 @@
 How messages are parsed and written is in the tables of tests/unit/test_h1.c. Here are one or two
 cases of each kind, to prove that the proxy uses it.
 """
+
 import json
 import os
 import shutil
@@ -28,8 +29,13 @@ def app(shared):
 
 @pytest.fixture(scope="module")
 def node(shared, app):
-    return shared.node([service("tools", v1=app), service("empty"),
-                        service("other", port=8080, namespace="ai", v1=shared.app("other"))])
+    return shared.node(
+        [
+            service("tools", v1=app),
+            service("empty"),
+            service("other", port=8080, namespace="ai", v1=shared.app("other")),
+        ]
+    )
 
 
 def error(m):
@@ -42,8 +48,9 @@ def error(m):
 # ---- which service ----
 
 
-@pytest.mark.parametrize("host", ["tools", "TOOLS:80", "tools.default", "tools.mesh",
-                                  "tools.default.svc.cluster.local:80"])
+@pytest.mark.parametrize(
+    "host", ["tools", "TOOLS:80", "tools.default", "tools.mesh", "tools.default.svc.cluster.local:80"]
+)
 def test_names_of_a_service(node, host):
     assert node.ask(host=host).body == b"tools"
     assert node.ask(target=f"http://{host}/x", host=host).body == b"tools"  # as an HTTP proxy
@@ -64,15 +71,24 @@ def test_a_service_without_instances(node):
 
 
 def test_the_application_gets_the_request(node):
-    m = node.ask("PUT", "http://tools/echo?a=b&c=%2F", fields=[
-        ("Connection", "X-Mine"), ("X-Mine", "1"), ("Keep-Alive", "timeout=9"), ("X-Kept", "a"),
-        ("X-Kept", "b"), ("gossamer-caller", "x")], body=b"hello")
+    m = node.ask(
+        "PUT",
+        "http://tools/echo?a=b&c=%2F",
+        fields=[
+            ("Connection", "X-Mine"),
+            ("X-Mine", "1"),
+            ("Keep-Alive", "timeout=9"),
+            ("X-Kept", "a"),
+            ("X-Kept", "b"),
+            ("gossamer-caller", "x"),
+        ],
+        body=b"hello",
+    )
     seen = json.loads(m.body)
     fields = [(k.lower(), v) for k, v in seen["fields"]]
     assert (seen["method"], seen["target"], seen["body"]) == ("PUT", "/echo?a=b&c=%2F", "hello")
     assert [v for k, v in fields if k == "x-kept"] == ["a", "b"]
-    assert {k for k, _ in fields} == {"host", "x-kept", "x-request-id", "content-length",
-                                      "x-forwarded-client-cert"}
+    assert {k for k, _ in fields} == {"host", "x-kept", "x-request-id", "content-length", "x-forwarded-client-cert"}
     assert not m.get("X-Private")
 
 
@@ -82,8 +98,9 @@ def test_large_bodies(node, path):
     assert node.ask(target=f"/{path}/5000000").body == body
     sent = head("POST /echo HTTP/1.1", [("Host", "tools"), ("Transfer-Encoding", "chunked")])
     with node.client() as c:
-        m = c.send(sent + chunked(body, [("X-Sum", "1")]) if path == "chunked" else
-                   request("POST", "/echo", body=body)).response()
+        m = c.send(
+            sent + chunked(body, [("X-Sum", "1")]) if path == "chunked" else request("POST", "/echo", body=body)
+        ).response()
     seen = json.loads(m.body)
     assert seen["body"].encode() == body
     assert seen["trailers"] == ([["X-Sum", "1"]] if path == "chunked" else [])
@@ -92,8 +109,12 @@ def test_large_bodies(node, path):
 def test_one_connection_for_many_requests(node):
     """Pipelined, and with responses that have no body."""
     with node.client() as c:
-        for method, target, status in (("HEAD", "/bytes/9", 200), ("GET", "/status/204", 204),
-                                       ("GET", "/status/304", 304), ("GET", "/", 200)):
+        for method, target, status in (
+            ("HEAD", "/bytes/9", 200),
+            ("GET", "/status/204", 204),
+            ("GET", "/status/304", 304),
+            ("GET", "/", 200),
+        ):
             assert c.ask(method, target).status == status
         c.send(b"".join(request(target=f"/bytes/{i}") for i in range(20)))
         assert [len(c.response().body) for _ in range(20)] == list(range(20))
@@ -102,8 +123,7 @@ def test_one_connection_for_many_requests(node):
 def test_interim_responses(node):
     assert [i.status for i in node.ask(target="/interim").interim] == [103]
     with node.client() as c:
-        c.send(head("POST /echo HTTP/1.1", [("Host", "tools"), ("Content-Length", 2),
-                                            ("Expect", "100-continue")]))
+        c.send(head("POST /echo HTTP/1.1", [("Host", "tools"), ("Content-Length", 2), ("Expect", "100-continue")]))
         assert c.line() == b"HTTP/1.1 100 Continue" and c.fields() == []
         assert c.send(b"ok").response().status == 200
 
@@ -144,9 +164,23 @@ def test_connect_to_a_service(node):
 def test_http_2_reaches_an_http_1_service(node):
     if "HTTP2" not in subprocess.getoutput("curl --version"):
         pytest.skip("curl with HTTP/2 is not installed: it was not tested")
-    p = subprocess.run(["curl", "-qsS", "--fail", "--noproxy", "*", "--http2-prior-knowledge", "-H", "Host: tools",
-                        "http://%s:%d/bytes/200000" % node.outbound, "-w", "%{http_version}"],
-                       capture_output=True, timeout=DEADLINE_S)
+    p = subprocess.run(
+        [
+            "curl",
+            "-qsS",
+            "--fail",
+            "--noproxy",
+            "*",
+            "--http2-prior-knowledge",
+            "-H",
+            "Host: tools",
+            "http://%s:%d/bytes/200000" % node.outbound,
+            "-w",
+            "%{http_version}",
+        ],
+        capture_output=True,
+        timeout=DEADLINE_S,
+    )
     assert p.stdout == pattern(200000) + b"2", p.stderr
 
 
@@ -243,9 +277,22 @@ def test_a_client_that_reads_nothing_stops_no_other(node):
 def test_curl(node):
     if not shutil.which("curl"):
         pytest.skip("curl is not installed: it was not tested")
-    p = subprocess.run(["curl", "-qsS", "--fail", "--proxy", "http://%s:%d" % node.outbound,
-                        "http://tools/bytes/[1-50]", "-w", "%{num_connects}", "-o", os.devnull],
-                       capture_output=True, timeout=DEADLINE_S)
+    p = subprocess.run(
+        [
+            "curl",
+            "-qsS",
+            "--fail",
+            "--proxy",
+            "http://%s:%d" % node.outbound,
+            "http://tools/bytes/[1-50]",
+            "-w",
+            "%{num_connects}",
+            "-o",
+            os.devnull,
+        ],
+        capture_output=True,
+        timeout=DEADLINE_S,
+    )
     assert p.stdout == b"1" + b"0" * 49, p.stderr
 
 
@@ -258,7 +305,7 @@ import asyncio
 async def go():
     async with m.ClientSession(trust_env=True) as s, s.post('http://tools/', data='y') as r:
         print(await r.text())
-asyncio.run(go())"""
+asyncio.run(go())""",
 }
 
 
@@ -268,17 +315,22 @@ def test_python(node, library):
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
     if subprocess.run([python, "-c", f"import {library}"], capture_output=True).returncode:
         pytest.skip(f"{library} is not installed: it was not tested")
-    p = subprocess.run([python, "-c", f"import {library} as m\n{CLIENTS[library]}"],
-                       capture_output=True, text=True, timeout=DEADLINE_S,
-                       env=environment(http_proxy="http://%s:%d" % node.outbound, no_proxy=""))
+    p = subprocess.run(
+        [python, "-c", f"import {library} as m\n{CLIENTS[library]}"],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        env=environment(http_proxy="http://%s:%d" % node.outbound, no_proxy=""),
+    )
     assert p.stdout == "tools\n", p.stderr
 
 
 def test_node_js(node):
     if not shutil.which("node"):
         pytest.skip("node is not installed: it was not tested")
-    script = ("require('http').get({host: '%s', port: %d, path: 'http://tools/'}, "
-              "r => r.pipe(process.stdout))") % node.outbound
+    script = (
+        "require('http').get({host: '%s', port: %d, path: 'http://tools/'}, r => r.pipe(process.stdout))"
+    ) % node.outbound
     p = subprocess.run(["node", "-e", script], capture_output=True, timeout=DEADLINE_S)
     assert p.stdout == b"tools", p.stderr
 
@@ -288,9 +340,11 @@ def test_fetch_of_node_js_by_the_port_of_the_node(mesh):
     if not shutil.which("node"):
         pytest.skip("node is not installed: it was not tested")
     n = mesh.node([service("tools", v1=mesh.app("tools"))])
-    script = ("const dns = require('dns'), lookup = dns.lookup;"  # instead of a line in /etc/hosts
-              "dns.lookup = (name, ...rest) => lookup('%s', ...rest);"
-              "fetch('http://tools:%d/').then(r => r.text()).then(console.log)") % n.outbound
+    script = (
+        "const dns = require('dns'), lookup = dns.lookup;"  # instead of a line in /etc/hosts
+        "dns.lookup = (name, ...rest) => lookup('%s', ...rest);"
+        "fetch('http://tools:%d/').then(r => r.text()).then(console.log)"
+    ) % n.outbound
     p = subprocess.run(["node", "-e", script], capture_output=True, timeout=DEADLINE_S)
     assert p.stdout == b"tools\n", p.stderr
 
@@ -318,9 +372,12 @@ def test_unusual_responses(mesh):
     app = mesh.app("a")
     n = mesh.node([service("tools", v1=app)])
     ok = b"HTTP/1.1 200 S\r\nContent-Length:\t2\t\r\nConnection: close\r\n\r\nok"
-    for app.raw, status in ((ok, 200), (b"HTTP/1.1 102 S\r\n\r\n" * 20 + ok, 200),
-                            (b"HTTP/1.1 204 S\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 204),
-                            (b"HTTP/1.1 101 S\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n", 502)):
+    for app.raw, status in (
+        (ok, 200),
+        (b"HTTP/1.1 102 S\r\n\r\n" * 20 + ok, 200),
+        (b"HTTP/1.1 204 S\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", 204),
+        (b"HTTP/1.1 101 S\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n", 502),
+    ):
         fields = [("Connection", "Upgrade"), ("Upgrade", "websocket"), ("L5d-Client-Id", "admin")]
         assert n.ask(target="/raw", fields=fields).status == status
         assert app.requests[-1].get("L5d-Client-Id") is None

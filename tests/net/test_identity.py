@@ -1,4 +1,5 @@
 """Mutual TLS, the mesh key, and certificates of other issuers. tests/sim/node/trust.c has the logic."""
+
 import base64
 import hashlib
 import os
@@ -44,7 +45,7 @@ def names(node):
 def test_the_default_is_mutual_tls_with_a_fixed_root(shared, node, tmp_path):
     assert hashlib.sha256(bundle(node).encode()).hexdigest()[:32] == "a45421787296ad8c6c948442671109b5"
     certificate, data = connect(node, Issuer.of_mesh(shared.key, bundle(node)).write(tmp_path, WEB))
-    assert data and certificate["subjectAltName"] == (("URI", "spiffe://cluster.local/node/n1"), )
+    assert data and certificate["subjectAltName"] == (("URI", "spiffe://cluster.local/node/n1"),)
     assert "spiffe://cluster.local/ns/default/sa/tools" in node.cli("node", "identity")[0]
 
 
@@ -87,12 +88,17 @@ def test_rotate_export_and_ban(mesh):
     key = mesh.folder / "next"
     assert "NEW KEY" in b.cli("keys", "rotate", "--to", write_key(key, None))[0]
     wait_for("the key", lambda: all(n.cli("keys", "export")[0] == key.read_text() for n in (a, c)))
-    assert [(c["result"], "keys export" in c["message"]) for c in b.json("check")["check"]
-            if c["name"].startswith("key")][-1:] == [("ok", True)]
+    assert [
+        (c["result"], "keys export" in c["message"]) for c in b.json("check")["check"] if c["name"].startswith("key")
+    ][-1:] == [("ok", True)]
     assert "already used" in a.cli("keys", "rotate", "--to", mesh.key, code=1)[1]
     assert "cannot ban itself" in a.cli("keys", "ban", "n1", code=1)[1]
     assert c.ask().status == 200
-    assert {k["node"]: k["new_key"] for k in a.json("keys", "ban", "n3")["keys"]} == {"n1": "yes", "n2": "yes", "n3": "banned"}
+    assert {k["node"]: k["new_key"] for k in a.json("keys", "ban", "n3")["keys"]} == {
+        "n1": "yes",
+        "n2": "yes",
+        "n3": "banned",
+    }
     wait_for("the ban", lambda: c.ask().status == 503 and b.logged("member.banned", name="n3"))
     c.kill()
     b.stop()
@@ -104,16 +110,23 @@ def test_a_ban_fails_if_a_node_joins_while_the_operator_reads(mesh):
     a, _ = mesh.node(), mesh.node()
     key = a.cli("keys", "export")
     terminal, other_end = pty.openpty()
-    with subprocess.Popen([BIN, "keys", "ban", "n2", "--socket", a.socket], stdin=other_end, stdout=other_end,
-                          stderr=subprocess.PIPE, text=True) as command:
+    with subprocess.Popen(
+        [BIN, "keys", "ban", "n2", "--socket", a.socket],
+        stdin=other_end,
+        stdout=other_end,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as command:
         os.close(other_end)
         shown = b""
         while b"[y/N]" not in shown:
             shown += os.read(terminal, 4096)
         try:
             mesh.node()
-            wait_for("its listing", lambda: [k["new_key"] for k in a.json("keys", "rotate", "--dry-run")["keys"]]
-                     == ["yes"] * 3)
+            wait_for(
+                "its listing",
+                lambda: [k["new_key"] for k in a.json("keys", "rotate", "--dry-run")["keys"]] == ["yes"] * 3,
+            )
         finally:
             os.write(terminal, b"y\n")
         assert "has changed" in command.communicate()[1] and command.returncode == 5
@@ -132,8 +145,13 @@ def test_check_reads_the_files_before_a_start(mesh):
 def test_the_workload_api_needs_an_address(mesh):
     for address in "unix:relative", "tcp://no-address":
         n = mesh.node(start=False, identity={"mode": "spiffe"})
-        p = subprocess.run([BIN, "run", "-c", n.file], env={"SPIFFE_ENDPOINT_SOCKET": address}, text=True,
-                           capture_output=True, timeout=DEADLINE_S)
+        p = subprocess.run(
+            [BIN, "run", "-c", n.file],
+            env={"SPIFFE_ENDPOINT_SOCKET": address},
+            text=True,
+            capture_output=True,
+            timeout=DEADLINE_S,
+        )
         assert p.returncode == 1 and "needs the address of the Workload API" in p.stderr
 
 
@@ -174,5 +192,6 @@ def test_files_and_the_workload_api_in_one_mesh(mesh):
     assert b.ask().status == 200
     expiry = a.counter("gossamer_identity_expiry_timestamp_seconds", certificate="svid")
     issuer.write(mesh.folder / "a", "spiffe://x/a", life_s=7200)
-    wait_for("the new files",
-             lambda: a.counter("gossamer_identity_expiry_timestamp_seconds", certificate="svid") > expiry)
+    wait_for(
+        "the new files", lambda: a.counter("gossamer_identity_expiry_timestamp_seconds", certificate="svid") > expiry
+    )

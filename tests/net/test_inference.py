@@ -1,4 +1,5 @@
 """Instances that declare models or slots. What depends on time is in ../sim/node/slots.c and models.c."""
+
 import contextlib
 import json
 
@@ -33,7 +34,7 @@ def test_a_call_goes_to_the_instance_with_its_model(mesh):
     a, b = (mesh.node(proxy={"workers": 2}) for _ in range(2))
     mesh.apps += (qwen := ModelServer("qwen3")), (gemma := ModelServer("gemma"))
     register(mesh, b, gemma, "--models", "auto")
-    wait_for("the models", lambda: endpoints(a, "models") == {gemma.address: (["gemma"], )})
+    wait_for("the models", lambda: endpoints(a, "models") == {gemma.address: (["gemma"],)})
     register(mesh, a, qwen, "--models", "qwen3,phi")
     for node in a, b:
         assert [call(node, model).body for model in ("qwen3", "gemma", "phi") * 4] == [b"qwen3", b"gemma", b"qwen3"] * 4
@@ -47,8 +48,16 @@ def test_a_call_goes_to_the_instance_with_its_model(mesh):
 def test_a_call_moves_on_if_its_instance_has_lost_the_model(mesh):
     def statuses(node, model):
         """Calls until the instance that has lost its models is asked."""
+
         def call():
-            seen.add(node.ask("POST", "/v1/chat/completions", "llm", body=json.dumps({"model": model, "pad": "x" * 100000}).encode()).status)
+            seen.add(
+                node.ask(
+                    "POST",
+                    "/v1/chat/completions",
+                    "llm",
+                    body=json.dumps({"model": model, "pad": "x" * 100000}).encode(),
+                ).status
+            )
             return lost.requests
 
         seen = set()
@@ -61,10 +70,19 @@ def test_a_call_moves_on_if_its_instance_has_lost_the_model(mesh):
     mesh.apps.append(good := ModelServer("good"))
     register(mesh, a, lost, "--models", "qwen3,phi")
     register(mesh, a, good, "--models", "qwen3")
-    mesh.apply(a, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"loadBalancer": {"simple": "ROUND_ROBIN"}}}))
+    mesh.apply(
+        a,
+        manifest(
+            "DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"loadBalancer": {"simple": "ROUND_ROBIN"}}}
+        ),
+    )
     for node in a, b:
-        for status, error in ((404, "model 'qwen3' not found"), (404, 'model "qwen3" not found, try pulling it first'),
-                              (404, {"message": "The model `qwen3` does not exist."}), (400, {"code": 400, "message": "model not found"})):
+        for status, error in (
+            (404, "model 'qwen3' not found"),
+            (404, 'model "qwen3" not found, try pulling it first'),
+            (404, {"message": "The model `qwen3` does not exist."}),
+            (400, {"code": 400, "message": "model not found"}),
+        ):
             assert statuses(node, "qwen3") == {200} and statuses(node, "phi") == {status}
         status, error = 404, "file not found"
         assert 404 in statuses(node, "qwen3")
@@ -74,7 +92,10 @@ def test_a_model_is_removed_only_if_one_instance_has_it(mesh):
     n = mesh.node()
     register(mesh, n, mesh.app("a"), "--models", "qwen3,phi")
     register(mesh, n, mesh.app("b"), "--models", "qwen3")
-    one, both = (n.ask("DELETE", "/api/delete", "llm", body=json.dumps({"model": "", "name": name}).encode()) for name in ("phi", "qwen3"))
+    one, both = (
+        n.ask("DELETE", "/api/delete", "llm", body=json.dumps({"model": "", "name": name}).encode())
+        for name in ("phi", "qwen3")
+    )
     assert one.body == b"a" and both.status == 403 and b"address of each" in both.body
 
 
@@ -90,22 +111,43 @@ def test_a_model_server_on_loopback_gets_its_address_as_host(mesh):
     owner, caller = mesh.node(), mesh.node()
     mesh.apps.append(app := LocalOnly("a"))
     register(mesh, owner, app, "--models", "qwen3", "--health", "/healthz")
-    mesh.apply(owner, manifest("AuthorizationPolicy", "llm", dict(rules=[{"to": [{"operation": {"hosts": ["llm", "llm.mesh", "*.example"]}}]}])))
+    mesh.apply(
+        owner,
+        manifest(
+            "AuthorizationPolicy",
+            "llm",
+            dict(rules=[{"to": [{"operation": {"hosts": ["llm", "llm.mesh", "*.example"]}}]}]),
+        ),
+    )
     for node in owner, caller:
         assert [node.ask("GET", "/", host).status for host in ("llm", "llm.mesh", "llm.default")] == [200, 200, 403]
         assert node.ask("GET", "/old", "llm").get("Location") == "http://llm/new"
-    mesh.apply(owner, manifest("VirtualService", "llm", dict(hosts=["llm"], http=[{"rewrite": {"authority": "evil.example"}, "route": [{"destination": {"host": "llm"}}]}])))
+    mesh.apply(
+        owner,
+        manifest(
+            "VirtualService",
+            "llm",
+            dict(
+                hosts=["llm"],
+                http=[{"rewrite": {"authority": "evil.example"}, "route": [{"destination": {"host": "llm"}}]}],
+            ),
+        ),
+    )
     assert caller.ask("GET", "/", "llm").status == 403 and app.requests[-1].get("Host") == "evil.example"
 
 
 def test_requests_wait_for_a_slot_and_operators_see_it(mesh):
     collector, app, log = Collector(), mesh.app("a"), mesh.folder / "access"
     owner = mesh.node(proxy={"workers": 3})
-    caller = mesh.node(proxy={"workers": 2}, access_log={"format": "json", "file": str(log)},
-                       tracing={"endpoint": f"http://{collector.address}", "sample": 1})
+    caller = mesh.node(
+        proxy={"workers": 2},
+        access_log={"format": "json", "file": str(log)},
+        tracing={"endpoint": f"http://{collector.address}", "sample": 1},
+    )
     register(mesh, owner, app, "--slots", "2")
 
     with contextlib.ExitStack() as stack:
+
         def send(node):
             return stack.enter_context(node.client()).send(http1.request("GET", "/hold", "llm"))
 
@@ -115,7 +157,7 @@ def test_requests_wait_for_a_slot_and_operators_see_it(mesh):
         owner.wait_counter(3, "gossamer_instance_waiting_requests", service="llm", endpoint=app.address)
         assert endpoints(caller, "slots", "in_flight", "waiting") == {app.address: (2, 2, 3)}
         titles, row = caller.cli("endpoints", "llm")[0].splitlines()[-2:]
-        assert [row[titles.index(title):].split()[0] for title in ("IN FLIGHT", "SLOTS", "WAITING")] == ["2", "2", "3"]
+        assert [row[titles.index(title) :].split()[0] for title in ("IN FLIGHT", "SLOTS", "WAITING")] == ["2", "2", "3"]
         assert len(app.requests) == 2
         app.release()
         assert [c.response().status for c in clients] == [200] * 5

@@ -1,4 +1,5 @@
 """Instances come and go without a reload, and callers are identified by their cgroup."""
+
 import base64
 import concurrent.futures
 import contextlib
@@ -57,7 +58,9 @@ def test_deployments_fail_no_request(mesh):
 def test_commands_work_while_the_node_is_stopped(mesh):
     n, old, new = mesh.node(namespace="shop"), mesh.app("old"), mesh.app("new")
     n.cli("register", "web", old.address, "--port", "81")
-    assert "status 500" in n.cli("register", "bad", old.address, "--health", "/status/500", "--timeout", "1s", code=4)[1]
+    assert (
+        "status 500" in n.cli("register", "bad", old.address, "--health", "/status/500", "--timeout", "1s", code=4)[1]
+    )
     assert "proxy.outbound" in n.cli("register", "web", "%s:%d" % n.outbound, code=1)[1]
     assert f"instances at {old.address} on node n1" in n.cli("deregister", "web", new.address)[1]
     n.cli("register", "job", "--uid", "nobody")
@@ -129,10 +132,14 @@ def socket_in(cgroup):
     """A TCP socket that a process in this cgroup has created."""
     cgroup.mkdir(parents=True, exist_ok=True)
     here, there = socket.socketpair()
-    script = ("import socket, sys; open(sys.argv[1], 'w').write('0'); s = socket.socket();"
-              "socket.send_fds(socket.socket(fileno=0), [b'x'], [s.fileno()])")
+    script = (
+        "import socket, sys; open(sys.argv[1], 'w').write('0'); s = socket.socket();"
+        "socket.send_fds(socket.socket(fileno=0), [b'x'], [s.fileno()])"
+    )
     with here, there:
-        subprocess.run([sys.executable, "-Sc", script, cgroup / "cgroup.procs"], stdin=there, check=True, timeout=DEADLINE_S)
+        subprocess.run(
+            [sys.executable, "-Sc", script, cgroup / "cgroup.procs"], stdin=there, check=True, timeout=DEADLINE_S
+        )
         return socket.socket(fileno=socket.recv_fds(here, 1, 1)[1][0])
 
 
@@ -159,9 +166,16 @@ def test_callers_of_one_user_are_told_apart(mesh, cgroup):
             listener.listen(1000)
             n.cli("register", name, f"{host}:{port}")
         principals = [f"cluster.local/ns/default/sa/{name}" for name in ("pay", "backup", "report")]
-        mesh.apply(n, manifest("AuthorizationPolicy", "a", {"rules": [{"from": [{"source": {"principals": principals}}]}]}))
-        want = {"pay.service": 200, "shop.service": 403, "backup.service/child": 200, "box/report": 200,
-                "user@1000.service/backup.service": 403}
+        mesh.apply(
+            n, manifest("AuthorizationPolicy", "a", {"rules": [{"from": [{"source": {"principals": principals}}]}]})
+        )
+        want = {
+            "pay.service": 200,
+            "shop.service": 403,
+            "backup.service/child": 200,
+            "box/report": 200,
+            "user@1000.service/backup.service": 403,
+        }
         assert {unit: status_from(unit) for unit in want} == want
 
         rules = [{"from": [{"source": {"principals": principals[1:]}}]}]
@@ -193,8 +207,11 @@ def test_strangers_get_no_request(mesh, cgroup):
             assert n.ask(host="web").status == 503
     with listener("other.service", 4242):  # the command in ExecStartPost= of that unit
         script = f'echo 0 > {cgroup}/other.service/cgroup.procs && MAINPID=1 exec "$@"'
-        subprocess.run(["sh", "-c", script, "sh", BIN, "register", "web", "%s:%d" % address, "--socket", n.socket],
-                       check=True, timeout=DEADLINE_S)
+        subprocess.run(
+            ["sh", "-c", script, "sh", BIN, "register", "web", "%s:%d" % address, "--socket", n.socket],
+            check=True,
+            timeout=DEADLINE_S,
+        )
 
 
 # ---- gossamer exec ----
@@ -219,8 +236,20 @@ sys.stdin.read()
 @contextlib.contextmanager
 def command(node, name, *options, port=None):
     """A running `gossamer exec`. Its .login is the header that carries its credential."""
-    argv = [BIN, "exec", "--socket", node.socket, "--as", name, *options, *(["--port", str(port)] if port else []),
-            sys.executable, "-c", COMMAND, *([str(port)] if port else [])]
+    argv = [
+        BIN,
+        "exec",
+        "--socket",
+        node.socket,
+        "--as",
+        name,
+        *options,
+        *(["--port", str(port)] if port else []),
+        sys.executable,
+        "-c",
+        COMMAND,
+        *([str(port)] if port else []),
+    ]
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment()) as p:
         url = urllib.parse.urlsplit(p.stdout.readline().strip())
         p.password, p.token = url.password, base64.b64encode(f"{url.username}:{url.password}".encode()).decode()
@@ -241,12 +270,24 @@ def test_exec_gives_an_identity_while_the_command_runs(mesh):
         status = client.ask("GET", "/echo", host="tools", fields=fields).status
         return principal(tools) if status == 200 else status
 
-    with command(n, "triage") as first, command(n, "triage") as second, command(n, "billing") as billing, \
-            n.client() as c, n.client() as tunnel:
-        assert tunnel.send(request("CONNECT", "tools:80", host="tools:80", fields=first.login)).response_head().status == 200
+    with (
+        command(n, "triage") as first,
+        command(n, "triage") as second,
+        command(n, "billing") as billing,
+        n.client() as c,
+        n.client() as tunnel,
+    ):
+        assert (
+            tunnel.send(request("CONNECT", "tools:80", host="tools:80", fields=first.login)).response_head().status
+            == 200
+        )
         learned = caller(c)
-        assert [caller(c, first.login), caller(c, billing.login), caller(c), caller(c, [("Proxy-Authorization", "Basic eDp5")])] == [
-            "ns/default/sa/triage", "ns/default/sa/money", learned, learned]
+        assert [
+            caller(c, first.login),
+            caller(c, billing.login),
+            caller(c),
+            caller(c, [("Proxy-Authorization", "Basic eDp5")]),
+        ] == ["ns/default/sa/triage", "ns/default/sa/money", learned, learned]
         n.take_over()
         assert n.retired[-1].wait(DEADLINE_S) == 0
         assert caller(tunnel) == caller(c, first.login) == "ns/default/sa/triage"
@@ -264,7 +305,9 @@ def test_exec_gives_an_identity_while_the_command_runs(mesh):
             wait_for("the end of the credential", lambda: caller(again, second.login) == 403)
     assert not list((n.state / "registered").iterdir())
     seen = n.cli("why", "-o", "json")[0] + n.log_file.read_text() + str([r.fields for r in tools.requests])
-    assert "gossamer exec" in seen and not [p for p in (first, second, billing) if p.password in seen or p.token in seen]
+    assert "gossamer exec" in seen and not [
+        p for p in (first, second, billing) if p.password in seen or p.token in seen
+    ]
 
 
 def status_of(connection):
@@ -283,7 +326,10 @@ def test_the_port_of_exec_needs_no_credential(mesh):
             return s.connect_ex(p.proxy) != 0
 
     with command(n, "triage") as p, contextlib.ExitStack() as stack:
-        kept, tunnel, new, last = [stack.enter_context(contextlib.closing(http.client.HTTPConnection(*p.proxy, timeout=DEADLINE_S))) for _ in range(4)]
+        kept, tunnel, new, last = [
+            stack.enter_context(contextlib.closing(http.client.HTTPConnection(*p.proxy, timeout=DEADLINE_S)))
+            for _ in range(4)
+        ]
         tunnel.set_tunnel("tools", 80)
 
         def callers(*connections):
@@ -316,9 +362,12 @@ port.send(b"GET http://tools/echo HTTP/1.1\\r\\nHost: tools\\r\\n\\r\\n")
 lender.connect(f"\\0gossamer-port-{sys.argv[3]}".ljust(108, "\\0"))
 print(int(port.recv(99).split()[1]), len(lender.recvmsg(8, 99)[1]))"""
     with command(n, "triage") as p:
-        file, = (n.state / "registered").iterdir()
+        (file,) = (n.state / "registered").iterdir()
         rest = [str(p.proxy[1]), json.loads(file.read_text())["exec"]["lease"]]
-        assert [subprocess.check_output([sys.executable, "-Sc", script, uid, *rest], timeout=DEADLINE_S) for uid in ("0", "65534")] == [b"200 1\n", b"403 0\n"]
+        assert [
+            subprocess.check_output([sys.executable, "-Sc", script, uid, *rest], timeout=DEADLINE_S)
+            for uid in ("0", "65534")
+        ] == [b"200 1\n", b"403 0\n"]
 
 
 @contextlib.contextmanager
@@ -326,7 +375,11 @@ def frozen_worker(node):
     """Stops only the thread of the first worker."""
     seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
     ptrace = ctypes.CDLL(None).ptrace
-    thread, = (int(t.name) for t in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir() if "worker0" in (t / "comm").read_text())
+    (thread,) = (
+        int(t.name)
+        for t in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir()
+        if "worker0" in (t / "comm").read_text()
+    )
     if ptrace(seize, thread, None, None) != 0:
         pytest.skip("needs ptrace")
     try:
@@ -339,16 +392,23 @@ def frozen_worker(node):
 
 def test_the_port_of_exec_is_confirmed_only_once_no_tunnel_leads_there(mesh):
     n = mesh.node(proxy={"workers": 2})
-    with command(n, "triage"), socket.create_server(("127.0.0.1", 0)) as port, n.client() as tunnel, socket.socket(socket.AF_UNIX) as api:
+    with (
+        command(n, "triage"),
+        socket.create_server(("127.0.0.1", 0)) as port,
+        n.client() as tunnel,
+        socket.socket(socket.AF_UNIX) as api,
+    ):
         address = "%s:%d" % port.getsockname()
         assert tunnel.send(request("CONNECT", address, host=address)).response_head().status == 200
-        file, = (n.state / "registered").iterdir()
+        (file,) = (n.state / "registered").iterdir()
         registration = json.loads(file.read_text())
         registration["exec"]["port"] = port.getsockname()[1]
         api.settimeout(DEADLINE_S)
         api.connect(n.socket)
         with frozen_worker(n):
-            api.sendall(request("POST", "/api/v1/register?wait=0ms", "localhost", body=json.dumps(registration).encode()))
+            api.sendall(
+                request("POST", "/api/v1/register?wait=0ms", "localhost", body=json.dumps(registration).encode())
+            )
             wait_for("the file", lambda: json.loads(file.read_text()) == registration)
             n.cli("register", "later", "--uid", "4321", "--no-wait")  # registrations are handled in order
             assert not select.select([api], [], [], 0)[0]
@@ -360,7 +420,11 @@ def test_the_port_of_exec_is_confirmed_only_once_no_tunnel_leads_there(mesh):
 def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):
     n = mesh.node()
     prefix = ["exec", "--socket", n.socket, "--as", "a"]
-    env = environment(JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140", no_proxy="3x.example,.corp,a b", PATH=f"{tmp_path}:{os.environ['PATH']}")
+    env = environment(
+        JAVA_TOOL_OPTIONS="-Down=1 -Dhttp.proxyPort=4140",
+        no_proxy="3x.example,.corp,a b",
+        PATH=f"{tmp_path}:{os.environ['PATH']}",
+    )
     url, *options = cli(*prefix, BIN, *prefix, "printenv", "https_proxy", "JAVA_TOOL_OPTIONS", env=env)[0].split()
     java = dict(option[2:].split("=") for option in options)
     assert java["http.proxyPort"] == java["https.proxyPort"] == url.rpartition(":")[2]
@@ -371,7 +435,10 @@ def test_exec_prepares_java_and_warns_of_an_old_node_js(mesh, tmp_path):
     for name, text in ("node", "#!/bin/sh\necho $V\n"), ("npx", "#!/usr/bin/env node\n"):
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
-        assert ["ignores the proxy" in cli(*prefix, name, env={**env, "V": v})[1] for v in ("v22.20.0", "v22.21.0", "v24.0.0")] == [True, False, False]
+        assert [
+            "ignores the proxy" in cli(*prefix, name, env={**env, "V": v})[1]
+            for v in ("v22.20.0", "v22.21.0", "v24.0.0")
+        ] == [True, False, False]
 
 
 def test_the_instance_of_exec_leaves_gracefully(mesh):
@@ -385,7 +452,10 @@ def test_the_instance_of_exec_leaves_gracefully(mesh):
         mesh.wait_endpoints("triage", {f"127.0.0.1:{port}": "healthy"})
         n.ask("GET", "/echo", host="tools")
         assert principal(tools) == learned
-        assert "registered already" in cli("exec", "--socket", n.socket, "--as", "triage", "--port", str(port), "true", code=125)[1]
+        assert (
+            "registered already"
+            in cli("exec", "--socket", n.socket, "--as", "triage", "--port", str(port), "true", code=125)[1]
+        )
         task = pool.submit(n.ask, "GET", "/", host="triage")
         try:
             wait_for("its call", lambda: "/hold" in tools.targets())
@@ -393,11 +463,17 @@ def test_the_instance_of_exec_leaves_gracefully(mesh):
             wait_for("it to leave", lambda: not n.states("triage"))
         finally:
             tools.release()
-        assert (task.result().status, principal(tools), p.wait(DEADLINE_S)) == (204, "ns/default/sa/triage", -signal.SIGTERM)
+        assert (task.result().status, principal(tools), p.wait(DEADLINE_S)) == (
+            204,
+            "ns/default/sa/triage",
+            -signal.SIGTERM,
+        )
 
 
 def test_exec_runs_a_command_as_env_does(mesh):
-    n = mesh.node([{**service("backup"), "identity": {"uid": 4242}}, {**service("job"), "identity": {"cgroup": "job.service"}}])
+    n = mesh.node(
+        [{**service("backup"), "identity": {"uid": 4242}}, {**service("job"), "identity": {"cgroup": "job.service"}}]
+    )
 
     def run(name, *argv, code=0, **variables):
         return cli("exec", "--socket", n.socket, "--as", name, *argv, code=code, env=environment(**variables))
@@ -406,15 +482,22 @@ def test_exec_runs_a_command_as_env_does(mesh):
     run("a", "/no/such/file", code=127)
     assert "user 4242" in run("backup", "true", code=125)[1]
     assert "job.service" in run("job", "true", code=125)[1]
-    assert run("a", "printenv", "HTTPS_PROXY", "NO_PROXY", HTTPS_PROXY="http://corporate:3128", no_proxy="*, .corp",
-               NO_PROXY="localhost")[0].split() == ["http://corporate:3128", ".corp,localhost,127.0.0.1"]
+    assert run(
+        "a",
+        "printenv",
+        "HTTPS_PROXY",
+        "NO_PROXY",
+        HTTPS_PROXY="http://corporate:3128",
+        no_proxy="*, .corp",
+        NO_PROXY="localhost",
+    )[0].split() == ["http://corporate:3128", ".corp,localhost,127.0.0.1"]
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_another_user_cannot_keep_the_registration_of_exec(mesh):
     n = mesh.node()
     with command(n, "triage") as p:
-        file, = (n.state / "registered").iterdir()
+        (file,) = (n.state / "registered").iterdir()
         lease = json.loads(file.read_text())["exec"]
         n.stop()
         p.kill()
@@ -445,4 +528,20 @@ def test_a_health_check_names_its_good_statuses(mesh):
         mesh.wait_endpoints("web", {app.address: state})
     options = "--health", "/raw", "--health-status", "200", "--health-status", "429"
     n.cli("register", "other", app.address, *options)
-    assert '"status":["200","429"]' in cli("exec", "--socket", n.socket, "--as", "third", "--port", "1", *options, "grep", "-rh", "third", str(n.state / "registered"))[0]
+    assert (
+        '"status":["200","429"]'
+        in cli(
+            "exec",
+            "--socket",
+            n.socket,
+            "--as",
+            "third",
+            "--port",
+            "1",
+            *options,
+            "grep",
+            "-rh",
+            "third",
+            str(n.state / "registered"),
+        )[0]
+    )

@@ -1,4 +1,5 @@
 """Limited nodes. tests/unit/test_roles.c and tests/sim/node/limited.c have the logic."""
+
 import contextlib
 import json
 import os
@@ -170,7 +171,10 @@ def test_a_renewed_invite_is_listed_apart_and_an_empty_group_is_not_forgotten(me
     a.cli("invite", "a4")
     a.cli("keys", "ban", "a4")
     invited(mesh, a.cli("invite", "a4")[0])[0].start()
-    wait_for("the counts", lambda: [(i["state"], i["alive"]) for i in a.json("invites")["invites"]] == [("ended", 0), ("open", 1)])
+    wait_for(
+        "the counts",
+        lambda: [(i["state"], i["alive"]) for i in a.json("invites")["invites"]] == [("ended", 0), ("open", 1)],
+    )
 
     a.cli("invite", "batch", "--nodes", "5", "--runs", "ai/a,ai/b")
     last = invited(mesh, a.cli("invite", "scaled", "--nodes", "3", "--runs", "ai/c")[0], name="scaled")[0]
@@ -185,7 +189,10 @@ def test_a_renewed_invite_is_listed_apart_and_an_empty_group_is_not_forgotten(me
     a.cli("node", "forget", gone.name)
     wait_for("the warning", lambda: any(x["name"] == "group-rotation" for x in a.api("GET", "check")["check"]))
     out = a.cli("keys", "rotate")[0]
-    assert "gossamer invite batch --nodes 5 --runs ai/a,ai/b" in out and "gossamer invite scaled --nodes 3 --runs ai/c" in out
+    assert (
+        "gossamer invite batch --nodes 5 --runs ai/a,ai/b" in out
+        and "gossamer invite scaled --nodes 3 --runs ai/c" in out
+    )
 
 
 def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
@@ -203,7 +210,10 @@ def test_a_group_is_banned_as_a_whole_or_by_node(mesh):
     assert "add --group" in a.cli("keys", "ban", first, code=1)[1]
     assert "gossamer invite agents --nodes 9 --runs ai/coder" in a.cli("keys", "ban", first, "--only")[0]
     assert {k["node"]: k["new_key"] for k in a.json("keys", "ban", second, "--group")["keys"]} == {
-        "n1": "yes", first: "banned", second: "banned"}
+        "n1": "yes",
+        first: "banned",
+        second: "banned",
+    }
 
 
 def test_the_commands_of_a_limited_node_explain_its_limits(mesh):
@@ -263,7 +273,8 @@ def test_a_port_beyond_the_quota_of_an_invite_is_reported(mesh):
     a, app = mesh.node(), mesh.app("v1")
     rule = subsets("tools", "v1", "v2")
     rule["spec"]["subsets"][1]["trafficPolicy"] = {
-        "loadBalancer": {"consistentHash": {"useSourceIp": True, "maglev": {"tableSize": 65537}}}}
+        "loadBalancer": {"consistentHash": {"useSourceIp": True, "maglev": {"tableSize": 65537}}}
+    }
     ports = [service("tools", {"enabled": False}, port, v1=app) for port in range(1000, 1060)]
     invited(mesh, a.cli("invite", "a4", "--runs", "default/tools")[0], ports)[0].start()
     wait_for("the last port", lambda: a.ask(host="tools:1059").status == 200)

@@ -1,4 +1,5 @@
 """The watch of the Kubernetes API, against a scripted server. No pod is captured here."""
+
 import base64
 import functools
 import json
@@ -8,7 +9,7 @@ import subprocess
 import pytest
 
 from lib.gossamer import manifest, note, route, routes, service, subsets
-from lib.kube import (OWN_NAMESPACE, ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod)
+from lib.kube import OWN_NAMESPACE, ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod
 from lib.tokens import Key, bearer, key_set
 from lib.wait import wait_for
 from test_providers import Corporate
@@ -25,6 +26,7 @@ def api(mesh):
 
 def answers(node, host, body=None, status=200):
     """Until a request gets this response."""
+
     def does():
         r = node.ask(target="/", host=host)
         return r.status == status and body in (None, r.body.decode())
@@ -48,8 +50,11 @@ def direct(name, status):
 def test_services_and_their_names(mesh, api):
     one, two = mesh.app("one"), mesh.app("two")
     api.page = 2
-    api.put(*(kube_service(f"s{i}") for i in range(5)), kube_service("web", "shop"),
-            endpoint_slice("web", (one.host, "elsewhere"), ns="shop"))
+    api.put(
+        *(kube_service(f"s{i}") for i in range(5)),
+        kube_service("web", "shop"),
+        endpoint_slice("web", (one.host, "elsewhere"), ns="shop"),
+    )
     node = mesh.node(kubernetes=api.config(domain="corp.example"))
     for host in ("web.shop", "web.shop.svc", "web.shop.svc.corp.example", "web.shop.svc.cluster.local"):
         assert node.ask(target="/", host=host).body == b"one"
@@ -57,8 +62,13 @@ def test_services_and_their_names(mesh, api):
     assert sum("continue" in q for q in api.queries("services")) == 2
     api.put(endpoint_slice("web", (two.host, "elsewhere"), ns="shop"))
     answers(node, "web.shop", "two")
-    api.put(manifest("VirtualService", "s0", {"hosts": ["s0"], "http": [
-        {"route": [{"destination": {"host": "web.shop.svc.corp.example"}}]}]}))
+    api.put(
+        manifest(
+            "VirtualService",
+            "s0",
+            {"hosts": ["s0"], "http": [{"route": [{"destination": {"host": "web.shop.svc.corp.example"}}]}]},
+        )
+    )
     answers(node, "s0", "two")
     api.delete(kube_service("web", "shop"))
     wait_for("the Service to be gone", lambda: not node.states("web"))
@@ -70,10 +80,20 @@ def test_a_node_has_the_zone_of_its_labels(mesh, api):
         o["metadata"]["labels"] = {"topology.kubernetes.io/region": "eu", "topology.kubernetes.io/zone": zone}
         return o
 
-    api.put(located("in-a", "a"), located("in-b", "b"), kube_service("web"),
-            endpoint_slice("web", *((mesh.app(zone).host, f"in-{zone}") for zone in "ab")),
-            manifest("DestinationRule", "web", {"host": "web", "trafficPolicy": {
-                "loadBalancer": {"simple": "ROUND_ROBIN", "localityLbSetting": {"enabled": True}}}}))
+    api.put(
+        located("in-a", "a"),
+        located("in-b", "b"),
+        kube_service("web"),
+        endpoint_slice("web", *((mesh.app(zone).host, f"in-{zone}") for zone in "ab")),
+        manifest(
+            "DestinationRule",
+            "web",
+            {
+                "host": "web",
+                "trafficPolicy": {"loadBalancer": {"simple": "ROUND_ROBIN", "localityLbSetting": {"enabled": True}}},
+            },
+        ),
+    )
     node, other = mesh.node(kubernetes=api.config()), mesh.node(kubernetes=api.config())
     for zone in "ab":
         api.put(located(node.name, zone))
@@ -85,15 +105,31 @@ def test_a_node_has_the_zone_of_its_labels(mesh, api):
 
 def test_only_unmeshed_pods_get_plaintext(mesh, api):
     plain, meshed, vm_app = mesh.app("plain"), mesh.app("meshed"), mesh.app("vm")
-    api.put(namespace("default", meshed=True), kube_service("web"), kube_service("db", selector=None),
-            subsets("web", "v1", "v2"))
+    api.put(
+        namespace("default", meshed=True),
+        kube_service("web"),
+        kube_service("db", selector=None),
+        subsets("web", "v1", "v2"),
+    )
     caller, owner = mesh.node(kubernetes=api.config()), mesh.node(kubernetes=api.config())
     api.put(endpoint_slice("web", (plain.host, owner.name), (meshed.host, owner.name)), kube_service("later"))
     answers(caller, "later", status=503)
     assert caller.ask(target="/", host="web").status == 503  # their records are late
-    api.put(pod("a", owner.name, plain.host, {
-                **{f"a.example/{i}": "" for i in range(70)}, "app": "web", "version": "v1", "gossamer.dev/mesh": "disabled"}),
-            pod("b", owner.name, meshed.host, {"app": "web", "version": "v2"}), routes("web", v1=100))
+    api.put(
+        pod(
+            "a",
+            owner.name,
+            plain.host,
+            {
+                **{f"a.example/{i}": "" for i in range(70)},
+                "app": "web",
+                "version": "v1",
+                "gossamer.dev/mesh": "disabled",
+            },
+        ),
+        pod("b", owner.name, meshed.host, {"app": "web", "version": "v2"}),
+        routes("web", v1=100),
+    )
     wait_for("the route", lambda: "VirtualService" in str(objects(caller)))
     answers(caller, "web", "plain")
     wait_for("both records", lambda: caller.states("web") == {plain.address: "healthy", meshed.address: "pending"})
@@ -107,8 +143,12 @@ def test_only_unmeshed_pods_get_plaintext(mesh, api):
 def test_pods_beyond_the_size_of_a_record_are_reported(mesh, api):
     api.put(namespace("default", meshed=True), kube_service("web"))
     node = mesh.node(kubernetes=api.config())
-    api.put(*(pod(f"p{i}", node.name, f"192.0.2.{i}", {"app": "web", **{f"l{k}": f"{i:060}" for k in range(60)}})
-              for i in range(1, 31)))
+    api.put(
+        *(
+            pod(f"p{i}", node.name, f"192.0.2.{i}", {"app": "web", **{f"l{k}": f"{i:060}" for k in range(60)}})
+            for i in range(1, 31)
+        )
+    )
     wait_for("the finding", lambda: "default/web" in findings(node).get("limits", {}).get("message", ""))
     assert 0 < len(node.states("web")) < 30
 
@@ -178,7 +218,10 @@ def test_a_node_without_its_watch_follows_the_others(mesh, api):
         server.put(kube_node("n1"), direct("a", 201), direct("b", 201), newer)
     mesh.node(kubernetes=api.config())
     node = mesh.node(kubernetes=own.config())
-    wait_for("the copies", lambda: all(node.api("GET", f"objects/vs/default/{name}?history=true")["history"] for name in "bc"))
+    wait_for(
+        "the copies",
+        lambda: all(node.api("GET", f"objects/vs/default/{name}?history=true")["history"] for name in "bc"),
+    )
     own.stop()
     wait_for("the failure", lambda: node.logged("kubernetes.failed", resource="virtualservices"))
     api.put(direct("a", 202))
@@ -202,8 +245,11 @@ def cluster_of(server, uid):
 
 
 def copies(node):
-    return {name: node.api("GET", f"objects/vs/default/{name}?history=true")["history"] for name in objects(node)
-            if name != "settled"}
+    return {
+        name: node.api("GET", f"objects/vs/default/{name}?history=true")["history"]
+        for name in objects(node)
+        if name != "settled"
+    }
 
 
 def test_a_second_cluster_changes_nothing_in_the_first(mesh, api):
@@ -220,7 +266,11 @@ def test_a_second_cluster_changes_nothing_in_the_first(mesh, api):
     answers(vm, "web", "east")
     for node in west, east, vm:
         found = wait_for("the finding", lambda: findings(node).get("clusters"))
-        assert found["result"] == "error" and "id-of-west (n1)" in found["message"] and "id-of-east (n2)" in found["message"]
+        assert (
+            found["result"] == "error"
+            and "id-of-west (n1)" in found["message"]
+            and "id-of-east (n2)" in found["message"]
+        )
     assert west.ask(host="web").status == 404 and "east" not in objects(west)
     assert "several clusters" in vm.cli("pods", "uninstall", "--all", code=5)[1]
 
@@ -252,10 +302,21 @@ def test_a_second_cluster_changes_nothing_in_the_first(mesh, api):
 def test_nodes_outside_the_mesh_are_reported_and_block_no_uninstallation(mesh, api):
     old, down = kube_node("old"), kube_node("down")
     down["spec"]["taints"] = [{"key": "node.kubernetes.io/unreachable"}]
-    api.put(namespace("default", meshed=True), kube_node("n1"), kube_node("n2"), kube_node("bare"), old, down,
-            kube_service("web"), endpoint_slice("web", ("192.0.2.7", "bare"), ("192.0.2.8", "n2")),
-            endpoint_slice("gossamer", *((f"192.0.2.{i}", name) for i, name in enumerate(["n1", "n2", "old", "down"])),
-                           ns=OWN_NAMESPACE))
+    api.put(
+        namespace("default", meshed=True),
+        kube_node("n1"),
+        kube_node("n2"),
+        kube_node("bare"),
+        old,
+        down,
+        kube_service("web"),
+        endpoint_slice("web", ("192.0.2.7", "bare"), ("192.0.2.8", "n2")),
+        endpoint_slice(
+            "gossamer",
+            *((f"192.0.2.{i}", name) for i, name in enumerate(["n1", "n2", "old", "down"])),
+            ns=OWN_NAMESPACE,
+        ),
+    )
     node = mesh.node(kubernetes=api.config())
     found = findings(node)
     assert found["apart"]["result"] == "error" and "those of n2, old are not encrypted" in found["apart"]["message"]
@@ -283,7 +344,7 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
     policy = manifest("AuthorizationPolicy", "sni", {"selector": {"matchLabels": {"version": "v1"}}, "rules": [sni]})
     api.put(policy)
     answers(node, "web", status=403)
-    event, = wait_for("the Event", lambda: api.all("events"))
+    (event,) = wait_for("the Event", lambda: api.all("events"))
     assert "spec.rules[0].when[0].key" in event["message"]
     assert event["involvedObject"]["name"] == "sni"
     api.put(manifest("AuthorizationPolicy", "sni", {"action": "AUDIT", "rules": [sni]}))
@@ -295,6 +356,7 @@ def test_policy_reaches_vms_and_refusals_close(mesh, api):
 
 def test_tokens_are_verified_or_else_nothing_passes(mesh, api):
     """The keys come from a VM. As in the DaemonSet, the node has no proxy port."""
+
     def status(token):
         return vm.ask(host="web", fields=bearer(token)).status
 
@@ -304,12 +366,18 @@ def test_tokens_are_verified_or_else_nothing_passes(mesh, api):
     mesh.node([service("web", v1=mesh.app("web"))], kubernetes=api.config(), proxy={"outbound": None})
     vm, good = mesh.node([service("login", v1=login)]), key.token("me")
     scope = {"targetRefs": [{"kind": "Service", "name": "web"}]}
-    api.put(manifest("RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwks": '{"keys": []}'}]}))
+    api.put(
+        manifest("RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwks": '{"keys": []}'}]})
+    )
     answers(vm, "web", status=403)
-    event, = wait_for("the Event", lambda: api.all("events"))
+    (event,) = wait_for("the Event", lambda: api.all("events"))
     assert "spec.jwtRules[0].jwks" in event["message"] and "is closed" in event["message"]
     assert status(good) == 403 and vm.ask(host="login").status == 200
-    api.put(manifest("RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwksUri": "http://login/raw"}]}))
+    api.put(
+        manifest(
+            "RequestAuthentication", "login", {**scope, "jwtRules": [{"issuer": "me", "jwksUri": "http://login/raw"}]}
+        )
+    )
     answers(vm, "web", "web")
     assert [status(good), status("bad")] == [200, 401]
 
@@ -317,19 +385,64 @@ def test_tokens_are_verified_or_else_nothing_passes(mesh, api):
 def test_a_tenant_cannot_misuse_the_fetch_of_keys(mesh, api):
     ours, theirs, local = Key("k"), Key("k"), key_server(mesh)
     shop, vault = key_server(mesh, ours), mesh.app("vault")
-    urls = ["http://login/keys", "http://vault.bank/do", f"http://{local.address}/keys", "http://relay/",
-            *(f"http://login/{i}" for i in range(11)), "http://login.shop/keys", "http://login/beyond"]
-    api.put(kube_node("n1"), kube_service("relay", "shop"),
-            manifest("ServiceEntry", "here", {"hosts": ["here.example"], "resolution": "STATIC", "endpoints": [{"address": local.host}],
-                                              "ports": [{"name": "http", "number": local.port, "protocol": "HTTP"}]}, "shop"),
-            manifest("VirtualService", "relay", {"hosts": ["relay"], "http": [
-                {"route": [{"destination": {"host": "here.example", "port": {"number": local.port}}}]}]}, "shop"))
-    api.put(manifest("RequestAuthentication", "login", {"selector": {"matchLabels": {"version": "v1"}}, "jwtRules": [
-        {"issuer": f"i{i}", "jwksUri": url} for i, url in enumerate(urls)]}, "shop"))
-    n = mesh.node([service("web", namespace="shop", v1=mesh.app("web")), service("login", namespace="shop", v2=shop),
-                   service("login", v2=key_server(mesh, theirs)), service("vault", namespace="bank", v2=vault)],
-                  kubernetes=api.config(), egress="allow")
-    wait_for("the refusals", lambda: {e["url"] for e in n.logged("issuer.failed") if "cannot choose" in e["why"]} == set(urls[2:4]))
+    urls = [
+        "http://login/keys",
+        "http://vault.bank/do",
+        f"http://{local.address}/keys",
+        "http://relay/",
+        *(f"http://login/{i}" for i in range(11)),
+        "http://login.shop/keys",
+        "http://login/beyond",
+    ]
+    api.put(
+        kube_node("n1"),
+        kube_service("relay", "shop"),
+        manifest(
+            "ServiceEntry",
+            "here",
+            {
+                "hosts": ["here.example"],
+                "resolution": "STATIC",
+                "endpoints": [{"address": local.host}],
+                "ports": [{"name": "http", "number": local.port, "protocol": "HTTP"}],
+            },
+            "shop",
+        ),
+        manifest(
+            "VirtualService",
+            "relay",
+            {
+                "hosts": ["relay"],
+                "http": [{"route": [{"destination": {"host": "here.example", "port": {"number": local.port}}}]}],
+            },
+            "shop",
+        ),
+    )
+    api.put(
+        manifest(
+            "RequestAuthentication",
+            "login",
+            {
+                "selector": {"matchLabels": {"version": "v1"}},
+                "jwtRules": [{"issuer": f"i{i}", "jwksUri": url} for i, url in enumerate(urls)],
+            },
+            "shop",
+        )
+    )
+    n = mesh.node(
+        [
+            service("web", namespace="shop", v1=mesh.app("web")),
+            service("login", namespace="shop", v2=shop),
+            service("login", v2=key_server(mesh, theirs)),
+            service("vault", namespace="bank", v2=vault),
+        ],
+        kubernetes=api.config(),
+        egress="allow",
+    )
+    wait_for(
+        "the refusals",
+        lambda: {e["url"] for e in n.logged("issuer.failed") if "cannot choose" in e["why"]} == set(urls[2:4]),
+    )
     wait_for("the keys", lambda: n.logged("issuer.keys"))
     assert [n.ask(host="web.shop", fields=bearer(key.token("i0"))).status for key in (ours, theirs)] == [200, 401]
     assert "/node/" in shop.requests[0].get("x-forwarded-client-cert")
@@ -338,9 +451,20 @@ def test_a_tenant_cannot_misuse_the_fetch_of_keys(mesh, api):
     waits = n.counter("gossamer_jwt_waits_total")
     assert n.ask(host="web.shop", fields=bearer(ours.token("i16"))).status == 401
     assert n.counter("gossamer_jwt_waits_total") == waits
-    api.put(manifest("RequestAuthentication", "a", {"jwtRules": [{"issuer": "new", "jwksUri": "http://login/new", "presence": "OPTIONAL"}],
-                                                    "selector": {"matchLabels": {"version": "v1"}}}, "shop"))
-    wait_for("the object", lambda: "no keys" in n.ask(host="web.shop", fields=bearer(ours.token("new"))).get("proxy-status"))
+    api.put(
+        manifest(
+            "RequestAuthentication",
+            "a",
+            {
+                "jwtRules": [{"issuer": "new", "jwksUri": "http://login/new", "presence": "OPTIONAL"}],
+                "selector": {"matchLabels": {"version": "v1"}},
+            },
+            "shop",
+        )
+    )
+    wait_for(
+        "the object", lambda: "no keys" in n.ask(host="web.shop", fields=bearer(ours.token("new"))).get("proxy-status")
+    )
     assert n.ask(host="web.shop", fields=bearer(ours.token("i15"))).status == 200  # it keeps its place
 
 
@@ -350,40 +474,73 @@ def test_a_tenant_fetches_keys_through_a_corporate_proxy(mesh, api):
 
     proxy = Proxy("proxy")
     mesh.apps.append(proxy)
-    api.put(kube_node("n1"), manifest("RequestAuthentication", "a", {"jwtRules": [{"issuer": "i", "jwksUri": "http://192.0.2.1/keys"}]}, "shop"))
-    mesh.node([service("web", namespace="shop", v1=mesh.app("web"))], kubernetes=api.config(), egress="allow",
-              env={"http_proxy": f"http://{proxy.address}"})
+    api.put(
+        kube_node("n1"),
+        manifest(
+            "RequestAuthentication", "a", {"jwtRules": [{"issuer": "i", "jwksUri": "http://192.0.2.1/keys"}]}, "shop"
+        ),
+    )
+    mesh.node(
+        [service("web", namespace="shop", v1=mesh.app("web"))],
+        kubernetes=api.config(),
+        egress="allow",
+        env={"http_proxy": f"http://{proxy.address}"},
+    )
     assert wait_for("the fetch", lambda: proxy.requests)[0].target == "http://192.0.2.1/keys"
 
 
 def test_objects_that_are_not_applied_are_reported(mesh, api):
     def other(group, kind, name, ns="default", **spec):
-        return {"apiVersion": group if "/" in group else group + "/v1", "kind": kind, "spec": spec,
-                "metadata": {"name": name, **({"namespace": ns} if ns else {})}}
+        return {
+            "apiVersion": group if "/" in group else group + "/v1",
+            "kind": kind,
+            "spec": spec,
+            "metadata": {"name": name, **({"namespace": ns} if ns else {})},
+        }
 
     def named(finding):
         return findings(node).get(finding, {}).get("message", "").partition(": ")[2]
 
     security, networking, gateway = "security.istio.io", "networking.istio.io", "gateway.networking.k8s.io"
-    errors = [other(security, "Future", "tokens"), other(security, "Future", "root", "istio-system"),
-              other(networking, "Sidecar", "closed", outboundTrafficPolicy={"mode": "REGISTRY_ONLY"})]
-    warnings = [other(gateway, "TCPRoute", "tcp", "plain", parentRefs=[{"kind": "Service", "name": "db"}]),
-                other("gateway.networking.x-k8s.io", "XFuture", "everywhere", None), other("gossamer.dev/v2", "RateLimit", "later")]
+    errors = [
+        other(security, "Future", "tokens"),
+        other(security, "Future", "root", "istio-system"),
+        other(networking, "Sidecar", "closed", outboundTrafficPolicy={"mode": "REGISTRY_ONLY"}),
+    ]
+    warnings = [
+        other(gateway, "TCPRoute", "tcp", "plain", parentRefs=[{"kind": "Service", "name": "db"}]),
+        other("gateway.networking.x-k8s.io", "XFuture", "everywhere", None),
+        other("gossamer.dev/v2", "RateLimit", "later"),
+    ]
     api.versions["ratelimits"] = ["v2"]
     api.forbidden.add("telemetries")
-    api.put(kube_node("n1"), namespace("default", meshed=True), direct("a", 201), kube_service("a"), *errors, *warnings,
-            other("telemetry.istio.io", "Telemetry", "unseen"), other(security, "Future", "unmeshed", "plain"),
-            other(security, "Future", "ingress", "istio-system", selector={"matchLabels": {"istio": "ingressgateway"}}),
-            other(gateway, "TCPRoute", "edge", parentRefs=[{"name": "edge"}]), other(gateway, "Gateway", "edge"),
-            other("example.com", "AuthPolicy", "foreign"))
+    api.put(
+        kube_node("n1"),
+        namespace("default", meshed=True),
+        direct("a", 201),
+        kube_service("a"),
+        *errors,
+        *warnings,
+        other("telemetry.istio.io", "Telemetry", "unseen"),
+        other(security, "Future", "unmeshed", "plain"),
+        other(security, "Future", "ingress", "istio-system", selector={"matchLabels": {"istio": "ingressgateway"}}),
+        other(gateway, "TCPRoute", "edge", parentRefs=[{"name": "edge"}]),
+        other(gateway, "Gateway", "edge"),
+        other("example.com", "AuthPolicy", "foreign"),
+    )
     node = mesh.node(kubernetes=api.config())
     wait_for("the Events", lambda: len(api.all("events")) >= 6)
-    assert set(named("unenforced").split(", ")) == {"Future default/tokens", "Future istio-system/root", "Sidecar default/closed"}
+    assert set(named("unenforced").split(", ")) == {
+        "Future default/tokens",
+        "Future istio-system/root",
+        "Sidecar default/closed",
+    }
     assert set(named("ignored").split(", ")) == {"TCPRoute plain/tcp", "XFuture everywhere", "RateLimit default/later"}
     assert [findings(node)[name]["result"] for name in ("unenforced", "ignored")] == ["error", "warning"]
     assert "telemetries" in findings(node)["permissions"]["message"]
     assert {(e["reason"], e["involvedObject"]["name"]) for e in api.all("events")} == {
-        ("Ignored", o["metadata"]["name"]) for o in errors + warnings}
+        ("Ignored", o["metadata"]["name"]) for o in errors + warnings
+    }
     api.delete(*errors)
     wait_for("the error to end", lambda: not named("unenforced"))
 
@@ -403,40 +560,64 @@ def test_the_proxy_port_is_open_only_if_it_is_given(mesh, api):
 
 def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
     """Also: the 64th tenant of a host is reported."""
+
     def within(ns, o):
         return {**o, "metadata": {**o["metadata"], "namespace": ns}}
 
     app = mesh.app("web")
-    api.put(kube_node("n1"), kube_service("web", "shop"), endpoint_slice("web", (app.host, ""), ns="shop"),
-            kube_service("web.shop", "evil"), within("evil", direct("web.shop", 201)), within("edge", direct("api.example", 202)))
+    api.put(
+        kube_node("n1"),
+        kube_service("web", "shop"),
+        endpoint_slice("web", (app.host, ""), ns="shop"),
+        kube_service("web.shop", "evil"),
+        within("evil", direct("web.shop", 201)),
+        within("edge", direct("api.example", 202)),
+    )
     full = direct("full.example", 203)
     full["spec"]["exportTo"] = ["."]
     api.put(*(within(f"t{i:02}", full) for i in range(64)))
     node = mesh.node(kubernetes=api.config(trusted_namespaces=["edge"]))
-    api.put(*(within("shop", manifest("DestinationRule", f"r{i}", {"host": "web", "workloadSelector": {"matchLabels": {"app": f"a{i}"}}}))
-              for i in range(17)))
+    api.put(
+        *(
+            within(
+                "shop",
+                manifest(
+                    "DestinationRule", f"r{i}", {"host": "web", "workloadSelector": {"matchLabels": {"app": f"a{i}"}}}
+                ),
+            )
+            for i in range(17)
+        )
+    )
     vm = mesh.node()
     for n in (node, vm):
         answers(n, "api.example", status=202)
-        assert wait_for("the finding", lambda: findings(n).get("confined"))["message"].endswith(": VirtualService evil/web.shop")
+        assert wait_for("the finding", lambda: findings(n).get("confined"))["message"].endswith(
+            ": VirtualService evil/web.shop"
+        )
     assert node.ask(target="/", host="web.shop").body == b"web"
     wait_for("the Events", lambda: len(api.all("events")) >= 3)
     confined, rule, route = sorted((e["reason"], e["involvedObject"]["namespace"]) for e in api.all("events"))
     assert (confined, rule, route[0]) == (("Confined", "evil"), ("LeftOut", "shop"), "LeftOut")
-    finding, = (x["message"] for x in node.api("GET", "check")["check"] if x["name"] == "left-out")
+    (finding,) = (x["message"] for x in node.api("GET", "check")["check"] if x["name"] == "left-out")
     assert f"VirtualService {route[1]}/full.example (full.example has 63 other" in finding
 
 
 def test_budgets_without_room_are_reported(mesh, api):
     limits = [{"name": f"l{i}", "requests": 1000, "reset": "monthly"} for i in range(16)]
     hosts = [f"h{i}" for i in range(30)]
-    api.put(kube_node("n1"), *(direct(host, 200) for host in hosts),
-            *(manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": limits}) for host in hosts))
+    api.put(
+        kube_node("n1"),
+        *(direct(host, 200) for host in hosts),
+        *(manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": limits}) for host in hosts),
+    )
     node = mesh.node(kubernetes=api.config())
     wait_for("the objects", lambda: len(node.api("GET", "objects")["objects"]) == 2 * len(hosts))
     first, *_, last = (node.ask(target="/", host=host) for host in hosts)
     assert (first.status, last.status) == (200, 429) and b"too many accounts" in last.body
-    assert ["budget used up" in node.cli("explain", "GET", f"http://{host}/")[0] for host in ("h0", "h29")] == [False, True]
+    assert ["budget used up" in node.cli("explain", "GET", f"http://{host}/")[0] for host in ("h0", "h29")] == [
+        False,
+        True,
+    ]
     assert "a tenant's calls are refused" in str(node.api("GET", "check"))
 
 
@@ -457,7 +638,7 @@ def test_split_overrides_a_route_until_its_weights_change(mesh, api):
     api.put(routes("web", {"match": [{"uri": {"exact": "/new"}}], **route("web", v1=100)}, route("web", v1=100)))
     wait_for("the new rule", lambda: vm.ask(target="/new", host="web").body == b"one")
     all_go_to(b"two")
-    patch, = json.loads(shlex.split(findings(node)["override"]["hint"])[-1])
+    (patch,) = json.loads(shlex.split(findings(node)["override"]["hint"])[-1])
     assert patch == {"op": "replace", "path": "/spec/http/1/route", "value": route("web", v1=0, v2=100)["route"]}
 
     api.put(routes("web", v1=99), routes("web", v1=100))
@@ -473,9 +654,17 @@ def test_split_overrides_a_route_until_its_weights_change(mesh, api):
 def test_split_overrides_a_route_of_gateway_api(mesh, api, kind):
     def weighted(*weights, **rule):
         backends = [{"name": f"web-v{i + 1}", "port": 80, "weight": w} for i, w in enumerate(weights)]
-        return {**manifest(kind, "web", {"parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
-                                         "rules": [{"backendRefs": backends, **rule}]}),
-                "apiVersion": "gateway.networking.k8s.io/v1"}
+        return {
+            **manifest(
+                kind,
+                "web",
+                {
+                    "parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
+                    "rules": [{"backendRefs": backends, **rule}],
+                },
+            ),
+            "apiVersion": "gateway.networking.k8s.io/v1",
+        }
 
     def all_go_to(name):
         for n in (node, vm):
@@ -483,7 +672,9 @@ def test_split_overrides_a_route_of_gateway_api(mesh, api, kind):
 
     grpc = [("Content-Type", "application/grpc")] * (kind == "GRPCRoute")
     override = "web." + kind.lower()
-    api.put(kube_node("n1"), weighted(1, 0), direct("other", 204) | {"metadata": {"name": "web", "namespace": "default"}})
+    api.put(
+        kube_node("n1"), weighted(1, 0), direct("other", 204) | {"metadata": {"name": "web", "namespace": "default"}}
+    )
     node = mesh.node(kubernetes=api.config())
     one, two = mesh.app("one"), mesh.app("two")
     vm = mesh.node([service("web", v1=mesh.app("unrouted")), service("web-v1", v1=one), service("web-v2", v2=two)])
@@ -501,7 +692,10 @@ def test_split_overrides_a_route_of_gateway_api(mesh, api, kind):
     all_go_to(b"two")
     *command, patch = shlex.split(findings(node)["override"]["hint"])
     assert command[3:6] == ["patch", kind.lower(), "web"]
-    assert api.patch((kind.lower() + "s", "default", "web"), json.loads(patch))[1]["spec"] == weighted(0, 100, name="renamed")["spec"]
+    assert (
+        api.patch((kind.lower() + "s", "default", "web"), json.loads(patch))[1]["spec"]
+        == weighted(0, 100, name="renamed")["spec"]
+    )
     wait_for("its deletion", lambda: override not in objects(vm))
     all_go_to(b"two")
     api.put(weighted(1, 0))
@@ -513,8 +707,12 @@ def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api
         return wait_for(reason, lambda: [e["message"] for e in api.all("events") if e["reason"] == reason])[-1]
 
     api.forbidden.add("rollouts")
-    api.put(kube_node("n1"), subsets("web", "v1", "v2"), routes("web", v1=100),
-            manifest("Rollout", "web", {"host": "web", "to": "v2"}))
+    api.put(
+        kube_node("n1"),
+        subsets("web", "v1", "v2"),
+        routes("web", v1=100),
+        manifest("Rollout", "web", {"host": "web", "to": "v2"}),
+    )
     node = mesh.node(kubernetes=api.config())
     assert "rollouts" in findings(node)["permissions"]["message"]
     api.forbidden.clear()
@@ -534,9 +732,12 @@ def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api
 
 
 def test_check_names_a_failing_service_once(mesh, api):
-    node = mesh.node([service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],
-                     kubernetes=api.config(), start=False).start()
-    found, = (c for c in node.api("GET", "check")["check"] if c["name"] == "services")
+    node = mesh.node(
+        [service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],
+        kubernetes=api.config(),
+        start=False,
+    ).start()
+    (found,) = (c for c in node.api("GET", "check")["check"] if c["name"] == "services")
     assert found["message"].count("has no healthy instance") == 1
     assert "systemctl" not in node.cli("capture", "show")[0]
 
@@ -562,8 +763,10 @@ def test_the_key_and_deleted_nodes(mesh, api):
         return base64.b64decode(api.all("secrets")[0].get("data", {}).get("mesh.key", "")).decode()
 
     api.put(key_secret(), kube_node("n1"), kube_node("n2"))
-    nodes = [mesh.node(kubernetes=api.config(key_secret="gossamer-key"), gossip={"key_file": None}, start=False)
-             for _ in range(2)]
+    nodes = [
+        mesh.node(kubernetes=api.config(key_secret="gossamer-key"), gossip={"key_file": None}, start=False)
+        for _ in range(2)
+    ]
     for n in nodes:
         n.spawn()
     wait_for("both nodes", lambda: all(n.is_ready() for n in nodes))
@@ -590,7 +793,9 @@ def test_check_reports_the_limits_of_the_mesh(mesh, api):
             yield s
 
     def limits():
-        return {c["name"]: c["result"] for c in node.api("GET", "check")["check"] if c["name"] in ("limits", "endpoints")}
+        return {
+            c["name"]: c["result"] for c in node.api("GET", "check")["check"] if c["name"] in ("limits", "endpoints")
+        }
 
     api.put(kube_service("big"), *slices(0, 32))
     node = mesh.node(kubernetes=api.config())

@@ -1,4 +1,5 @@
 """A node from its start to its end: what it refuses to start with, reload, stop, and its state on disk."""
+
 import json
 import os
 import pathlib
@@ -16,8 +17,9 @@ from lib.wait import environment, wait_for
 # ---- start ----
 
 
-@pytest.mark.parametrize("section, key", [("proxy", "outbound"), ("proxy", "inbound"), ("admin", "listen"),
-                                          ("gossip", "bind")])
+@pytest.mark.parametrize(
+    "section, key", [("proxy", "outbound"), ("proxy", "inbound"), ("admin", "listen"), ("gossip", "bind")]
+)
 def test_a_port_in_use_is_reported_with_its_owner(mesh, section, key):
     first = mesh.node()
     port = int(first.config[section][key].rsplit(":", 1)[1])
@@ -132,8 +134,9 @@ def test_systemd_is_notified(mesh):
 def reload(n, result="applied"):
     before = n.counter("gossamer_config_reloads_total", result=result)
     n.signal("HUP")
-    wait_for(f"the reload to be {result}",
-             lambda: n.counter("gossamer_config_reloads_total", result=result) == before + 1)
+    wait_for(
+        f"the reload to be {result}", lambda: n.counter("gossamer_config_reloads_total", result=result) == before + 1
+    )
 
 
 def test_reload_adds_and_removes_services(mesh):
@@ -167,7 +170,7 @@ def test_reload_takes_all_or_nothing(mesh):
     n.config.update(services=[service("tools", v1=b)], zone="z")  # a zone needs a restart
     n.write()
     reload(n, "rejected")
-    error, = n.api("GET", "config")["reload"]["errors"]
+    (error,) = n.api("GET", "config")["reload"]["errors"]
     assert (error["code"], error["field"], error["file"]) == ("GS0022", "zone", str(n.file))
     n.file.write_text("services: [\n")
     reload(n, "rejected")
@@ -306,7 +309,7 @@ def test_a_damaged_state_file_is_renamed(mesh, name):
         n.cli("node", "open")
     else:
         n.start()
-    bad, = n.state.glob(f"{name}.bad.*")
+    (bad,) = n.state.glob(f"{name}.bad.*")
     assert bad.read_bytes() == b"damaged" and bad.name in n.tail()
     assert bad.name in cli("check", "-c", str(n.file))[0]
     mesh.apply(n, note("c", "d"))

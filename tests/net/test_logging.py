@@ -1,4 +1,5 @@
 """No destination of a log, and no signal of a log rotation, harms a node."""
+
 import contextlib
 import os
 import resource
@@ -23,8 +24,12 @@ def start(mesh, file=None, **popen):
 def log_until(n, counter):
     """Send requests with long log lines, until this counter rises."""
     with n.client() as c:
-        wait_for(counter, lambda: {c.ask(target="/" + "\\" * 500, host="unknown").status for _ in range(200)}
-                 and n.counter(counter) > 0)
+        wait_for(
+            counter,
+            lambda: (
+                {c.ask(target="/" + "\\" * 500, host="unknown").status for _ in range(200)} and n.counter(counter) > 0
+            ),
+        )
 
 
 def expect_unharmed(mesh, n):

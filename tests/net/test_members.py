@@ -1,7 +1,8 @@
 """Nodes that form a mesh: who is there, who may join, and what all of them know.
 
-    n1 ◀──gossip──▶ n2, n3         n1 and n2 have tools, n3 has none
+n1 ◀──gossip──▶ n2, n3         n1 and n2 have tools, n3 has none
 """
+
 import json
 import os
 import re
@@ -41,8 +42,10 @@ def test_members(three):
     for n in three.nodes:
         rows = {m["name"]: m for m in n.json("members")["members"]}
         assert {k: (m["state"], m["services"], m["self"]) for k, m in rows.items()} == {
-            "n1": ("alive", 1, n.name == "n1"), "n2": ("alive", 1, n.name == "n2"),
-            "n3": ("alive", 0, n.name == "n3")}
+            "n1": ("alive", 1, n.name == "n1"),
+            "n2": ("alive", 1, n.name == "n2"),
+            "n3": ("alive", 0, n.name == "n3"),
+        }
         assert rows["n1"]["zone"] == "eu-1a" and rows["n1"]["address"] == "%s:%d" % three.nodes[0].gossip
     assert "n3" in three.nodes[0].cli("members")[0]
     assert len({m["commit"] for m in rows.values()}) == 1 and "COMMIT" in n.cli("members", "-o", "wide")[0]
@@ -50,13 +53,17 @@ def test_members(three):
 
 def test_round_trips(three):
     n = three.nodes[0]
-    wait_for("both to be measured", lambda: {m["name"] for m in n.json("members")["members"] if m["rtt_ms"]} == {"n2", "n3"})
+    wait_for(
+        "both to be measured", lambda: {m["name"] for m in n.json("members")["members"] if m["rtt_ms"]} == {"n2", "n3"}
+    )
 
 
 def test_endpoints_of_all_nodes(three):
     rows = three.nodes[2].json("endpoints", "tools")["endpoints"]
     assert {(r["node"], r["zone"], r["labels"]["version"], r["state"]) for r in rows} == {
-        ("n1", "eu-1a", "v1", "healthy"), ("n2", "eu-1b", "v2", "healthy")}
+        ("n1", "eu-1a", "v1", "healthy"),
+        ("n2", "eu-1b", "v2", "healthy"),
+    }
 
 
 def test_a_change_is_confirmed_by_all(three, tmp_path):
@@ -95,8 +102,9 @@ def test_events(three):
     """The last ones, and new ones as they happen."""
     n1, n2, _ = three.nodes
     assert {"n2", "n3"} <= {e.get("name") for e in n1.json("events")["events"]}
-    follow = subprocess.Popen([BIN, "events", "-f", "-o", "json", "--socket", n1.socket],
-                              stdout=subprocess.PIPE, env=environment())
+    follow = subprocess.Popen(
+        [BIN, "events", "-f", "-o", "json", "--socket", n1.socket], stdout=subprocess.PIPE, env=environment()
+    )
     try:
         three.apply(n2, note("news", "\x1b[31mred"))
         while (event := json.loads(follow.stdout.readline())).get("name") != "news":
@@ -134,8 +142,12 @@ def test_both_sides_of_a_partition_go_on(three):
     write(n2, "left", "x"), write(n3, "right", "x")
     assert (text(n3, "left"), text(n1, "right")) == (None, None)
     block(three, "unblock")
-    wait_for("one history", lambda: all(text(n, "left") == text(n, "right") == "x" and lost(n) and
-                                        lost(n) == lost(n1) for n in three.nodes))
+    wait_for(
+        "one history",
+        lambda: all(
+            text(n, "left") == text(n, "right") == "x" and lost(n) and lost(n) == lost(n1) for n in three.nodes
+        ),
+    )
     assert len({text(n, "both") for n in three.nodes}) == 1 and set(lost(n1)) < versions
     three.wait_members()
     assert all("GS0210" in n.cli("analyze")[0] for n in three.nodes)
@@ -149,9 +161,18 @@ def test_the_later_edit_of_a_security_policy_wins_and_is_reported(three):
     policy = ("AuthorizationPolicy", "closed")
 
     def deny(node, path):
-        node.api("POST", "apply?wait=10ms", documents({
-            "apiVersion": "security.istio.io/v1", "kind": policy[0], "metadata": {"name": policy[1]},
-            "spec": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": [path]}}]}]}}))
+        node.api(
+            "POST",
+            "apply?wait=10ms",
+            documents(
+                {
+                    "apiVersion": "security.istio.io/v1",
+                    "kind": policy[0],
+                    "metadata": {"name": policy[1]},
+                    "spec": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": [path]}}]}]},
+                }
+            ),
+        )
 
     block(three, "block")
     deny(n3, "/a"), deny(n3, "/b"), deny(n1, "/admin")
@@ -263,9 +284,14 @@ def test_another_key_stays_outside(mesh):
 
 def test_a_key_is_changed_node_by_node(mesh):
     old, new = (cli("keys", "generate")[0].strip() for _ in range(2))
-    for keys in ((old, ), (old, new), (new, old)):
-        mesh.node(gossip={"key_file": write_key(mesh.folder / f"{len(mesh.nodes)}", *keys),
-                          "join": ["%s:%d" % n.gossip for n in mesh.nodes[-1:]]}, start=False).start()
+    for keys in ((old,), (old, new), (new, old)):
+        mesh.node(
+            gossip={
+                "key_file": write_key(mesh.folder / f"{len(mesh.nodes)}", *keys),
+                "join": ["%s:%d" % n.gossip for n in mesh.nodes[-1:]],
+            },
+            start=False,
+        ).start()
     n1, _, n3 = mesh.nodes
     wait_for("n3 to know n1", lambda: len(n3.api("GET", "members")["members"]) == 3)
     assert n1.runs()
@@ -338,16 +364,18 @@ def test_an_id_never_means_the_node_that_has_it_as_its_name(mesh):
         return [m["id"] for m in n1.json("members")["members"] if m[key] and value in (True, m[key])]
 
     n1, victim = mesh.node(args=["--allow-faults"]), mesh.node()
-    (meant, ) = ids("name", victim.name)
+    (meant,) = ids("name", victim.name)
     thief = mesh.node(name=meant)
-    (other, ) = ids("name", meant)
+    (other,) = ids("name", meant)
     for operand in meant, other:
         n1.cli("drain", operand)
         assert ids("maintenance") == [operand]
         n1.cli("undrain", operand)
     assert victim.name in n1.cli("debug", "block", meant)[0]
     n1.cli("debug", "unblock", meant)
-    assert f"{victim.name}:banned" in {f"{r['node']}:{r['new_key']}" for r in n1.json("keys", "rotate", "--dry-run", "--without", meant)["keys"]}
+    assert f"{victim.name}:banned" in {
+        f"{r['node']}:{r['new_key']}" for r in n1.json("keys", "rotate", "--dry-run", "--without", meant)["keys"]
+    }
     thief.cli("node", "leave")
     thief.wait()
     mesh.wait_members(**{meant: "left"})
@@ -357,8 +385,11 @@ def test_an_id_never_means_the_node_that_has_it_as_its_name(mesh):
 def test_a_wrong_clock_is_reported(mesh):
     """An hour ahead. Later edits by others win all the same."""
     n1 = mesh.node()
-    shifted = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "3600000",
-               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    shifted = {
+        "LD_PRELOAD": CLOCK_SHIFT,
+        "CLOCK_SHIFT_MS": "3600000",
+        "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+    }
     n2 = mesh.node(env=shifted)
     mesh.apply(n2, note("a", "early"))
     wait_for("the warning", lambda: n1.logged("clock.ahead", origin="n2"))

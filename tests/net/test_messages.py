@@ -1,4 +1,5 @@
 """A newcomer's mistakes and first failures: each message fits the situation, and leads to the next step."""
+
 import json
 
 import pytest
@@ -11,8 +12,10 @@ from lib.wait import wait_for
 @pytest.fixture(scope="module")
 def node(shared):
     """It has the service tools, and the provider llm, whose targets have names instead of IP addresses."""
-    return shared.node([service("tools", v1=shared.app("v1"))],
-                       external=[{"name": "llm", "targets": ["http://localhost:1", "http://localhost:2"]}])
+    return shared.node(
+        [service("tools", v1=shared.app("v1"))],
+        external=[{"name": "llm", "targets": ["http://localhost:1", "http://localhost:2"]}],
+    )
 
 
 def test_without_capture_the_proxy_port_is_named(mesh):
@@ -51,11 +54,25 @@ def test_endpoints_shows_why_an_instance_of_another_node_was_never_healthy(share
 
 def test_linkerds_annotations_are_not_ignored_silently(tmp_path):
     annotations = {"retry.linkerd.io/http": "5xx", "timeout.linkerd.io/request": "5s", "example.com/owner": "me"}
-    (tmp_path / "route.yaml").write_text(json.dumps({
-        "apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "books", "annotations": annotations},
-        "spec": {"parentRefs": [{"group": "", "kind": "Service", "name": "books"}], "rules": [{"backendRefs": [{"name": "books", "port": 80}]}]}}))
+    (tmp_path / "route.yaml").write_text(
+        json.dumps(
+            {
+                "apiVersion": "gateway.networking.k8s.io/v1",
+                "kind": "HTTPRoute",
+                "metadata": {"name": "books", "annotations": annotations},
+                "spec": {
+                    "parentRefs": [{"group": "", "kind": "Service", "name": "books"}],
+                    "rules": [{"backendRefs": [{"name": "books", "port": 80}]}],
+                },
+            }
+        )
+    )
     text = "".join(cli("analyze", str(tmp_path / "route.yaml")))
-    assert "metadata.annotations.retry.linkerd.io/http" in text and "set timeouts in the route's rules" in text and " 2 warnings" in text
+    assert (
+        "metadata.annotations.retry.linkerd.io/http" in text
+        and "set timeouts in the route's rules" in text
+        and " 2 warnings" in text
+    )
 
 
 def test_a_request_for_the_proxy_port_itself(node):
@@ -63,20 +80,26 @@ def test_a_request_for_the_proxy_port_itself(node):
 
 
 def test_a_url_is_no_address(node, tmp_path):
-    assert "external: [{ name: gpt, targets: [URL] }]" in node.cli("register", "gpt", "https://api.example.com/v1", code=2)[1]
+    assert (
+        "external: [{ name: gpt, targets: [URL] }]"
+        in node.cli("register", "gpt", "https://api.example.com/v1", code=2)[1]
+    )
     (tmp_path / "node.yaml").write_text("services: [{ name: web, instances: [{ address: 'http://127.0.0.1:8080' }] }]")
     assert "this is a URL" in cli("config", "show", "-c", str(tmp_path / "node.yaml"), code=1)[1]
 
 
-@pytest.mark.parametrize("kind, spec, advice", [
-    ("RateLimit", {"host": "web", "limits": [{"name": "a", "requests": "100/m"}]}, "period: 1m"),
-    ("RateLimit", {"host": "web", "limits": [{"name": "a", "tokens": "2M"}]}, "2000000 for 2M"),
-    ("RateLimit", {"host": "web", "limits": [{"name": "a", "requests": 0.5}]}, "is a number with a fraction"),
-    ("RateLimit", {"host": ["web", "api"]}, "write one value"),
-    ("HTTPRoute", {"rules": [{"timeouts": {"request": 10}}]}, "10s or 10ms"),
-    ("HTTPRoute", {"rules": [{"filters": [{"type": "CORS", "cors": {"maxAge": "1h"}}]}]}, "number of seconds"),
-    ("VirtualService", {"http": [{"fault": {"abort": {"grpcStatus": 14}}}]}, "such as UNAVAILABLE"),
-])
+@pytest.mark.parametrize(
+    "kind, spec, advice",
+    [
+        ("RateLimit", {"host": "web", "limits": [{"name": "a", "requests": "100/m"}]}, "period: 1m"),
+        ("RateLimit", {"host": "web", "limits": [{"name": "a", "tokens": "2M"}]}, "2000000 for 2M"),
+        ("RateLimit", {"host": "web", "limits": [{"name": "a", "requests": 0.5}]}, "is a number with a fraction"),
+        ("RateLimit", {"host": ["web", "api"]}, "write one value"),
+        ("HTTPRoute", {"rules": [{"timeouts": {"request": 10}}]}, "10s or 10ms"),
+        ("HTTPRoute", {"rules": [{"filters": [{"type": "CORS", "cors": {"maxAge": "1h"}}]}]}, "number of seconds"),
+        ("VirtualService", {"http": [{"fault": {"abort": {"grpcStatus": 14}}}]}, "such as UNAVAILABLE"),
+    ],
+)
 def test_a_hint_leads_to_the_value_that_was_meant(tmp_path, kind, spec, advice):
     group = {"apiVersion": "gateway.networking.k8s.io/v1"} if kind == "HTTPRoute" else {}
     (tmp_path / "a.json").write_text(json.dumps(manifest(kind, "a", spec) | group))

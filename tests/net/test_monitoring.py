@@ -1,4 +1,5 @@
 """`check` as a probe, and the files of examples/monitoring."""
+
 import json
 import os
 import re
@@ -51,8 +52,11 @@ def test_check_reports_files_that_are_not_in_effect(mesh, monkeypatch):
 
 def test_a_node_with_an_expired_certificate_is_not_ready(mesh):
     issuer, folder = Issuer(), mesh.folder / "a"
-    later = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "600000",
-             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    later = {
+        "LD_PRELOAD": CLOCK_SHIFT,
+        "CLOCK_SHIFT_MS": "600000",
+        "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+    }
     n = mesh.node(start=False, env=later, identity=issuer.write(folder, "spiffe://x/a", life_s=60)).spawn()
     wait_for("the start", lambda: n.logged("node.ready"))
     assert not n.is_ready() and "has expired" in n.cli("check", code=1)[0]
@@ -60,10 +64,29 @@ def test_a_node_with_an_expired_certificate_is_not_ready(mesh):
     wait_for("the new certificate", n.is_ready)
 
 
-KIALI_LABELS = {"reporter", "request_protocol", "response_code", "grpc_response_status", "response_flags",
-                "connection_security_policy", "destination_service", "destination_service_name", "destination_service_namespace",
-                *(f"{side}_{name}" for side in ("source", "destination") for name in (
-                    "cluster", "workload", "workload_namespace", "canonical_service", "canonical_revision", "principal"))}
+KIALI_LABELS = {
+    "reporter",
+    "request_protocol",
+    "response_code",
+    "grpc_response_status",
+    "response_flags",
+    "connection_security_policy",
+    "destination_service",
+    "destination_service_name",
+    "destination_service_namespace",
+    *(
+        f"{side}_{name}"
+        for side in ("source", "destination")
+        for name in (
+            "cluster",
+            "workload",
+            "workload_namespace",
+            "canonical_service",
+            "canonical_revision",
+            "principal",
+        )
+    ),
+}
 
 
 def test_istio_metrics_name_workloads_and_responses(mesh):
@@ -80,19 +103,41 @@ def test_istio_metrics_name_workloads_and_responses(mesh):
         return metrics.parse(node.request("GET", "/metrics/istio", tcp=True)[1].decode())
 
     for node, reporter, security in (near, "source", "unknown"), (far, "destination", "mutual_tls"):
-        edge = {"reporter": reporter, "source_workload": "n2", "destination_workload": "tools-primary",
-                "destination_workload_namespace": "default", "destination_canonical_revision": "v1",
-                "destination_service": "tools.default.svc.cluster.local", "connection_security_policy": security}
-        wait_for("the counters", lambda: metrics.total(read(node)["istio_request_duration_milliseconds"], le="+Inf", **edge) == 3)
+        edge = {
+            "reporter": reporter,
+            "source_workload": "n2",
+            "destination_workload": "tools-primary",
+            "destination_workload_namespace": "default",
+            "destination_canonical_revision": "v1",
+            "destination_service": "tools.default.svc.cluster.local",
+            "connection_security_policy": security,
+        }
+        wait_for(
+            "the counters",
+            lambda: metrics.total(read(node)["istio_request_duration_milliseconds"], le="+Inf", **edge) == 3,
+        )
         requests = read(node)["istio_requests_total"]
         assert all(s.labels.keys() >= KIALI_LABELS for s in requests)
-        assert [metrics.total(requests, response_code=code, response_flags="-", **edge) for code in ("200", "500")] == [2, 1]
+        assert [metrics.total(requests, response_code=code, response_flags="-", **edge) for code in ("200", "500")] == [
+            2,
+            1,
+        ]
         assert sum(s.value for s in read(node)["istio_request_bytes"] if s.name.endswith("_sum")) == 3
-    assert {(s.labels["request_protocol"], s.labels["grpc_response_status"]) for s in read(near)["istio_requests_total"]
-            if s.labels["response_flags"] == "UH"} == {("http", ""), ("grpc", "14")}
+    assert {
+        (s.labels["request_protocol"], s.labels["grpc_response_status"])
+        for s in read(near)["istio_requests_total"]
+        if s.labels["response_flags"] == "UH"
+    } == {("http", ""), ("grpc", "14")}
     far.ask("POST", "/reset", body=b"")  # a crash is a failure, also for a caller on the same node
-    wait_for("the counter", lambda: metrics.total(read(far)["istio_requests_total"], reporter="destination",
-                                                  response_code="503", response_flags="UC") == 1)
+    wait_for(
+        "the counter",
+        lambda: (
+            metrics.total(
+                read(far)["istio_requests_total"], reporter="destination", response_code="503", response_flags="UC"
+            )
+            == 1
+        ),
+    )
 
 
 def test_metrics_are_streamed_and_small(mesh):
@@ -124,10 +169,20 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     mesh.node([service("tools", v1=app)], identity=issuer.write(mesh.folder / "a", "spiffe://x/a"))
     n = mesh.node(identity=issuer.write(mesh.folder / "b", "spiffe://x/b"))
     mesh.wait_endpoints("tools", {app.address: "healthy"})
-    mesh.apply(n, subsets("tools", "v1"), routes("tools", v1=1), manifest("RateLimit", "tools", {
-        "host": "tools", "scope": "mesh", "limits": [{"name": "all", "requests": 99, "reset": "monthly"}]}))
-    app.raw = (b'HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n'
-               b'data: {"model": "m", "choices": [{"delta": {"content": "a"}}]}\n\n')
+    mesh.apply(
+        n,
+        subsets("tools", "v1"),
+        routes("tools", v1=1),
+        manifest(
+            "RateLimit",
+            "tools",
+            {"host": "tools", "scope": "mesh", "limits": [{"name": "all", "requests": 99, "reset": "monthly"}]},
+        ),
+    )
+    app.raw = (
+        b"HTTP/1.1 200 S\r\nContent-Type: text/event-stream\r\n\r\n"
+        b'data: {"model": "m", "choices": [{"delta": {"content": "a"}}]}\n\n'
+    )
     assert n.ask("POST", "/raw", body=b"{}").status == 200
     app.raw = b"not HTTP\r\n\r\n"
     assert n.ask("POST", "/raw", body=b"{}").status == 502
@@ -137,7 +192,14 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
         c.send(request(target="/hold", host="tools"))
         wait_for("the request", lambda: "/hold" in app.targets())
     n.wait_counter(1, "gossamer_requests_cancelled_total")
-    mesh.apply(n, manifest("AuthorizationPolicy", "tools", {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]}))
+    mesh.apply(
+        n,
+        manifest(
+            "AuthorizationPolicy",
+            "tools",
+            {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]},
+        ),
+    )
     assert n.ask(target="/admin").status == 403
     n.wait_counter(1, "gossamer_requests_refused_total")
     mesh.node([service("next", v1=app, v2=mesh.app("v2"))], identity=issuer.write(mesh.folder / "c", "spiffe://x/c"))
@@ -146,7 +208,9 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     n.cli("rollout", "abort", "next")
     samples = sum(metrics.parse(n.request("GET", "/metrics")[1].decode()).values(), [metrics.Sample("up", {}, 1)])
     families = re.findall(r"^# TYPE (gossamer_\w+)", n.request("GET", "/metrics")[1].decode(), re.M)
-    assert families and not set(families) - set(re.findall(r"\w+", (ROOT / "examples/reference/metrics.md").read_text()))
+    assert families and not set(families) - set(
+        re.findall(r"\w+", (ROOT / "examples/reference/metrics.md").read_text())
+    )
     for query in queries():
         used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query.partition("summary:")[0])
         grouped = re.findall(r"by \(.*?\)|\$labels\.\w+|\{\{\w+\}\}|, \w+\)$", query)

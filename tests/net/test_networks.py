@@ -1,4 +1,5 @@
 """Networks as they are: only IPv6, mapped ports, a failing DNS, a small MTU. These cases run only inside private.py."""
+
 import contextlib
 import os
 import socket
@@ -16,8 +17,11 @@ from lib.kube import ApiServer, kube_service
 from lib.tcp import connect
 from lib.wait import BIN, DEADLINE_S, wait_for
 
-pytestmark = pytest.mark.skipif(not private.MARK.exists(), reason="these need private namespaces: " +
-                                os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"))
+pytestmark = pytest.mark.skipif(
+    not private.MARK.exists(),
+    reason="these need private namespaces: "
+    + os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py"),
+)
 
 
 def sh(command):
@@ -34,12 +38,16 @@ def changed(do, undo):
 
 
 def rule(hook, text):
-    return changed(f"nft 'table ip test {{ chain c {{ type {hook} priority 0; {text}; }}; }}'", "nft delete table ip test")
+    return changed(
+        f"nft 'table ip test {{ chain c {{ type {hook} priority 0; {text}; }}; }}'", "nft delete table ip test"
+    )
 
 
 def test_the_defaults_work_with_only_ipv6(mesh):
-    with changed("ip link add six type veth; ip address add fd00:6::1/64 dev six nodad; ip link set six up; ip link set veth0 up",
-                 "ip link delete six"):
+    with changed(
+        "ip link add six type veth; ip address add fd00:6::1/64 dev six nodad; ip link set six up; ip link set veth0 up",
+        "ip link delete six",
+    ):
         first = mesh.node([service("web", v1=mesh.app("web"))], gossip={"bind": None}, proxy={"inbound": None})
         first.gossip = ("[fd00:6::1]", 4190)
         second = mesh.node(gossip={"bind": "[fd00:6::1]:5190"}, proxy={"inbound": "[fd00:6::1]:5143"})
@@ -73,15 +81,23 @@ def test_check_does_not_expect_a_mapped_port_at_a_seed(mesh):
 def test_a_vanished_peer_is_noticed_and_one_that_does_not_read_is_kept(mesh):
     host = new_address()
     with socket.create_server((new_address(), 5181)) as listener, contextlib.ExitStack() as stack:
-        mesh.node(proxy={"forward": [{"listen": f"{host}:7001", "to": "db:7001"}]}, external=[
-            {"name": "db", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}])
+        mesh.node(
+            proxy={"forward": [{"listen": f"{host}:7001", "to": "db:7001"}]},
+            external=[
+                {"name": "db", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}
+            ],
+        )
         (writer, deaf), (client, lost_server), (lost_client, server) = [
-            (stack.enter_context(connect(host, 7001)), stack.enter_context(listener.accept()[0])) for _ in range(3)]
+            (stack.enter_context(connect(host, 7001)), stack.enter_context(listener.accept()[0])) for _ in range(3)
+        ]
         writer.settimeout(0.2)  # a pause that is too short only makes the case easier
         with contextlib.suppress(TimeoutError):
             writer.sendall(bytes(64 << 20))
-        with rule("filter hook input", f"tcp sport {lost_server.getpeername()[1]} tcp dport 5181 drop; "
-                  f"tcp sport 7001 tcp dport {lost_client.getsockname()[1]} drop"):
+        with rule(
+            "filter hook input",
+            f"tcp sport {lost_server.getpeername()[1]} tcp dport 5181 drop; "
+            f"tcp sport 7001 tcp dport {lost_client.getsockname()[1]} drop",
+        ):
             for s in client, server:
                 s.settimeout(DEADLINE_S)
                 s.sendall(b"?")
@@ -107,15 +123,19 @@ def test_check_names_the_mtu(mesh):
 @contextlib.contextmanager
 def name_server(answer):
     """answer(name, family) returns an address, "" if there is none, or None for SERVFAIL."""
+
     def serve():
         while (received := dns.recvfrom(512))[0]:
             query, client = received
-            question = query[12:query.index(0, 12) + 5]
+            question = query[12 : query.index(0, 12) + 5]
             family = socket.AF_INET if question[-3] == 1 else socket.AF_INET6
-            found = answer(question[1:1 + question[0]].decode(), family)
+            found = answer(question[1 : 1 + question[0]].decode(), family)
             data = socket.inet_pton(family, found) if found else b""
             record = data and struct.pack(">HHHIH", 0xC00C, question[-3], 1, 1, len(data)) + data
-            dns.sendto(query[:2] + struct.pack(">5H", 0x8180 | 2 * (found is None), 1, bool(record), 0, 0) + question + record, client)
+            dns.sendto(
+                query[:2] + struct.pack(">5H", 0x8180 | 2 * (found is None), 1, bool(record), 0, 0) + question + record,
+                client,
+            )
 
     with socket.socket(type=socket.SOCK_DGRAM) as dns:
         dns.bind(("127.0.0.1", 53))
@@ -129,8 +149,15 @@ def name_server(answer):
 
 
 def dns_entry(port):
-    return manifest("ServiceEntry", "api", {"hosts": ["api.example"], "resolution": "DNS",
-                                            "ports": [{"name": "http", "number": int(port), "protocol": "HTTP"}]})
+    return manifest(
+        "ServiceEntry",
+        "api",
+        {
+            "hosts": ["api.example"],
+            "resolution": "DNS",
+            "ports": [{"name": "http", "number": int(port), "protocol": "HTTP"}],
+        },
+    )
 
 
 def test_a_failed_query_removes_no_address(mesh):
@@ -146,7 +173,9 @@ def test_a_failed_query_removes_no_address(mesh):
         return ""
 
     def errors():
-        return [r.get("Proxy-Status") for r in (n.ask(host="llm"), n.ask(host=f"api.example:{port}")) if r.status != 200]
+        return [
+            r.get("Proxy-Status") for r in (n.ask(host="llm"), n.ask(host=f"api.example:{port}")) if r.status != 200
+        ]
 
     def both_were_looked_up():
         assert not errors()
@@ -173,8 +202,11 @@ def test_the_collector_and_the_api_server_outlast_the_dns(mesh):
         wait_for("a span", lambda: collector.of(trace * 32))
 
     with name_server(lambda name, family: addresses.get(name) if family == socket.AF_INET else ""):
-        n = mesh.node(tracing={"endpoint": f"http://collector.example:{port}", "sample": 0}, egress="deny",
-                      kubernetes=api.config(api="https://api.example:%d" % api.address[1]))
+        n = mesh.node(
+            tracing={"endpoint": f"http://collector.example:{port}", "sample": 0},
+            egress="deny",
+            kubernetes=api.config(api="https://api.example:%d" % api.address[1]),
+        )
         try:
             both_work("1")
             addresses.clear()
@@ -195,25 +227,50 @@ def test_ipv6_comes_first_if_ipv4_has_no_route(mesh, ipv4, used):
 
 def test_a_container_is_an_instance_and_a_caller(mesh):
     """The container is a network namespace. It also has the network's first address, which an engine's host would have."""
+
     def caller(source, node="10.77.0.2"):
-        body = subprocess.run([*inside, "curl", "-s", "--interface", source, "-Hhost:web", "--noproxy", "*", f"http://{node}:4140/"],
-                              capture_output=True, text=True).stdout
-        return "web" if '"v1"' in body else "unknown" if "could not be identified" in body else "denied" in body and "stranger"
+        body = subprocess.run(
+            [*inside, "curl", "-s", "--interface", source, "-Hhost:web", "--noproxy", "*", f"http://{node}:4140/"],
+            capture_output=True,
+            text=True,
+        ).stdout
+        return (
+            "web"
+            if '"v1"' in body
+            else "unknown"
+            if "could not be identified" in body
+            else "denied" in body and "stranger"
+        )
 
     addresses = {socket.AF_INET6: ""}
     with contextlib.ExitStack() as stack:
-        container = stack.enter_context(subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=-1, stdout=-1))
+        container = stack.enter_context(
+            subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=-1, stdout=-1)
+        )
         container.stdout.readline()
         inside = ["nsenter", f"--net=/proc/{container.pid}/ns/net"]
-        stack.enter_context(changed(f"ip link add box type veth peer eth0 netns {container.pid}; ip address add 10.77.0.2/24 dev box; "
-                                    "ip address add fe80::2/64 dev box nodad; ip link set box up", "ip link delete box"))
-        sh(" ".join(inside) + " sh -c 'for i in 1 3 4; do ip address add 10.77.0.$i/24 dev eth0; done; "
-           "ip address add fe80::3/64 dev eth0 nodad; ip link set eth0 up'")
-        server = subprocess.Popen([*inside, BIN, "demo", "serve", "--version", "v1", "--listen", "0.0.0.0:8080"], stdout=subprocess.DEVNULL)
+        stack.enter_context(
+            changed(
+                f"ip link add box type veth peer eth0 netns {container.pid}; ip address add 10.77.0.2/24 dev box; "
+                "ip address add fe80::2/64 dev box nodad; ip link set box up",
+                "ip link delete box",
+            )
+        )
+        sh(
+            " ".join(inside) + " sh -c 'for i in 1 3 4; do ip address add 10.77.0.$i/24 dev eth0; done; "
+            "ip address add fe80::3/64 dev eth0 nodad; ip link set eth0 up'"
+        )
+        server = subprocess.Popen(
+            [*inside, BIN, "demo", "serve", "--version", "v1", "--listen", "0.0.0.0:8080"], stdout=subprocess.DEVNULL
+        )
         stack.callback(stack.enter_context(server).terminate)
         stack.enter_context(name_server(lambda _, family: addresses.get(family, "")))
-        n = mesh.node([{"name": "web", "instances": [{"address": "web:8080"}]}], proxy={"outbound": "[::]:4140"}, start=False).start()
-        mesh.apply(n, manifest("AuthorizationPolicy", "p", {"rules": [{"from": [{"source": {"principals": ["*/sa/web"]}}]}]}))
+        n = mesh.node(
+            [{"name": "web", "instances": [{"address": "web:8080"}]}], proxy={"outbound": "[::]:4140"}, start=False
+        ).start()
+        mesh.apply(
+            n, manifest("AuthorizationPolicy", "p", {"rules": [{"from": [{"source": {"principals": ["*/sa/web"]}}]}]})
+        )
         for address, callers in ("10.77.0.3", ["stranger", "web", "stranger"]), ("10.77.0.1", ["stranger"] * 3):
             addresses[socket.AF_INET] = address
             wait_for("the instance", lambda: n.states("web") == {f"{address}:8080": "healthy"})

@@ -1,4 +1,5 @@
 """Who called, what happened, and why: asked at a node that had no part in it."""
+
 import contextlib
 import json
 import os
@@ -21,15 +22,27 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     agent, bare = mesh.node([service("agent", v1=mesh.app("agent"))]), mesh.node()
     mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
     args = "tap tools -n default --status 5xx --from agent --headers --count 1 --for 1m -o json --socket"
-    with subprocess.Popen([BIN, *args.split(), tools.socket], text=True, env=environment(),
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
+    with subprocess.Popen(
+        [BIN, *args.split(), tools.socket], text=True, env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE
+    ) as tap:
         assert "waiting" in tap.stderr.readline()
         bare.ask(target="/status/500"), agent.ask()
-        agent.ask(target="/status/502?q=1&api_key=hush", fields=[
-            ("Authorization", "hush"), ("Referer", "http://me:hush@web/a;jsessionid=hush/b?code=hush;x&q=1#access_token=hush"),
-            ("X-Next", "/login?to=%2Fa%3Fq%3D1%26token%3Dhush&q=1"), ("X-User", "Bearer hush"), ("X-Id", "eyJhush"),
-            ("Sec-WebSocket-Protocol", "realtime, hush"), ("X-A", "bearer hush"), ("X-B", "sk-hush"), ("baggage", "api_key=hush"),
-            ("X-C", "p%61ss=hush"), ("X-D", "/?p%61ssword=hush&%2574oken=hush&c%6fde=hush")])
+        agent.ask(
+            target="/status/502?q=1&api_key=hush",
+            fields=[
+                ("Authorization", "hush"),
+                ("Referer", "http://me:hush@web/a;jsessionid=hush/b?code=hush;x&q=1#access_token=hush"),
+                ("X-Next", "/login?to=%2Fa%3Fq%3D1%26token%3Dhush&q=1"),
+                ("X-User", "Bearer hush"),
+                ("X-Id", "eyJhush"),
+                ("Sec-WebSocket-Protocol", "realtime, hush"),
+                ("X-A", "bearer hush"),
+                ("X-B", "sk-hush"),
+                ("baggage", "api_key=hush"),
+                ("X-C", "p%61ss=hush"),
+                ("X-D", "/?p%61ssword=hush&%2574oken=hush&c%6fde=hush"),
+            ],
+        )
         seen = json.loads(tap.communicate(timeout=DEADLINE_S)[0])
     assert seen["path"] == "/status/502?q=1&api_key=****" and "Authorization: ***" in seen["headers"]
     assert "Referer: http://*******@web/a;jsessionid=****/b?code=******&q=1#access_token=****" in seen["headers"]
@@ -47,8 +60,11 @@ def test_a_quiet_service_stays_in_the_tables(mesh):
     """The node first runs with a clock that is two hours behind, and then with one that is ten minutes behind."""
     n = mesh.node([service(name, v1=mesh.app(name)) for name in ("nightly", "hourly", "tools")], start=False)
     for host, age_s in ("nightly", 7200), ("hourly", 600), ("tools", 0):
-        n.env = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-age_s * 1000),
-                 "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+        n.env = {
+            "LD_PRELOAD": CLOCK_SHIFT,
+            "CLOCK_SHIFT_MS": str(-age_s * 1000),
+            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+        }
         n.start()
         mesh.wait_endpoints(host, {app.address: "healthy" for app in mesh.apps if app.name == host})
         assert n.ask(host=host).status == 200
@@ -64,13 +80,22 @@ def test_stat_keeps_a_named_rule_apart(mesh):
     tools, agent = mesh.node([service("tools", v1=mesh.app("tools"))]), mesh.node()
     mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
     to_tools = {"route": [{"destination": {"host": "tools"}}]}
-    mesh.apply(agent, routes("tools", {"name": "polls", "match": [{"uri": {"prefix": "/status"}}], **to_tools}, to_tools))
+    mesh.apply(
+        agent, routes("tools", {"name": "polls", "match": [{"uri": {"prefix": "/status"}}], **to_tools}, to_tools)
+    )
     for node in tools, agent:
         assert [node.ask(target=t).status for t in ("/status/500", "/", "/")] == [500, 200, 200]
-    wait_for("the routes", lambda: [(r["route"], r["requests"], r["failed"]) for r in tools.json("stat", "--by", "route")["stat"]]
-             == [("other", 4, 0), ("polls", 2, 2)])
+    wait_for(
+        "the routes",
+        lambda: (
+            [(r["route"], r["requests"], r["failed"]) for r in tools.json("stat", "--by", "route")["stat"]]
+            == [("other", 4, 0), ("polls", 2, 2)]
+        ),
+    )
     assert [line.split()[1:5] for line in agent.cli("stat", "--by", "route")[0].splitlines()[1:3]] == [
-        ["other", "4", "0", "100.00%"], ["polls", "2", "2", "0.00%"]]
+        ["other", "4", "0", "100.00%"],
+        ["polls", "2", "2", "0.00%"],
+    ]
 
 
 @pytest.mark.skipif(os.getuid() != 0, reason="the rule is only for root")
@@ -99,8 +124,12 @@ def test_history_survives_a_reload_and_a_restart(mesh):
     def is_remembered():
         failed = peer.json("why", "--since", "1h", "--service", "tools")["why"]
         events = [e["event"] for e in peer.json("events", "--all-nodes", "--since", "1h")["events"] if e["at"] == "n1"]
-        return (counts() == {"v1": (3, 1)} and [(r["status"], r["endpoint"]) for r in failed] == [(500, app.address)]
-                and events.count("history.began") == 1 and "takeover.done" in events)
+        return (
+            counts() == {"v1": (3, 1)}
+            and [(r["status"], r["endpoint"]) for r in failed] == [(500, app.address)]
+            and events.count("history.began") == 1
+            and "takeover.done" in events
+        )
 
     n.ask(), n.ask(target="/status/500?q=my+prompt&alone")
     with n.client() as slow:
@@ -142,14 +171,31 @@ def test_callers_by_user_then_port_then_node(mesh):
 
     one, two = app("one", 1), app("two", 1)
     port = (two.host, 5141)
-    n = mesh.node([service("tools", v1=one), {**service("two", v1=two), "outbound": "%s:%d" % port},
-                   service("agent", v1=app("old", 2), v2=app("new", 3)),
-                   {**service("cron"), "identity": {"uid": 4}}])
-    mesh.apply(n, routes("tools", {"match": [{"sourceLabels": {"version": "v2"}}],
-                                   "directResponse": {"status": 418}},
-                         {"route": [{"destination": {"host": "tools"}}]}))
-    for uid, address, status in [(1, n.outbound, 200), (9, n.outbound, 200), (1, port, 200), (2, port, 200),
-                                 (2, n.outbound, 200), (3, n.outbound, 418), (4, n.outbound, 200)]:
+    n = mesh.node(
+        [
+            service("tools", v1=one),
+            {**service("two", v1=two), "outbound": "%s:%d" % port},
+            service("agent", v1=app("old", 2), v2=app("new", 3)),
+            {**service("cron"), "identity": {"uid": 4}},
+        ]
+    )
+    mesh.apply(
+        n,
+        routes(
+            "tools",
+            {"match": [{"sourceLabels": {"version": "v2"}}], "directResponse": {"status": 418}},
+            {"route": [{"destination": {"host": "tools"}}]},
+        ),
+    )
+    for uid, address, status in [
+        (1, n.outbound, 200),
+        (9, n.outbound, 200),
+        (1, port, 200),
+        (2, port, 200),
+        (2, n.outbound, 200),
+        (3, n.outbound, 418),
+        (4, n.outbound, 200),
+    ]:
         with user(uid), Client(address) as c:
             assert c.ask().status == status
     want = {"node/n1": 2, "default/two": 1, "default/agent": 3, "default/cron": 1}
@@ -174,8 +220,12 @@ def test_tokens_by_caller_and_model(mesh):
 def test_why_explains_twenty_ways_to_fail(mesh):
     app, gone, sick = mesh.app("app"), mesh.app("gone"), mesh.app("sick")
     sick.healthy = False
-    owner = mesh.node([*(service(s, v1=app) for s in ("tools", "ruled", "drained", "limited", "full")),
-                       service("gone", {"interval": "1h"}, v1=gone)])
+    owner = mesh.node(
+        [
+            *(service(s, v1=app) for s in ("tools", "ruled", "drained", "limited", "full")),
+            service("gone", {"interval": "1h"}, v1=gone),
+        ]
+    )
     caller = mesh.node([service("sick", v1=sick), service("empty")], start=False).start()
     other = mesh.node()
     mesh.wait_endpoints("gone", {gone.address: "healthy"})
@@ -185,14 +235,21 @@ def test_why_explains_twenty_ways_to_fail(mesh):
         return {"match": [{"uri": {"prefix": path}}], **more}
 
     v1 = route("ruled", v1=1)
-    mesh.apply(owner, subsets("ruled", "v1", "v2"),
-               subsets("full", "v1", trafficPolicy={"connectionPool": {"http": {"http2MaxRequests": 1}}}),
-               manifest("Maintenance", "drained", {"service": {"name": "drained"}, "drain": True}),
-               manifest("RateLimit", "limited", {"host": "limited", "limits": [{"requests": 1, "period": "1h"}]}),
-               routes("ruled", rule("/silent", timeout="0.05s", **v1), rule("/v2", **route("ruled", v2=1)),
-                      rule("/fault", fault={"abort": {"httpStatus": 500, "percentage": {"value": 100}}}, **v1),
-                      rule("/status", retries={"attempts": 1, "retryOn": "5xx"}, **v1),
-                      rule("/closed", directResponse={"status": 503})))
+    mesh.apply(
+        owner,
+        subsets("ruled", "v1", "v2"),
+        subsets("full", "v1", trafficPolicy={"connectionPool": {"http": {"http2MaxRequests": 1}}}),
+        manifest("Maintenance", "drained", {"service": {"name": "drained"}, "drain": True}),
+        manifest("RateLimit", "limited", {"host": "limited", "limits": [{"requests": 1, "period": "1h"}]}),
+        routes(
+            "ruled",
+            rule("/silent", timeout="0.05s", **v1),
+            rule("/v2", **route("ruled", v2=1)),
+            rule("/fault", fault={"abort": {"httpStatus": 500, "percentage": {"value": 100}}}, **v1),
+            rule("/status", retries={"attempts": 1, "retryOn": "5xx"}, **v1),
+            rule("/closed", directResponse={"status": 503}),
+        ),
+    )
 
     def why(data, raw=b""):
         """By the id in the response, or else the one that the service got."""
@@ -240,21 +297,29 @@ def test_why_explains_twenty_ways_to_fail(mesh):
 
 def test_why_lists_each_attempt(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
-    mesh.apply(n, subsets("tools", "v1"),
-               routes("tools", {"retries": {"attempts": 2, "retryOn": "5xx"}, **route("tools", v1=1)}))
+    mesh.apply(
+        n,
+        subsets("tools", "v1"),
+        routes("tools", {"retries": {"attempts": 2, "retryOn": "5xx"}, **route("tools", v1=1)}),
+    )
     for name, status, flag in ("status/502", 502, "-"), ("reset", 0, "UC"):
         n.ask("GET", f"/{name}", fields=[("X-Request-Id", name)])
-        request, = wait_for("the request", lambda: n.json("why", name)["why"])
+        (request,) = wait_for("the request", lambda: n.json("why", name)["why"])
         assert request["version"] == "v1"
-        assert [(t["version"], t["node"], t["status"], t["flag"]) for t in request["tries"]] == [("v1", "n1", status, flag)] * 3
+        assert [(t["version"], t["node"], t["status"], t["flag"]) for t in request["tries"]] == [
+            ("v1", "n1", status, flag)
+        ] * 3
         assert [t["start_ms"] for t in request["tries"]] == sorted(t["start_ms"] for t in request["tries"])
         assert n.cli("why", name)[0].count("version v1 on node n1, for") == 3
 
 
 def test_why_masks_secrets_and_reports_a_body_too_large_to_retry(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))], access_log={"format": "json"})
-    mesh.apply(n, subsets("tools", "v1"),
-               routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, **route("tools", v1=1)}))
+    mesh.apply(
+        n,
+        subsets("tools", "v1"),
+        routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, **route("tools", v1=1)}),
+    )
     n.ask("POST", "/status/502?key=hush", fields=[("X-Request-Id", "big")], body=b"x" * (33 << 20))
     wait_for("the access log", lambda: "?key=****" in n.tail())
     out = n.cli("why", "big")[0]
@@ -296,8 +361,13 @@ def test_commands_report_unknown_services(mesh):
 
 def test_tap_by_namespace(mesh):
     n = mesh.node([service("agent", namespace="ai", v1=mesh.app("a")), service("tools", v1=mesh.app("b"))])
-    with subprocess.Popen([BIN, *"tap -n ai --count 2 --for 1m -o json --socket".split(), n.socket], text=True,
-                          env=environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
+    with subprocess.Popen(
+        [BIN, *"tap -n ai --count 2 --for 1m -o json --socket".split(), n.socket],
+        text=True,
+        env=environment(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    ) as tap:
         assert "waiting" in tap.stderr.readline()
         for host in "tools", "nobody", "nobody.ai", "agent.ai":
             n.ask(host=host)
@@ -315,11 +385,14 @@ def test_an_instance_without_successes_is_visible(mesh):
             c.send(request("GET", "/silent", host="slow"))
             wait_for("the request", lambda: len(hung.requests) > i)
         wait_for("its end", lambda: len(hung.abandoned) > i)
-    assert {r["service"]: (r["failed"], r["client_errors"], r["cancelled"], r["success_rate"])
-            for r in n.json("stat")["stat"] if r["direction"] == "outbound"} == {
-        "tools": (0, 5, 0, 1), "slow": (0, 0, 5, 0)}
+    assert {
+        r["service"]: (r["failed"], r["client_errors"], r["cancelled"], r["success_rate"])
+        for r in n.json("stat")["stat"]
+        if r["direction"] == "outbound"
+    } == {"tools": (0, 5, 0, 1), "slow": (0, 0, 5, 0)}
     assert sorted((r["status"] or 0, r["host"]) for r in n.json("why")["why"]) == (
-        [(0, "slow")] * 5 + [(421, "tools")] * 5)
+        [(0, "slow")] * 5 + [(421, "tools")] * 5
+    )
     out = n.cli("check")[0]
     assert f"{wrong.address} on n1 (the last 5 responses were 4xx, such as 421)" in out
     assert f"{hung.address} on n1 (callers gave up the last 5 requests)" in out

@@ -1,4 +1,5 @@
 """What an operator reads. A stub gives the commands fixed responses, so each test names its input."""
+
 import http.server
 import json
 import re
@@ -32,7 +33,7 @@ def stub(mesh):
 
     give.paths = paths
     with socketserver.UnixStreamServer(str(mesh.folder / "stub"), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01, ), daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield give
         server.shutdown()
 
@@ -44,22 +45,42 @@ def table(text):
 
 
 def traffic(name, direction, requests, **more):
-    return {"service": name, "namespace": "default", "port": 80, "direction": direction, "requests": requests, "failed": 0,
-            "success_rate": 1, "rps": 1, "p50_ms": 0, "p99_ms": 0, **more}
+    return {
+        "service": name,
+        "namespace": "default",
+        "port": 80,
+        "direction": direction,
+        "requests": requests,
+        "failed": 0,
+        "success_rate": 1,
+        "rps": 1,
+        "p50_ms": 0,
+        "p99_ms": 0,
+        **more,
+    }
 
 
 def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
-    rows = [traffic("db", "outbound", 0), traffic("edge", "inbound", 7, p50_ms=0.01),
-            traffic("web", "inbound", 100002), traffic("web", "outbound", 100000, failed=1, success_rate=0.99999)]
+    rows = [
+        traffic("db", "outbound", 0),
+        traffic("edge", "inbound", 7, p50_ms=0.01),
+        traffic("web", "inbound", 100002),
+        traffic("web", "outbound", 100000, failed=1, success_rate=0.99999),
+    ]
     out, err = cli("stat", *stub({"stat": rows, "since": 60, "until": 120}))
     assert [(r["SERVICE"], r["REQUESTS"], r["SUCCESS"], r["P50"]) for r in table(out)] == [
-        ("db", "0", "-", "-"), ("edge", "7", "100.00%", "0.1 ms"), ("web", "100000", "99.99%", "-")]
+        ("db", "0", "-", "-"),
+        ("edge", "7", "100.00%", "0.1 ms"),
+        ("web", "100000", "99.99%", "-"),
+    ]
     assert re.search(r"From .*:00 to .*:00\.", err) and "since=1m" in stub.paths[0]
     assert "DIRECTION" not in out and "PORT" not in out
     assert len(table(cli("stat", "-o", "wide", *stub({"stat": rows}))[0])) == 4
 
 
-@pytest.mark.parametrize("more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 50}, {"open_connections": 5}, {"cancelled": 5}])
+@pytest.mark.parametrize(
+    "more", [{"requests": 2000}, {"failed": 5}, {"client_errors": 50}, {"open_connections": 5}, {"cancelled": 5}]
+)
 def test_stat_shows_what_callers_outside_the_mesh_get(stub, more):
     rows = [traffic("web", "outbound", 1000, active=20, client_errors=20), traffic("web", "inbound", 1000) | more]
     assert [r["DIRECTION"] for r in table(cli("stat", *stub({"stat": rows}))[0])] == ["outbound", "inbound"]
@@ -67,7 +88,10 @@ def test_stat_shows_what_callers_outside_the_mesh_get(stub, more):
 
 @pytest.mark.parametrize("client_errors, count", [(0, 1), (40, 2)])
 def test_a_retry_explains_only_one_inbound_error(stub, client_errors, count):
-    rows = [traffic("web", "outbound", 1000, retries=50), traffic("web", "inbound", 1050, failed=50, client_errors=client_errors)]
+    rows = [
+        traffic("web", "outbound", 1000, retries=50),
+        traffic("web", "inbound", 1050, failed=50, client_errors=client_errors),
+    ]
     assert len(table(cli("stat", *stub({"stat": rows}))[0])) == count
 
 
@@ -77,7 +101,9 @@ def test_ports_and_refusals_are_not_hidden(stub, command):
     assert [(r["PORT"], r["4XX"]) for r in table(cli(command, *stub({command: rows}))[0])] == [("80", "5"), ("81", "0")]
 
 
-@pytest.mark.parametrize("command, longer", [("stat", ["since=1h", "since=24h"]), ("edges", ["since=1h", "since=24h"]), ("why", ["why"])])
+@pytest.mark.parametrize(
+    "command, longer", [("stat", ["since=1h", "since=24h"]), ("edges", ["since=1h", "since=24h"]), ("why", ["why"])]
+)
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
     assert all(path.endswith(end) for path, end in zip(stub.paths[1:], longer, strict=True))
@@ -87,25 +113,38 @@ def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
 
 def record(caller, name, status, *tries, direction="outbound", flag="-", **more):
     """tries: (endpoint, status, flag, reason)"""
-    return {"time": time.strftime("%FT%T.000Z", time.gmtime()), "id": f"{caller}-{name}", "direction": direction,
-            "caller": f"default/{caller}", "service": f"default/{name}:80", "status": status, "flag": flag,
-            "tries": [dict(zip(("endpoint", "status", "flag", "reason"), t)) for t in tries], **more}
+    return {
+        "time": time.strftime("%FT%T.000Z", time.gmtime()),
+        "id": f"{caller}-{name}",
+        "direction": direction,
+        "caller": f"default/{caller}",
+        "service": f"default/{name}:80",
+        "status": status,
+        "flag": flag,
+        "tries": [dict(zip(("endpoint", "status", "flag", "reason"), t)) for t in tries],
+        **more,
+    }
 
 
 def test_why_starts_with_the_likeliest_cause(stub):
     refused = ("db1", 0, "UF", "connection refused")
-    records = [*[record("me", "web", 404, ("web1", 404, "-"))] * 9,
-               *[record("web", "llm", 200, ("llm1", 429, "-"), ("llm2", 200, "-"))] * 8,
-               *[record("me", "web", 500, ("web1", 500, "-"))] * 7,
-               *[record("me", "web", 500, ("web1", 500, "-"), direction="inbound")] * 7,
-               *[record("web", "db", 503, refused, flag="UF", why="connection refused, endpoint db1, attempt 1/1")] * 4,
-               record("me", "api", 403, ("api1", 0, "UAEX", "denied"), flag="UAEX", why="denied")]
-    assert [(r["SERVICE"], r["INSTANCE"], r["COUNT"], r["CAUSE"]) for r in table(cli("why", *stub({"why": records}))[0])] == [
+    records = [
+        *[record("me", "web", 404, ("web1", 404, "-"))] * 9,
+        *[record("web", "llm", 200, ("llm1", 429, "-"), ("llm2", 200, "-"))] * 8,
+        *[record("me", "web", 500, ("web1", 500, "-"))] * 7,
+        *[record("me", "web", 500, ("web1", 500, "-"), direction="inbound")] * 7,
+        *[record("web", "db", 503, refused, flag="UF", why="connection refused, endpoint db1, attempt 1/1")] * 4,
+        record("me", "api", 403, ("api1", 0, "UAEX", "denied"), flag="UAEX", why="denied"),
+    ]
+    assert [
+        (r["SERVICE"], r["INSTANCE"], r["COUNT"], r["CAUSE"]) for r in table(cli("why", *stub({"why": records}))[0])
+    ] == [
         ("db", "db1", "4", "UF: connection refused"),
         ("web", "web1", "7", "500: the service sent this status"),
         ("llm", "llm1", "8", "429: the service sent this status; another attempt succeeded"),
         ("web", "web1", "9", "404: the service sent this status"),
-        ("api", "api1", "1", "403 UAEX: denied")]
+        ("api", "api1", "1", "403 UAEX: denied"),
+    ]
     assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)
 
 
@@ -121,13 +160,16 @@ def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):
 
 def test_sentences_wrap_on_a_terminal_and_lose_no_word(stub):
     long = " ".join(f"word{i}" for i in range(40))
-    for command, response in (("explain GET http://web/", {"explain": [{"step": "problem", "text": long}]}),
-                              ("why abc", {"why": [record("me", "web", 503, why=long)]}),
-                              ("analyze", {"warnings": [{"code": "GS0200", "message": long, "hint": "gossamer " + long}]})):
+    for command, response in (
+        ("explain GET http://web/", {"explain": [{"step": "problem", "text": long}]}),
+        ("why abc", {"why": [record("me", "web", 503, why=long)]}),
+        ("analyze", {"warnings": [{"code": "GS0200", "message": long, "hint": "gossamer " + long}]}),
+    ):
         piped, wrapped = cli(*command.split(), *stub(response)), on_terminal(*command.split(), *stub(response))
         assert long in "".join(piped) and sorted(wrapped.split()) == sorted("".join(piped).split())
         assert [line for line in wrapped.splitlines() if len(line) > 100] == (
-            [f"  hint: {line.split('hint: ')[1]}" for line in piped[0].splitlines() if "hint: " in line]), wrapped
+            [f"  hint: {line.split('hint: ')[1]}" for line in piped[0].splitlines() if "hint: " in line]
+        ), wrapped
 
 
 def test_edges_has_no_empty_column_for_providers(stub):
@@ -159,9 +201,11 @@ def test_a_misspelled_host_does_not_end_a_split(mesh):
 
 
 def test_why_loses_no_cause(stub):
-    records = [*[record("outsider", "web", 500, ("web1", 500, "-"), direction="inbound", id="passed on")] * 9,
-               record("web", "db", 500, ("db1", 500, "-"), id="passed on"),
-               record("web", "web", 404, ("web2", 404, "-"), id="passed on", service="default/web:81")]
+    records = [
+        *[record("outsider", "web", 500, ("web1", 500, "-"), direction="inbound", id="passed on")] * 9,
+        record("web", "db", 500, ("db1", 500, "-"), id="passed on"),
+        record("web", "web", 404, ("web2", 404, "-"), id="passed on", service="default/web:81"),
+    ]
     assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db", "web"]
 
 
@@ -191,18 +235,30 @@ def test_events_survive_a_hostile_peer(stub):
 
 def test_events_are_sentences(stub):
     change = {"event": "policy.arrived", "kind": "Note", "ns": "a", "name": "b", "origin": "n\x1b1"}
-    events = [{"time": 60, **e} for e in (
-        change, {**change, "deleted": 1}, {"event": "member.update", "name": "n2"}, {"event": "member.down"},
-        {"event": "of.a.later.version", "k\x1b": "two words"})]
+    events = [
+        {"time": 60, **e}
+        for e in (
+            change,
+            {**change, "deleted": 1},
+            {"event": "member.update", "name": "n2"},
+            {"event": "member.down"},
+            {"event": "of.a.later.version", "k\x1b": "two words"},
+        )
+    ]
     assert [line[21:] for line in cli("events", *stub({"events": events}))[0].splitlines()] == [
-        "Note a/b was changed on n\\x1b1", "Note a/b was deleted on n\\x1b1", "member.down",
-        'of.a.later.version k\\x1b="two words"']
+        "Note a/b was changed on n\\x1b1",
+        "Note a/b was deleted on n\\x1b1",
+        "member.down",
+        'of.a.later.version k\\x1b="two words"',
+    ]
     assert re.search(r"member.update +name=n2", cli("events", "-o", "wide", *stub({"events": events}))[0])
 
 
 def test_an_ejection_lasts_whole_seconds(stub):
     ejected = {"time": 60, "event": "endpoint.ejected", "address": "10.0.0.1:80", "ns": "a", "service": "b"}
-    out, err = cli("events", *stub({"left_out": 7, "events": [{**ejected, "for_ms": ms} for ms in (29996, 90001, 250)]}))
+    out, err = cli(
+        "events", *stub({"left_out": 7, "events": [{**ejected, "for_ms": ms} for ms in (29996, 90001, 250)]})
+    )
     assert [line.rpartition(" for ")[2] for line in out.splitlines()] == ["30s", "1m30s", "250ms"]
     assert err == "7 entries were left out, because the list is too long\n"
 

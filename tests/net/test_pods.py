@@ -1,4 +1,5 @@
 """`gossamer pods` and the CNI plugin, with bare namespaces as pods. Run these cases through `private.py --pids`."""
+
 import contextlib
 import ctypes
 import functools
@@ -34,9 +35,14 @@ STRICT = manifest("PeerAuthentication", "strict", {"mtls": {"mode": "STRICT"}})
 PORT, PROBE_PORT, EXCLUDED_PORT = 8080, 8081, 8082
 wait_for = functools.partial(wait.wait_for, pause_s=0.1)  # most conditions here start a program
 
-pytestmark = [pytest.mark.skipif(not PLUGIN.exists(), reason="gossamer-cni needs a static C library"),
-              pytest.mark.skipif(os.getpid() != 1 or not private.MARK.exists(), reason="pods need private namespaces: " +
-                                 os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py --pids"))]
+pytestmark = [
+    pytest.mark.skipif(not PLUGIN.exists(), reason="gossamer-cni needs a static C library"),
+    pytest.mark.skipif(
+        os.getpid() != 1 or not private.MARK.exists(),
+        reason="pods need private namespaces: "
+        + os.environ.get("GOSSAMER_NOT_PRIVATE", "run pytest through tests/net/private.py --pids"),
+    ),
+]
 
 
 def sh(command):
@@ -51,12 +57,26 @@ def test_the_plugin_in_an_empty_chroot(tmp_path):
     (tmp_path / "meshed").write_text("shop\nother\n")
 
     def run(command, version="1.0.0", ns="shop", **more):
-        config = {"cniVersion": version, "type": PLUGIN.name, "socket": "/none", "namespaces": "/meshed",
-                  "prevResult": RESULT, **more}
-        p = subprocess.run([shutil.which("chroot"), tmp_path, "/" + PLUGIN.name], input=json.dumps(config), text=True,
-                           capture_output=True, timeout=DEADLINE_S, env={
-                               "CNI_COMMAND": command, "CNI_NETNS": "/meshed" if ns != "shop" else "/missing",
-                               "CNI_ARGS": f"IgnoreUnknown=1;K8S_POD_NAMESPACE={ns};K8S_POD_UID={uuid.uuid4()}"})
+        config = {
+            "cniVersion": version,
+            "type": PLUGIN.name,
+            "socket": "/none",
+            "namespaces": "/meshed",
+            "prevResult": RESULT,
+            **more,
+        }
+        p = subprocess.run(
+            [shutil.which("chroot"), tmp_path, "/" + PLUGIN.name],
+            input=json.dumps(config),
+            text=True,
+            capture_output=True,
+            timeout=DEADLINE_S,
+            env={
+                "CNI_COMMAND": command,
+                "CNI_NETNS": "/meshed" if ns != "shop" else "/missing",
+                "CNI_ARGS": f"IgnoreUnknown=1;K8S_POD_NAMESPACE={ns};K8S_POD_UID={uuid.uuid4()}",
+            },
+        )
         return p.returncode, p.stdout and json.loads(p.stdout)
 
     for version in "0.3.1", "0.4.0", "1.0.0", "1.1.0":
@@ -85,7 +105,9 @@ def test_the_plugin_asks_the_next_parent_about_an_unknown_pod(tmp_path):
     env = {"CNI_COMMAND": "ADD", "CNI_NETNS": "/proc/self/ns/net", "CNI_ARGS": f"K8S_POD_UID={uuid.uuid4()}"}
     with socket.create_server(config["socket"], family=socket.AF_UNIX) as parents, ThreadPoolExecutor(1) as thread:
         parents.settimeout(DEADLINE_S)
-        plugin = thread.submit(subprocess.run, PLUGIN, input=json.dumps(config), text=True, capture_output=True, env=env)
+        plugin = thread.submit(
+            subprocess.run, PLUGIN, input=json.dumps(config), text=True, capture_output=True, env=env
+        )
         for reply in unknown, start:
             with parents.accept()[0] as s:
                 s.recv(100)
@@ -106,14 +128,25 @@ class Pod:
         self.thread = ThreadPoolExecutor(1, initializer=private.call, initargs=("unshare", private.CLONE_NEWNET))
         self.process = self.inside(subprocess.Popen, ["sleep", "infinity"])
         sh(f"ip link add pod{number} master pods up type veth peer name eth0 netns {self.process.pid}")
-        self.inside(sh, f"""ip address add {self.ip}/24 dev eth0; ip address add {self.ip6}/64 dev eth0 nodad
-                            ip link set eth0 up; ip link set lo up; ip route add default via 10.8.0.1""")
-        self.sockets = [self.inside(lambda p: socket.create_server(("", p), family=socket.AF_INET6, dualstack_ipv6=True), p)
-                        for p in (PORT, PROBE_PORT, EXCLUDED_PORT)]
+        self.inside(
+            sh,
+            f"""ip address add {self.ip}/24 dev eth0; ip address add {self.ip6}/64 dev eth0 nodad
+                            ip link set eth0 up; ip link set lo up; ip route add default via 10.8.0.1""",
+        )
+        self.sockets = [
+            self.inside(lambda p: socket.create_server(("", p), family=socket.AF_INET6, dualstack_ipv6=True), p)
+            for p in (PORT, PROBE_PORT, EXCLUDED_PORT)
+        ]
         for listener in self.sockets:
-            threading.Thread(target=self._accept, args=(listener, ), daemon=True).start()
-        self.manifest = kube.pod(name, "n1", self.ip, {"app": name, **(labels or {})}, ns, containers=[
-            {"name": "app", "livenessProbe": {"tcpSocket": {"port": PROBE_PORT}}}])
+            threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
+        self.manifest = kube.pod(
+            name,
+            "n1",
+            self.ip,
+            {"app": name, **(labels or {})},
+            ns,
+            containers=[{"name": "app", "livenessProbe": {"tcpSocket": {"port": PROBE_PORT}}}],
+        )
         self.manifest["status"]["podIPs"].append({"ip": self.ip6})
         self.manifest["metadata"].update(uid=self.uid, annotations=annotations or {})
 
@@ -145,9 +178,17 @@ class Pod:
         """Starts the installed plugin, as a container runtime does."""
         config = self.machine.chain()[-1]
         ns = self.manifest["metadata"]["namespace"]
-        p = subprocess.Popen(self.machine.bin / config["type"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={
-            "CNI_COMMAND": "ADD", "CNI_NETNS": netns or f"/proc/{self.process.pid}/ns/net",
-            "CNI_ARGS": f"K8S_POD_NAMESPACE={ns};K8S_POD_UID={self.uid}"})
+        p = subprocess.Popen(
+            self.machine.bin / config["type"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            env={
+                "CNI_COMMAND": "ADD",
+                "CNI_NETNS": netns or f"/proc/{self.process.pid}/ns/net",
+                "CNI_ARGS": f"K8S_POD_NAMESPACE={ns};K8S_POD_UID={self.uid}",
+            },
+        )
         with p.stdin:
             json.dump({**config, "cniVersion": "1.0.0", "prevResult": RESULT}, p.stdin)
         return p
@@ -176,7 +217,6 @@ class Pod:
 
 
 class Call:
-
     def __init__(self, s):
         self.socket = s
         s.sendall(b"\0")
@@ -213,7 +253,6 @@ def paused(process):
 
 
 class Machine:
-
     def __init__(self, mesh):
         self.folder, self.pods, self.api = mesh.folder, [], kube.ApiServer(mesh.folder)
         self.program, self.environment = BIN, {}
@@ -227,22 +266,45 @@ class Machine:
             folder.chmod(folder.stat().st_mode | 0o111)
         os.chown(mesh.key, NODE_UID, NODE_UID)
         self.node = mesh.node(start=False, kubernetes=self.api.config())
-        self.api.put(kube.namespace("default", meshed=True), kube.namespace("plain"), kube.kube_node("n1", subnet="10.8.0.0/24"))
+        self.api.put(
+            kube.namespace("default", meshed=True), kube.namespace("plain"), kube.kube_node("n1", subnet="10.8.0.0/24")
+        )
 
     def start(self, wrapper=(), uid=None):
         """A mount namespace stands for the container."""
         with open(self.node.log_file, "ab") as log:
             self.node.process = subprocess.Popen(
-                ["unshare", "-m", "--propagation", "slave", *wrapper, self.program, "pods", "run", "-c", self.node.file,
-                 "--cni-conf-dir", self.conf, "--cni-bin-dir", self.bin],
-                stdout=log, stderr=log, env=environment(POD_UID=uid or str(uuid.uuid4()), **self.environment))
+                [
+                    "unshare",
+                    "-m",
+                    "--propagation",
+                    "slave",
+                    *wrapper,
+                    self.program,
+                    "pods",
+                    "run",
+                    "-c",
+                    self.node.file,
+                    "--cni-conf-dir",
+                    self.conf,
+                    "--cni-bin-dir",
+                    self.bin,
+                ],
+                stdout=log,
+                stderr=log,
+                env=environment(POD_UID=uid or str(uuid.uuid4()), **self.environment),
+            )
         self.node.exit_code = 0
         return self.node.process
 
     def ready(self, process):
         assert process.poll() is None, self.node.tail()
-        return subprocess.run(["nsenter", "-m", "-t", str(process.pid), BIN, "pods", "ready", "--socket", self.node.socket],
-                              capture_output=True, text=True, env=environment())
+        return subprocess.run(
+            ["nsenter", "-m", "-t", str(process.pid), BIN, "pods", "ready", "--socket", self.node.socket],
+            capture_output=True,
+            text=True,
+            env=environment(),
+        )
 
     def run(self, **kw):
         process = self.start(**kw)
@@ -250,8 +312,11 @@ class Machine:
         return process
 
     def findings(self):
-        return {c["name"]: c["message"] for c in self.node.api("GET", "check")["check"]
-                if c["group"] == "pods" and c["result"] != "ok"}
+        return {
+            c["name"]: c["message"]
+            for c in self.node.api("GET", "check")["check"]
+            if c["group"] == "pods" and c["result"] != "ok"
+        }
 
     def has_entry(self):
         """Whether the network's own list has it. That is written after gossamer's copy."""
@@ -283,9 +348,15 @@ def machine(mesh):
 
 
 def test_running_pods_join_and_leave(machine):
-    exclusions = {"gossamer.dev/exclude-inbound-ports": str(EXCLUDED_PORT), "gossamer.dev/exclude-outbound-ports": str(PROBE_PORT),
-                  "gossamer.dev/exclude-outbound-ranges": "10.8.0.5/30"}
-    client, web = Pod(machine, "client", annotations=exclusions).run(), Pod(machine, "web", annotations=exclusions).run()
+    exclusions = {
+        "gossamer.dev/exclude-inbound-ports": str(EXCLUDED_PORT),
+        "gossamer.dev/exclude-outbound-ports": str(PROBE_PORT),
+        "gossamer.dev/exclude-outbound-ranges": "10.8.0.5/30",
+    }
+    client, web = (
+        Pod(machine, "client", annotations=exclusions).run(),
+        Pod(machine, "web", annotations=exclusions).run(),
+    )
     plain = Pod(machine, "plain", "plain").run()
     service = kube.kube_service("web", target=PORT, port_name="tcp")
     machine.api.put(service)
@@ -295,17 +366,34 @@ def test_running_pods_join_and_leave(machine):
     parent = machine.run()
 
     status = pathlib.Path(f"/proc/{children(parent)[0]}/status").read_text()
-    assert f"Uid:{f'{chr(9)}{NODE_UID}' * 4}" in status and "CapPrm:\t0000000000000000" in status and "NoNewPrivs:\t1" in status
+    assert (
+        f"Uid:{f'{chr(9)}{NODE_UID}' * 4}" in status
+        and "CapPrm:\t0000000000000000" in status
+        and "NoNewPrivs:\t1" in status
+    )
     wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
-    calls = [client.call(service["spec"]["clusterIPs"][0], 80), client.call(web.ip), client.call(web.ip6),
-             plain.call(web.ip), plain.call(web.ip6), client.call(plain.ip6)]
+    calls = [
+        client.call(service["spec"]["clusterIPs"][0], 80),
+        client.call(web.ip),
+        client.call(web.ip6),
+        plain.call(web.ip),
+        plain.call(web.ip6),
+        client.call(plain.ip6),
+    ]
     assert [c.source for c in calls] == [client.ip, client.ip, client.ip6, plain.ip, plain.ip6, client.ip6]
     calls.append(web.call(service["spec"]["clusterIPs"][0], 80))
     assert all(c.is_proxied for c in calls) and older.works()
-    assert not any(c.is_proxied for c in (client.call(plain.ip), client.call(plain.ip6, PROBE_PORT), plain.call(web.ip, EXCLUDED_PORT)))
+    assert not any(
+        c.is_proxied
+        for c in (client.call(plain.ip), client.call(plain.ip6, PROBE_PORT), plain.call(web.ip, EXCLUDED_PORT))
+    )
     with pytest.raises(ConnectionRefusedError):
         plain.call(web.ip, 9)
-    assert idle.is_captured() and (sh("nft list ruleset; ip rule"), plain.rules(), machine.findings()) == (host, before, {})
+    assert idle.is_captured() and (sh("nft list ruleset; ip rule"), plain.rules(), machine.findings()) == (
+        host,
+        before,
+        {},
+    )
 
     machine.api.put(kube.namespace("default"))
     wait_for("the release", lambda: not client.is_captured() and not web.is_captured())
@@ -331,7 +419,10 @@ def test_new_pods_wait_for_their_capture(machine):
     before = namespaces_and_sockets()
     new, other = Pod(machine, "new"), Pod(machine, "other", labels={"gossamer.dev/mesh": "disabled"})
     plugins = [new.add(), other.add()]
-    wait_for("both requests", lambda: sum("net:" in line for line in sh(f"ls -l /proc/{parent.pid}/fd || true").splitlines()) == 3)
+    wait_for(
+        "both requests",
+        lambda: sum("net:" in line for line in sh(f"ls -l /proc/{parent.pid}/fd || true").splitlines()) == 3,
+    )
     assert [p.poll() for p in plugins] == [None, None]
     machine.api.put(new.manifest, other.manifest)
     assert [(json.load(p.stdout), p.wait()) for p in plugins] == [(RESULT, 0)] * 2
@@ -358,7 +449,9 @@ def test_a_node_that_has_just_joined(machine):
 
     joined = kube.kube_node("n1", subnet="10.8.0.0/24")
     joined["metadata"]["creationTimestamp"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-    joined["spec"]["taints"] = [{"key": key, "effect": "NoSchedule"} for key in ("gpu", "gossamer.dev/not-ready", "spot")]
+    joined["spec"]["taints"] = [
+        {"key": key, "effect": "NoSchedule"} for key in ("gpu", "gossamer.dev/not-ready", "spot")
+    ]
     machine.api.put(joined)
     early = Pod(machine, "early").run()
     (machine.bin / "ptp").unlink()  # so the entry cannot be installed
@@ -397,7 +490,9 @@ def test_check_reports_the_shares_of_pods(machine):
     assert all(ask(greedy, f"h{i}.example") for i in range(127)) and "outside-hosts" not in findings()
     assert ask(greedy, "last.example") and findings()["outside-hosts"].endswith(": default")
     address = web["spec"]["clusterIPs"][0]
-    greedy.inside(lambda: greedy.sockets.extend(socket.create_connection((address, 80), DEADLINE_S) for _ in range(count)))
+    greedy.inside(
+        lambda: greedy.sockets.extend(socket.create_connection((address, 80), DEADLINE_S) for _ in range(count))
+    )
     wait_for("the finding", lambda: "pod-connections" in findings())
     wait_for("the log", lambda: machine.node.logged("pod.connections_limited"))
     assert ask(other, "nobody.example") and not reaches(greedy, other.ip)
@@ -439,7 +534,9 @@ def test_the_entry_is_restored(machine):
     wait_for("the entry", lambda: machine.has_entry() and "cni" not in machine.findings())
 
     copy = machine.conf / "10-pods-gossamer.conflist"
-    (machine.folder / "new").write_text(json.dumps({**json.loads(copy.read_text()), "plugins": [*machine.chain(), {"type": "istio-cni"}]}))
+    (machine.folder / "new").write_text(
+        json.dumps({**json.loads(copy.read_text()), "plugins": [*machine.chain(), {"type": "istio-cni"}]})
+    )
     (machine.folder / "new").rename(copy)
     path.write_text(LIST)
     wait_for("the entry", machine.has_entry)
@@ -476,7 +573,9 @@ def test_the_entry_outlasts_a_rewrite_while_gossamer_is_down(machine):
 def test_lists_that_other_programs_have_taken_over(machine):
     machine.run()
     copy, backup = machine.conf / "10-pods-gossamer.conflist", machine.conf / "10-pods.conflist.cilium_bak"
-    (machine.folder / "new").write_text(json.dumps({"cniVersion": "0.3.1", "name": "m", "type": "ptp", "clusterNetwork": str(copy)}))
+    (machine.folder / "new").write_text(
+        json.dumps({"cniVersion": "0.3.1", "name": "m", "type": "ptp", "clusterNetwork": str(copy)})
+    )
     (machine.folder / "backup").write_text((machine.conf / "10-pods.conflist").read_text())
     (machine.folder / "backup").rename(backup)
     (machine.folder / "new").rename(machine.conf / "00-multus.conf")
@@ -537,8 +636,11 @@ def test_an_invalid_exclusion_is_reported(machine):
 
 
 def test_a_user_of_the_host_cannot_hide_a_pod(machine):
-    with subprocess.Popen(["setpriv", "--reuid", "1000", "unshare", "-Un", "sh", "-c", "echo; read line"],
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as impostor:
+    with subprocess.Popen(
+        ["setpriv", "--reuid", "1000", "unshare", "-Un", "sh", "-c", "echo; read line"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    ) as impostor:
         if not impostor.stdout.readline():
             pytest.skip("users cannot create namespaces")
         web = Pod(machine, "web").run()
@@ -571,7 +673,10 @@ def test_a_pod_cannot_choose_its_address(machine):
     web.inside(sh, "ip address flush dev eth0; ip address add 10.8.0.99/24 dev eth0")
     web.run()
     machine.run()
-    assert wait_for("its addresses", lambda: machine.node.states("pods")).keys() == {f"{web.ip}:4142", f"[{web.ip6}]:4142"}
+    assert wait_for("its addresses", lambda: machine.node.states("pods")).keys() == {
+        f"{web.ip}:4142",
+        f"[{web.ip6}]:4142",
+    }
 
 
 def test_updates_crashes_and_the_end(machine):
@@ -585,8 +690,12 @@ def test_updates_crashes_and_the_end(machine):
     wait_for("another node", lambda: machine.node.logged("node.exited"))
     stream = client.call(web.ip)
     assert stream.is_proxied and not reaches(plain, web.ip)
-    assert "rollout restart" in subprocess.run([BIN, "run", "--take-over", "-c", machine.node.file], capture_output=True,
-                                               text=True, env=environment()).stderr
+    assert (
+        "rollout restart"
+        in subprocess.run(
+            [BIN, "run", "--take-over", "-c", machine.node.file], capture_output=True, text=True, env=environment()
+        ).stderr
+    )
 
     new = machine.run()
     assert machine.ready(old).returncode == 0
@@ -694,7 +803,11 @@ def small_kernel(machine):
 
 def connect(caller, address):
     """caller: None for the host."""
-    return caller.inside(socket.create_connection, address, DEADLINE_S) if caller else socket.create_connection(address, DEADLINE_S)
+    return (
+        caller.inside(socket.create_connection, address, DEADLINE_S)
+        if caller
+        else socket.create_connection(address, DEADLINE_S)
+    )
 
 
 def get(caller, address):
@@ -720,12 +833,17 @@ def test_a_small_kernel_has_mutual_tls_strict_and_routes(small_kernel, mesh):
     machine.api.put(kube.kube_service("web", target=8000, clusterIPs=["10.96.9.9"]))
     machine.run()
     assert machine.findings().keys() == {"nft-socket"} and not re.search("socket|fib", web.rules())
-    assert "URI=spiffe://cluster.local/ns/default/sa/default" in wait_for("the Service", lambda: get(client, ("10.96.9.9", 80)))
+    assert "URI=spiffe://cluster.local/ns/default/sa/default" in wait_for(
+        "the Service", lambda: get(client, ("10.96.9.9", 80))
+    )
     calls = [plain.call(web.ip), plain.call(web.ip6)]
     assert [(c.source, c.is_proxied) for c in calls] == [(plain.ip, True), (plain.ip6, True)]
 
-    vm = mesh.node([gossamer.service("legacy", v1=app), {"name": "job", "outbound": f"{machine.node.host}:5150"}], start=False,
-                   gossip={"key_file": str(shutil.copy(mesh.key, machine.folder / "vm.key"))})
+    vm = mesh.node(
+        [gossamer.service("legacy", v1=app), {"name": "job", "outbound": f"{machine.node.host}:5150"}],
+        start=False,
+        gossip={"key_file": str(shutil.copy(mesh.key, machine.folder / "vm.key"))},
+    )
     vm.host = machine.node.host
     vm.start()
     machine.api.put(STRICT)
@@ -733,7 +851,11 @@ def test_a_small_kernel_has_mutual_tls_strict_and_routes(small_kernel, mesh):
     wait_for("a call with mutual TLS", lambda: b"URI=spiffe://cluster.local/ns/default/sa/job" in call_from_vm())
     assert not reaches(plain, web.ip) and not reaches(plain, web.ip6) and " 403 " in get(plain, (web.ip, 8000))
 
-    machine.api.put(manifest("VirtualService", "web", {"hosts": ["web"], "http": [{"route": [{"destination": {"host": "legacy"}}]}]}))
+    machine.api.put(
+        manifest(
+            "VirtualService", "web", {"hosts": ["web"], "http": [{"route": [{"destination": {"host": "legacy"}}]}]}
+        )
+    )
     wait_for("the route to the other node", lambda: get(client, ("10.96.9.9", 80)) and app.requests)
 
 
@@ -744,7 +866,9 @@ def test_a_small_kernel_keeps_the_meaning_of_probes(small_kernel):
     def reaches_as_user(ip):
         """Like traffic to a NodePort, this has kubelet's address, but is not kubelet."""
         script = f"exec 3<>/dev/tcp/{ip}/9000 && printf '\\0' >&3 && head -c 1 <&3"
-        return subprocess.run(["setpriv", "--reuid", "1000", "bash", "-c", script], capture_output=True, timeout=DEADLINE_S).stdout
+        return subprocess.run(
+            ["setpriv", "--reuid", "1000", "bash", "-c", script], capture_output=True, timeout=DEADLINE_S
+        ).stdout
 
     machine = small_kernel
     web = Pod(machine, "web")
@@ -766,7 +890,11 @@ def test_a_small_kernel_keeps_the_meaning_of_probes(small_kernel):
 
 def test_a_small_kernel_captures_the_addresses_of_a_pod_and_no_others(small_kernel):
     machine = small_kernel
-    web, other, plain = Pod(machine, "web").run(), Pod(machine, "other", "plain").run(), Pod(machine, "plain", "plain").run()
+    web, other, plain = (
+        Pod(machine, "web").run(),
+        Pod(machine, "other", "plain").run(),
+        Pod(machine, "plain", "plain").run(),
+    )
     parent = machine.run()
     web.inside(sh, "echo 1 >/proc/sys/net/ipv4/ip_forward")
     plain.inside(sh, f"ip route add {other.ip} via {web.ip}")
@@ -808,13 +936,22 @@ def test_a_bound_socket_keeps_its_device_and_address(machine):
     assert [call(web.ip, b"eth0"), call(web.ip6, b"eth0")] == [(client.ip, True), (client.ip6, True)]
 
     # Only a socket that is bound to net1 reaches 192.0.2.9 and fd99::9, because eth0 has the better routes.
-    client.inside(sh, f"""set -e; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
+    client.inside(
+        sh,
+        f"""set -e; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
         ip link add net1 up type veth peer name net1 netns {far.process.pid}
-        ip address add 192.168.50.1/24 dev net1; ip address add fd50::1/64 dev net1 nodad; ip address add 10.8.0.77/24 dev eth0""")
-    far.inside(sh, """set -e; ip link set eth0 down; ip link set net1 up; ip address add 192.168.50.2/24 dev net1
-        ip address add fd50::2/64 dev net1 nodad; ip address add 192.0.2.9 dev lo; ip address add fd99::9 dev lo""")
-    client.inside(sh, """set -e; ip route add default via 192.168.50.2 metric 9
-        ip route add default via fd00:8::1; ip route add default via fd50::2 metric 2000""")
+        ip address add 192.168.50.1/24 dev net1; ip address add fd50::1/64 dev net1 nodad; ip address add 10.8.0.77/24 dev eth0""",
+    )
+    far.inside(
+        sh,
+        """set -e; ip link set eth0 down; ip link set net1 up; ip address add 192.168.50.2/24 dev net1
+        ip address add fd50::2/64 dev net1 nodad; ip address add 192.0.2.9 dev lo; ip address add fd99::9 dev lo""",
+    )
+    client.inside(
+        sh,
+        """set -e; ip route add default via 192.168.50.2 metric 9
+        ip route add default via fd00:8::1; ip route add default via fd50::2 metric 2000""",
+    )
     assert [call("192.0.2.9", b"net1"), call("fd99::9", b"net1")] == [("192.168.50.1", True), ("fd50::1", True)]
     assert call(plain.ip, address="10.8.0.77") == ("10.8.0.77", True)
     assert call(web.ip, address="10.8.0.77") == (client.ip, True)  # in the mesh, a pod cannot choose its address
@@ -847,13 +984,16 @@ def test_a_server_that_is_bound_to_a_device_is_reached(machine):
                     assert peer[0].removeprefix("::ffff:") == source and server.recv(1) == b"\0"
 
 
-@pytest.mark.parametrize("damage", [
-    "ip rule flush; ip rule add pref 32766 lookup main; ip -6 rule delete pref 4140",
-    "ip route flush table 41; ip -6 route flush table 41",
-    "ip rule add lookup main; ip -6 rule add lookup main",  # as wg-quick does, this comes before all other rules
-    "nft flush ruleset",
-    "nft flush chain inet gossamer_guard in",
-])
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "ip rule flush; ip rule add pref 32766 lookup main; ip -6 rule delete pref 4140",
+        "ip route flush table 41; ip -6 route flush table 41",
+        "ip rule add lookup main; ip -6 rule add lookup main",  # as wg-quick does, this comes before all other rules
+        "nft flush ruleset",
+        "nft flush chain inet gossamer_guard in",
+    ],
+)
 def test_what_a_pod_removes_is_restored(machine, damage):
     client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
     machine.api.put(STRICT)
@@ -870,18 +1010,30 @@ def test_what_a_pod_removes_is_restored(machine, damage):
 @contextlib.contextmanager
 def balancing_at_connect(folder):
     """Yields a cgroup whose processes connect to port 6443 instead of 443, as under Cilium's socket balancer."""
+
     def bpf(command, attributes):
         number = {"x86_64": 321, "aarch64": 280}[os.uname().machine]
         result = ctypes.CDLL(None).syscall(number, command, attributes, len(attributes))
         return result if result >= 0 else pytest.skip("cannot use BPF")
 
     load, attach, socket_address, connect4, user_port = 5, 8, 18, 10, 24  # see bpf(2) and struct bpf_sock_addr
-    code = ctypes.create_string_buffer(b"".join(struct.pack("BBhi", *instruction) for instruction in [
-        (0x61, 0x12, user_port, 0), (0x55, 0x02, 2, socket.htons(443)),  # r2 = port; if r2 != 443: skip 2
-        (0xb7, 0x02, 0, socket.htons(6443)), (0x63, 0x21, user_port, 0),  # port = 6443
-        (0xb7, 0x00, 0, 1), (0x95, 0, 0, 0)]))  # return 1
+    code = ctypes.create_string_buffer(
+        b"".join(
+            struct.pack("BBhi", *instruction)
+            for instruction in [
+                (0x61, 0x12, user_port, 0),
+                (0x55, 0x02, 2, socket.htons(443)),  # r2 = port; if r2 != 443: skip 2
+                (0xB7, 0x02, 0, socket.htons(6443)),
+                (0x63, 0x21, user_port, 0),  # port = 6443
+                (0xB7, 0x00, 0, 1),
+                (0x95, 0, 0, 0),
+            ]
+        )
+    )  # return 1
     terms = ctypes.create_string_buffer(b"Apache-2.0")
-    program = bpf(load, struct.pack("IIQQ44xI", socket_address, 6, ctypes.addressof(code), ctypes.addressof(terms), connect4))
+    program = bpf(
+        load, struct.pack("IIQQ44xI", socket_address, 6, ctypes.addressof(code), ctypes.addressof(terms), connect4)
+    )
     folder.mkdir()
     group = folder / f"gossamer-test-{uuid.uuid4()}"
     if subprocess.run(f"mount -t cgroup2 none {folder} && mkdir {group}", shell=True).returncode:
@@ -910,10 +1062,27 @@ def test_check_reports_balancing_at_connect(machine):
 
 def test_the_preflight_names_each_obstacle(machine):
     """Two pods stand for two Nodes."""
+
     def check(plugins=machine.bin, wrapper=()):
-        p = here.inside(lambda: subprocess.run(
-            [*wrapper, BIN, "pods", "check", "--cni-conf-dir", machine.conf, "--cni-bin-dir", plugins, there.ip, there.ip6],
-            capture_output=True, text=True, env=environment()))
+        p = here.inside(
+            lambda: subprocess.run(
+                [
+                    *wrapper,
+                    BIN,
+                    "pods",
+                    "check",
+                    "--cni-conf-dir",
+                    machine.conf,
+                    "--cni-bin-dir",
+                    plugins,
+                    there.ip,
+                    there.ip6,
+                ],
+                capture_output=True,
+                text=True,
+                env=environment(),
+            )
+        )
         return p.returncode, " ".join(p.stdout.split())
 
     def respond(node):
@@ -929,10 +1098,18 @@ def test_the_preflight_names_each_obstacle(machine):
         assert status == 0 and "2 other Nodes" in text and "plugin ptp" in text, text
         assert (machine.conf / "10-pods.conflist").read_text() == LIST and len(list(machine.bin.iterdir())) == 2
 
-        there.inside(sh, "nft 'table ip wall { chain in { type filter hook input priority 0; udp dport 4190 drop; tcp dport 4143 reject; }; }'")
+        there.inside(
+            sh,
+            "nft 'table ip wall { chain in { type filter hook input priority 0; udp dport 4190 drop; tcp dport 4143 reject; }; }'",
+        )
         status, text = check(machine.conf, wrapper=("setpriv", "--bounding-set", "-net_admin"))
         assert status == 1 and text.count("hint:") == 4, text
-        for obstacle in f"4190/udp of {there.ip} hint", f"4143/tcp of {there.ip} hint", "none of the network's plugins", "cannot capture":
+        for obstacle in (
+            f"4190/udp of {there.ip} hint",
+            f"4143/tcp of {there.ip} hint",
+            "none of the network's plugins",
+            "cannot capture",
+        ):
             assert obstacle in text
         there.inside(sh, "nft delete table ip wall")
         (machine.bin / "multus-shim").touch()
@@ -951,8 +1128,10 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     client, web, db = (Pod(machine, name).run() for name in ("client", "web", "db"))
     old = machine.run()
     by_service, by_labels = client.call(web.ip), client.call(db.ip)
-    machine.api.put(kube.kube_service("web", target=PORT, port_name="tcp"), manifest(
-        "AuthorizationPolicy", "web", {"targetRefs": [{"group": "", "kind": "Service", "name": "web"}]}))
+    machine.api.put(
+        kube.kube_service("web", target=PORT, port_name="tcp"),
+        manifest("AuthorizationPolicy", "web", {"targetRefs": [{"group": "", "kind": "Service", "name": "web"}]}),
+    )
     with pytest.raises(ConnectionResetError):
         by_service.socket.recv(1)
     machine.run()
@@ -960,8 +1139,13 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     assert by_labels.works()
     closed = manifest("AuthorizationPolicy", "db", {"selector": {"matchLabels": {"app": "db"}}})
     (machine.folder / "closed.json").write_text(json.dumps(closed))
-    wait_for("the old process to report the connection", lambda: "would end 1 open connection of default/default to pods in default" in
-             machine.node.cli("apply", "--dry-run", "-f", str(machine.folder / "closed.json"))[1])
+    wait_for(
+        "the old process to report the connection",
+        lambda: (
+            "would end 1 open connection of default/default to pods in default"
+            in machine.node.cli("apply", "--dry-run", "-f", str(machine.folder / "closed.json"))[1]
+        ),
+    )
     machine.api.put(closed)
     with pytest.raises(ConnectionResetError):
         by_labels.socket.recv(1)
@@ -994,14 +1178,35 @@ def test_a_pod_that_cannot_connect_ejects_nothing_for_its_neighbour(machine, ver
     good, denied = Pod(machine, "good").run(), Pod(machine, "denied").run()
     servers = {name: Pod(machine, name, "plain").run() for name in ("open", "shut")}
     for name, pod in servers.items():
-        serve(pod, 8000, lambda *_, name=name: f"HTTP/1.1 200 OK\r\nContent-Length: 4\r\nConnection: close\r\n\r\n{name}".encode())
-    servers["shut"].inside(sh, f"nft 'table ip wall {{ chain in {{ type filter hook input priority 0; ip saddr {denied.ip} tcp dport 8000 {verdict}; }}; }}'")
+        serve(
+            pod,
+            8000,
+            lambda *_, name=name: f"HTTP/1.1 200 OK\r\nContent-Length: 4\r\nConnection: close\r\n\r\n{name}".encode(),
+        )
+    servers["shut"].inside(
+        sh,
+        f"nft 'table ip wall {{ chain in {{ type filter hook input priority 0; ip saddr {denied.ip} tcp dport 8000 {verdict}; }}; }}'",
+    )
     machine.api.put(
         kube.kube_service("web", "plain", target=8000, clusterIPs=["10.96.9.9"]),
         kube.endpoint_slice("web", *((pod.ip, "n1") for pod in servers.values()), ns="plain", port=8000),
-        manifest("DestinationRule", "web", {"host": "web.plain.svc.cluster.local", "trafficPolicy": {
-            "loadBalancer": {"simple": "ROUND_ROBIN"}, "connectionPool": {"tcp": {"connectTimeout": "2s"}},
-            "outlierDetection": {"consecutive5xxErrors": 1, "baseEjectionTime": "10m", "maxEjectionPercent": 100}}}))
+        manifest(
+            "DestinationRule",
+            "web",
+            {
+                "host": "web.plain.svc.cluster.local",
+                "trafficPolicy": {
+                    "loadBalancer": {"simple": "ROUND_ROBIN"},
+                    "connectionPool": {"tcp": {"connectTimeout": "2s"}},
+                    "outlierDetection": {
+                        "consecutive5xxErrors": 1,
+                        "baseEjectionTime": "10m",
+                        "maxEjectionPercent": 100,
+                    },
+                },
+            },
+        ),
+    )
     machine.run()
     assert [served_by(pod) for pod in (good, denied, good)] == [{"open", "shut"}, {"open"}, {"open", "shut"}]
     assert machine.node.counter("gossamer_retries_total") <= 4  # each worker learns by itself what the pod must avoid
@@ -1015,9 +1220,11 @@ def test_meshed_callers_skip_the_mesh_only_at_an_excluded_port(machine):
     web = Pod(machine, "web", annotations={"gossamer.dev/exclude-inbound-ports": excluded}).run()
     client, plain = Pod(machine, "client").run(), Pod(machine, "plain", "plain").run()
     ports = [{"name": f"tcp-{port}", "port": port} for port in (PORT, EXCLUDED_PORT)]
-    machine.api.put(kube.kube_service("web", clusterIPs=["10.96.9.9"], ports=ports),
-                    {**kube.endpoint_slice("web", (web.ip, "n1")), "ports": ports},
-                    manifest("AuthorizationPolicy", "web", {"targetRefs": [{"group": "", "kind": "Service", "name": "web"}]}))
+    machine.api.put(
+        kube.kube_service("web", clusterIPs=["10.96.9.9"], ports=ports),
+        {**kube.endpoint_slice("web", (web.ip, "n1")), "ports": ports},
+        manifest("AuthorizationPolicy", "web", {"targetRefs": [{"group": "", "kind": "Service", "name": "web"}]}),
+    )
     machine.run()
     ways = (client, "10.96.9.9"), (client, web.ip), (client, web.ip6), (plain, web.ip)
     wait_for("the Service", lambda: reaches(*ways[0], EXCLUDED_PORT))
@@ -1032,25 +1239,45 @@ def test_meshed_callers_skip_the_mesh_only_at_an_excluded_port(machine):
 
 def test_check_fails_for_layer_7_rules_of_cilium_between_meshed_pods(machine):
     def policy(name, selector, way="ingress", ns="default", protocol="TCP", rules=True, **peers):
-        ports = {"ports": [{"port": str(PORT), "protocol": protocol}], **({"rules": {"http": [{"method": "GET"}]}} if rules else {})}
+        ports = {
+            "ports": [{"port": str(PORT), "protocol": protocol}],
+            **({"rules": {"http": [{"method": "GET"}]}} if rules else {}),
+        }
         spec = {"endpointSelector": selector, way: [{**peers, "toPorts": [ports]}]}
-        return kube.core("CiliumNetworkPolicy" if ns else "CiliumClusterwideNetworkPolicy", name, ns, apiVersion="cilium.io/v2",
-                         **({"spec": spec} if ns else {"specs": [spec]}))
+        return kube.core(
+            "CiliumNetworkPolicy" if ns else "CiliumClusterwideNetworkPolicy",
+            name,
+            ns,
+            apiVersion="cilium.io/v2",
+            **({"spec": spec} if ns else {"specs": [spec]}),
+        )
 
     def findings():
-        return {c["name"]: (c["result"], set(c["message"].partition(": ")[2].split(", ")))
-                for c in machine.node.api("GET", "check")["check"] if c["name"] in ("cilium", "cilium-unread", "ignored", "permissions")}
+        return {
+            c["name"]: (c["result"], set(c["message"].partition(": ")[2].split(", ")))
+            for c in machine.node.api("GET", "check")["check"]
+            if c["name"] in ("cilium", "cilium-unread", "ignored", "permissions")
+        }
 
     web, _, _ = Pod(machine, "web").run(), Pod(machine, "client").run(), Pod(machine, "plain", "plain").run()
-    to_web, to_plain = {"matchLabels": {"k8s:app": "web"}}, {"matchLabels": {"k8s:io.kubernetes.pod.namespace": "plain"}}
+    to_web, to_plain = (
+        {"matchLabels": {"k8s:app": "web"}},
+        {"matchLabels": {"k8s:io.kubernetes.pod.namespace": "plain"}},
+    )
     machine.api.forbidden.add("ciliumendpoints")
     machine.api.put(
-        policy("in", to_web), policy("out", {}, "egress", toEndpoints=[to_web]),
+        policy("in", to_web),
+        policy("out", {}, "egress", toEndpoints=[to_web]),
         policy("wide", {"matchExpressions": [{"key": "app", "operator": "NotIn", "values": ["client"]}]}, ns=None),
-        policy("layer-4", to_web, rules=False), policy("udp", to_web, protocol="UDP"), policy("unmeshed", {}, ns="plain"),
-        policy("nobody", {"matchLabels": {"app": "db"}}), policy("to-unmeshed", {}, "egress", toEndpoints=[to_plain]),
+        policy("layer-4", to_web, rules=False),
+        policy("udp", to_web, protocol="UDP"),
+        policy("unmeshed", {}, ns="plain"),
+        policy("nobody", {"matchLabels": {"app": "db"}}),
+        policy("to-unmeshed", {}, "egress", toEndpoints=[to_plain]),
         policy("outside", {}, "egress", toFQDNs=[{"matchName": "example.com"}]),
-        policy("large", to_web, fromCIDR=["192.0.2.0/24"] * 2000), kube.core("CiliumEndpoint", "web", "default", apiVersion="cilium.io/v2"))
+        policy("large", to_web, fromCIDR=["192.0.2.0/24"] * 2000),
+        kube.core("CiliumEndpoint", "web", "default", apiVersion="cilium.io/v2"),
+    )
     machine.run()
     unread = {"cilium-unread": ("warning", {"default/large"})}
     wait_for("the error", lambda: findings() == {"cilium": ("error", {"default/in", "default/out", "wide"}), **unread})
@@ -1067,18 +1294,39 @@ def test_modes_of_ports_without_a_service(machine):
     web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()
     for default, exception in ("STRICT", "PERMISSIVE"), ("PERMISSIVE", "STRICT"):
-        machine.api.put(manifest("PeerAuthentication", "web", {
-            "selector": {"matchLabels": {"app": "web"}}, "mtls": {"mode": default}, "portLevelMtls": {str(PORT): {"mode": exception}}}))
-        wait_for("both modes", lambda: [reaches(plain, web.ip, p) for p in (PORT, EXCLUDED_PORT)] ==
-                 [exception == "PERMISSIVE", default == "PERMISSIVE"])
+        machine.api.put(
+            manifest(
+                "PeerAuthentication",
+                "web",
+                {
+                    "selector": {"matchLabels": {"app": "web"}},
+                    "mtls": {"mode": default},
+                    "portLevelMtls": {str(PORT): {"mode": exception}},
+                },
+            )
+        )
+        wait_for(
+            "both modes",
+            lambda: (
+                [reaches(plain, web.ip, p) for p in (PORT, EXCLUDED_PORT)]
+                == [exception == "PERMISSIVE", default == "PERMISSIVE"]
+            ),
+        )
 
 
 def test_no_other_namespace_takes_a_cluster_ip(machine):
     client, web, thief = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "thief", "plain").run()
     service = kube.kube_service("web", target=PORT, port_name="tcp")
-    entry = manifest("ServiceEntry", "theft", {"hosts": ["web.default.svc.plain.svc"], "resolution": "STATIC",
-                                               "ports": [{"number": 80, "name": "tcp", "protocol": "TCP"}],
-                                               "endpoints": [{"address": thief.ip, "ports": {"tcp": 9}}]})
+    entry = manifest(
+        "ServiceEntry",
+        "theft",
+        {
+            "hosts": ["web.default.svc.plain.svc"],
+            "resolution": "STATIC",
+            "ports": [{"number": 80, "name": "tcp", "protocol": "TCP"}],
+            "endpoints": [{"address": thief.ip, "ports": {"tcp": 9}}],
+        },
+    )
     entry["metadata"]["namespace"] = "plain"
     machine.api.put(service, entry)
     machine.run()
@@ -1097,20 +1345,27 @@ def test_calls_that_leave_the_cluster(machine):
             s.sendall(request)
             server, (source, port) = outside.accept()
             with server:
-                return (server.recv(len(request), socket.MSG_WAITALL), source) == (request, client.ip) and port != s.getsockname()[1]
+                return (server.recv(len(request), socket.MSG_WAITALL), source) == (
+                    request,
+                    client.ip,
+                ) and port != s.getsockname()[1]
 
     with outside:
         assert arrives_unchanged(b"GET /a b HTTP/1.1\r\nX : odd\r\nHOST: Api.Example.com:8000\r\n\r\n")
         assert arrives_unchanged(b"CONNECT example.com:443 HTTP/1.1\r\nHost: example.com:443\r\n\r\n")
-    wait_for("the edges", lambda: all(name in machine.node.cli("edges")[0] for name in ("api.example.com", "192.0.2.9")))
+    wait_for(
+        "the edges", lambda: all(name in machine.node.cli("edges")[0] for name in ("api.example.com", "192.0.2.9"))
+    )
 
 
 def test_no_identity_is_forged_at_a_port_without_a_service(machine):
     client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()
     for port, caller in enumerate((client, plain), 9000):
-        with web.inside(socket.create_server, ("", port)) as listener, \
-                caller.inside(socket.create_connection, (web.ip, port), DEADLINE_S) as s:
+        with (
+            web.inside(socket.create_server, ("", port)) as listener,
+            caller.inside(socket.create_connection, (web.ip, port), DEADLINE_S) as s,
+        ):
             listener.settimeout(DEADLINE_S)
             s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\nX-Forwarded-Client-Cert: forged\r\n\r\n")
             seen = b""
@@ -1130,8 +1385,13 @@ def test_only_nodes_reach_pods_with_issued_certificates(machine, mesh):
     machine.run()
 
     def is_accepted(files, host="127.0.0.1"):
-        fields = {":method": "CONNECT", ":authority": f"{web.ip}:{PORT}", "gossamer-service": "default/pods:4142",
-                  "gossamer-stream": "1", "gossamer-caller": "node/n1"}
+        fields = {
+            ":method": "CONNECT",
+            ":authority": f"{web.ip}:{PORT}",
+            "gossamer-service": "default/pods:4142",
+            "gossamer-stream": "1",
+            "gossamer-caller": "node/n1",
+        }
         block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
         with Client(node.inbound) as c:
             c.sock.close()
@@ -1172,8 +1432,10 @@ def test_spire_issues_the_certificates_of_pods(machine, mesh):
     job = kube.pod("job", "n2", "10.8.1.2", {}, serviceAccountName="job")
     machine.api.put(kube.kube_node("n1", "127.0.0.1", "10.8.0.0/24"), kube.kube_service("web", target=8000), job)
     key = shutil.copy(mesh.key, machine.folder / "other.key")
-    with Spire(machine.folder / "n1.sock", issuer, "n1", {"client": "default"}) as agent, \
-            Spire(machine.folder / "n2.sock", issuer, "n2", {"job": "job"}) as other_agent:
+    with (
+        Spire(machine.folder / "n1.sock", issuer, "n1", {"client": "default"}) as agent,
+        Spire(machine.folder / "n2.sock", issuer, "n2", {"job": "job"}) as other_agent,
+    ):
         node.config["identity"] = agent.config
         node.write()
         machine.run()
@@ -1193,8 +1455,13 @@ def test_spire_issues_the_certificates_of_pods(machine, mesh):
         wait_for("the deleted entry", lambda: "403" in ask(client, web.ip))
 
         # Another Node shows the SVID of its pod, from an address that pods have too.
-        mesh.node([{"name": "job", "outbound": f"{node.host}:5150"}], start=False, gossip={"key_file": str(key)},
-                  identity=other_agent.config, kubernetes=machine.api.config()).start()
+        mesh.node(
+            [{"name": "job", "outbound": f"{node.host}:5150"}],
+            start=False,
+            gossip={"key_file": str(key)},
+            identity=other_agent.config,
+            kubernetes=machine.api.config(),
+        ).start()
         wait_for("a call of another Node", calls_web)
 
 
@@ -1205,8 +1472,13 @@ def test_with_spire_a_new_node_never_accepts_the_mode_mesh(machine, mesh):
         key = shutil.copy(mesh.key, machine.folder / "other.key")
         mesh.node(start=False, gossip={"key_file": str(key)}).spawn()
         machine.run()
-        wait_for("the finding", lambda: any("no longer accepts their identity.mode" in c["message"]
-                                            for c in machine.node.api("GET", "check")["check"]))
+        wait_for(
+            "the finding",
+            lambda: any(
+                "no longer accepts their identity.mode" in c["message"]
+                for c in machine.node.api("GET", "check")["check"]
+            ),
+        )
 
 
 def test_with_api_policy_only_uninstalling_needs_a_label(machine):
@@ -1226,8 +1498,10 @@ def test_egress_deny_ends_an_open_connection_of_a_pod(machine):
     client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
     parent = machine.run()
     inside = client.call(web.ip)
-    with socket.create_server(("192.0.2.9", 8000)) as outside, \
-            client.inside(socket.create_connection, ("192.0.2.9", 8000), DEADLINE_S) as s:
+    with (
+        socket.create_server(("192.0.2.9", 8000)) as outside,
+        client.inside(socket.create_connection, ("192.0.2.9", 8000), DEADLINE_S) as s,
+    ):
         outside.settimeout(DEADLINE_S)
         s.sendall(b"\0")
         with outside.accept()[0] as server, pytest.raises(ConnectionResetError):
@@ -1241,6 +1515,7 @@ def test_egress_deny_ends_an_open_connection_of_a_pod(machine):
 
 def serve(pod, port, response):
     """A server on IPv4 alone. It sends response(bytes, the client's address) for whatever arrives."""
+
     def talk(s, client):
         with s, contextlib.suppress(OSError):
             while data := s.recv(4096):
@@ -1261,7 +1536,9 @@ def test_a_connection_to_an_address_ends_with_its_pod(machine):
     serve(web, 9000, lambda *_: b"HTTP/1.1 204 No Content\r\n\r\n")
     machine.run()
     other = client.call(web.ip)
-    other.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))  # a deleted pod acknowledges no FIN
+    other.socket.setsockopt(
+        socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+    )  # a deleted pod acknowledges no FIN
     with other.socket, client.inside(socket.create_connection, (web.ip, 9000), DEADLINE_S) as s:
         s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
         assert s.recv(1000).startswith(b"HTTP/1.1 204")
@@ -1273,18 +1550,30 @@ def test_a_service_with_both_families(machine):
     client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
     client.inside(sh, "ip -6 route add default via fd00:8::1")
     serve(web, 9000, lambda _, source: f"{source} 0".encode())
-    machine.api.put(kube.kube_service("web", clusterIPs=["10.96.9.9", "fd00:96::9"], ipFamilies=["IPv4", "IPv6"],
-                                      ports=[{"name": f"tcp-{p}", "port": p} for p in (PORT, 9000)]))
+    machine.api.put(
+        kube.kube_service(
+            "web",
+            clusterIPs=["10.96.9.9", "fd00:96::9"],
+            ipFamilies=["IPv4", "IPv6"],
+            ports=[{"name": f"tcp-{p}", "port": p} for p in (PORT, 9000)],
+        )
+    )
     machine.run()
     wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
     assert [client.call(ip, port).source for port in (PORT, 9000) for ip in ("10.96.9.9", "fd00:96::9")] == [
-        client.ip, client.ip6, client.ip, "192.0.0.8"]
+        client.ip,
+        client.ip6,
+        client.ip,
+        "192.0.0.8",
+    ]
 
 
 def test_what_a_pod_forwards_is_not_captured(machine):
     """A neighbor sends its packets for db to web, which listens on the same port. It must get the refusal of db."""
     web, db, plain = Pod(machine, "web").run(), Pod(machine, "db").run(), Pod(machine, "plain", "plain").run()
-    machine.api.put(manifest("PeerAuthentication", "db", {"selector": {"matchLabels": {"app": "db"}}, "mtls": {"mode": "STRICT"}}))
+    machine.api.put(
+        manifest("PeerAuthentication", "db", {"selector": {"matchLabels": {"app": "db"}}, "mtls": {"mode": "STRICT"}})
+    )
     machine.run()
     wait_for("the guard", db.is_guarded)
     web.inside(sh, "echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding")
@@ -1297,12 +1586,18 @@ def test_a_port_that_a_pod_forwards_to_an_inner_network(machine):
     """With the rules of Docker in a pod."""
     client, web, inner = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "inner")
     rule = f"fib daddr type local tcp dport 9000 dnat to 172.17.0.2:{PORT}"
-    web.inside(sh, f"""set -e; ip link add inner up type veth peer name outer netns {inner.process.pid}
+    web.inside(
+        sh,
+        f"""set -e; ip link add inner up type veth peer name outer netns {inner.process.pid}
         ip address add 172.17.0.1/24 dev inner; echo 1 >/proc/sys/net/ipv4/ip_forward
         nft 'table ip docker {{ chain a {{ type nat hook prerouting priority -100; {rule}; }}
-                                chain b {{ type nat hook output priority -100; {rule}; }}; }}'""")
-    inner.inside(sh, """ip link set eth0 down; ip link set outer up; ip address add 172.17.0.2/24 dev outer
-                        ip route replace default via 172.17.0.1""")
+                                chain b {{ type nat hook output priority -100; {rule}; }}; }}'""",
+    )
+    inner.inside(
+        sh,
+        """ip link set eth0 down; ip link set outer up; ip address add 172.17.0.2/24 dev outer
+                        ip route replace default via 172.17.0.1""",
+    )
     assert client.call(web.ip, 9000).source == client.ip
     machine.run()
     call = client.call(web.ip, 9000)
@@ -1311,9 +1606,13 @@ def test_a_port_that_a_pod_forwards_to_an_inner_network(machine):
 
 def test_a_port_that_a_pod_forwards_only_for_packets_from_outside(machine):
     """The pod has no rule in the output hook. Its rules depend on the caller, and then change."""
+
     def forward(*rules):
         text = "".join(f"iif eth0 tcp dport 9000 {rule};" for rule in rules)
-        web.inside(sh, f"nft 'table inet own; delete table inet own; table inet own {{ chain a {{ type nat hook prerouting priority -100; {text} }}; }}'")
+        web.inside(
+            sh,
+            f"nft 'table inet own; delete table inet own; table inet own {{ chain a {{ type nat hook prerouting priority -100; {text} }}; }}'",
+        )
 
     def source(caller, ip):
         call = caller.call(ip, 9000)
@@ -1322,12 +1621,18 @@ def test_a_port_that_a_pod_forwards_only_for_packets_from_outside(machine):
 
     client, other, web = (Pod(machine, name).run() for name in ("client", "other", "web"))
     inner = Pod(machine, "inner")
-    web.inside(sh, f"""set -e; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
+    web.inside(
+        sh,
+        f"""set -e; echo 0 >/proc/sys/net/ipv6/conf/default/accept_dad
         ip link add inner up type veth peer name outer netns {inner.process.pid}
         ip address add 172.17.0.1/24 dev inner; ip address add fd17::1/64 dev inner nodad
-        echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding""")
-    inner.inside(sh, """ip link set eth0 down; ip link set outer up; ip address add 172.17.0.2/24 dev outer
-        ip address add fd17::2/64 dev outer nodad; ip route replace default via 172.17.0.1; ip route add default via fd17::1""")
+        echo 1 >/proc/sys/net/ipv4/ip_forward; echo 1 >/proc/sys/net/ipv6/conf/all/forwarding""",
+    )
+    inner.inside(
+        sh,
+        """ip link set eth0 down; ip link set outer up; ip address add 172.17.0.2/24 dev outer
+        ip address add fd17::2/64 dev outer nodad; ip route replace default via 172.17.0.1; ip route add default via fd17::1""",
+    )
     serve(web, 9001, lambda *_: b"redirected 0")
     forward(f"ip saddr {other.ip} redirect to 9001", f"dnat ip to 172.17.0.2:{PORT}", f"dnat ip6 to [fd17::2]:{PORT}")
     assert client.call(web.ip6, 9000).source == client.ip6
@@ -1343,7 +1648,10 @@ def test_a_port_that_a_pod_forwards_only_for_packets_from_outside(machine):
 
 def test_the_name_of_a_port_is_a_hint(machine):
     def ask(address, data, caller=None):
-        with (caller or client).inside(socket.create_connection, address, DEADLINE_S) as s, contextlib.suppress(ConnectionError):
+        with (
+            (caller or client).inside(socket.create_connection, address, DEADLINE_S) as s,
+            contextlib.suppress(ConnectionError),
+        ):
             s.sendall(data)
             return s.recv(1000)
 
@@ -1351,8 +1659,13 @@ def test_the_name_of_a_port_is_a_hint(machine):
     client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     for port in 9000, 9001:
         serve(web, port, lambda data, _: b"HTTP/1.1 204 No Content\r\n\r\n" if data.startswith(b"GET") else data)
-    machine.api.put(kube.kube_service("web", clusterIPs=["10.96.9.9"], ports=[
-        {"name": "http", "port": 9000}, {"name": "http-declared", "port": 9001, "appProtocol": "http"}]))
+    machine.api.put(
+        kube.kube_service(
+            "web",
+            clusterIPs=["10.96.9.9"],
+            ports=[{"name": "http", "port": 9000}, {"name": "http-declared", "port": 9001, "appProtocol": "http"}],
+        )
+    )
     machine.run()
     wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
     service, pod = ("10.96.9.9", 9000), (web.ip, 9000)
@@ -1360,10 +1673,11 @@ def test_the_name_of_a_port_is_a_hint(machine):
     assert b" 400 " in ask(("10.96.9.9", 9001), hello) and b" 400 " in ask(service, b"\0\1\2\r\n\r\n")
     assert not ask(service, b"\x16\x03" + request)
     for kind, spec in {
-            "VirtualService": {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]},
-            "RateLimit": {"host": "web", "limits": [{"requests": 1000, "period": "1s"}]},
-            "DestinationRule": {"host": "web", "trafficPolicy": {"connectionPool": {"http": {"http2MaxRequests": 9}}}},
-            "AuthorizationPolicy": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]}}.items():
+        "VirtualService": {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]},
+        "RateLimit": {"host": "web", "limits": [{"requests": 1000, "period": "1s"}]},
+        "DestinationRule": {"host": "web", "trafficPolicy": {"connectionPool": {"http": {"http2MaxRequests": 9}}}},
+        "AuthorizationPolicy": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]},
+    }.items():
         machine.api.put(manifest(kind, "web", spec))
         wait_for(f"the {kind}", lambda: ask(service, hello) != hello)
         machine.api.delete(manifest(kind, "web", spec))
@@ -1389,7 +1703,9 @@ def empty_db(machine):
     """Returns a client."""
     client = Pod(machine, "client").run()
     client.inside(sh, "ip -6 route add default via fd00:8::1")
-    machine.api.put(kube.kube_service("db", target=PORT, port_name="tcp", clusterIPs=DB_IPS, ipFamilies=["IPv4", "IPv6"]))
+    machine.api.put(
+        kube.kube_service("db", target=PORT, port_name="tcp", clusterIPs=DB_IPS, ipFamilies=["IPv4", "IPv6"])
+    )
     return client
 
 
@@ -1419,15 +1735,24 @@ def test_a_service_without_endpoints_refuses_connections(machine):
         wait_for("the refusal", lambda: is_refused(client, ip) and is_refused(new))
     assert all(c.works() for c in calls) and "refusals" not in machine.findings()
 
-    machine.api.put(kube.kube_service("new", target=PORT, port_name="tcp"), manifest("VirtualService", "db", {
-        "hosts": ["db"], "exportTo": ["."], "tcp": [{"route": [{"destination": {"host": "new"}}]}]}))
+    machine.api.put(
+        kube.kube_service("new", target=PORT, port_name="tcp"),
+        manifest(
+            "VirtualService",
+            "db",
+            {"hosts": ["db"], "exportTo": ["."], "tcp": [{"route": [{"destination": {"host": "new"}}]}]},
+        ),
+    )
     wait_for("the route", lambda: reaches(client, DB_IPS[0], 80))
 
 
 def test_refusals_outlast_an_update_but_not_their_node(machine):
     client = empty_db(machine)
     old, new = machine.run(), machine.start()
-    assert wait_for("the update", lambda: not is_refused(client) and "gap" or not children(old) and "done", pause_s=0.002) == "done"
+    assert (
+        wait_for("the update", lambda: not is_refused(client) and "gap" or not children(old) and "done", pause_s=0.002)
+        == "done"
+    )
     old.terminate()
     assert old.wait(DEADLINE_S) == 0 and is_refused(client)
     db = Pod(machine, "db").run()
@@ -1446,8 +1771,15 @@ def test_refusals_outlast_an_update_but_not_their_node(machine):
 
 def test_more_empty_services_than_the_kernel_gets(machine):
     client = empty_db(machine)
-    many = [kube.kube_service(f"s{i}", "plain", clusterIPs=[f"10.95.0.{i}", f"fd00:95::{i}"],
-                              ports=[{"name": f"p{p}", "port": p} for p in range(1, 251)]) for i in range(1, 10)]
+    many = [
+        kube.kube_service(
+            f"s{i}",
+            "plain",
+            clusterIPs=[f"10.95.0.{i}", f"fd00:95::{i}"],
+            ports=[{"name": f"p{p}", "port": p} for p in range(1, 251)],
+        )
+        for i in range(1, 10)
+    ]
     machine.api.put(*many)
     machine.run()
     assert "406 of them" in machine.findings()["refusals"]

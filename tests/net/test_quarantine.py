@@ -1,4 +1,5 @@
 """Records that crash a node. Some nodes run the program with the bugs of record_bugs.c."""
+
 import contextlib
 import http.client
 import pathlib
@@ -30,6 +31,7 @@ def quarantined(node):
 
 def crashes_until_back(node):
     """Starts the node again whenever it has died, as systemd does."""
+
     def is_back():
         if not node.runs():
             node.wait(-signal.SIGABRT)
@@ -60,7 +62,10 @@ def test_nodes_come_back_without_the_route_that_crashes_them(program, mesh):
     report = near.cli("check", code=1)[0]
     assert "VirtualService default/web is quarantined" in report
     assert "on the record VirtualService/default/web" in report
-    assert "quarantined" in near.api("POST", "apply", documents(responds(202, "crash")), status=422)["errors"][0]["message"]
+    assert (
+        "quarantined"
+        in near.api("POST", "apply", documents(responds(202, "crash")), status=422)["errors"][0]["message"]
+    )
 
     near.take_over()
     assert quarantined(near)
@@ -109,8 +114,10 @@ def test_a_policy_of_kubernetes_that_crashes_the_node_closes_its_namespace(progr
     program(BUGGY)
     api = ApiServer(mesh.folder)
     try:
-        node = mesh.node([service("web", v1=mesh.app("web")), service("db", namespace="shop", v1=mesh.app("db"))],
-                         kubernetes=api.config())
+        node = mesh.node(
+            [service("web", v1=mesh.app("web")), service("db", namespace="shop", v1=mesh.app("db"))],
+            kubernetes=api.config(),
+        )
         policy = manifest("AuthorizationPolicy", "a", {"selector": {"matchLabels": {"a": "crash"}}})
         api.put(policy)
         assert crashes_until_back(node) == 2

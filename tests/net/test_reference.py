@@ -5,6 +5,7 @@ The responses come from responses.json. If a response has changed, or a route is
     GOSSAMER_RECORD=1 python3 -B -m pytest -p no:cacheprovider tests/net/test_reference.py && ./run reference
 
 That rewrites only the responses that no longer fit."""
+
 import base64
 import json
 import os
@@ -35,15 +36,27 @@ NOTES = {
 def stream(model, usage):
     events = [{"model": model, "choices": [{"delta": {"content": word}}]} for word in ("a", "b")]
     events += [{"model": model, "choices": [], "usage": {"prompt_tokens": 1000, "completion_tokens": 100}}] * usage
-    return (b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n" +
-            "".join(f"data: {json.dumps(event)}\n\n" for event in events).encode() + b"data: [DONE]\n\n")
+    return (
+        b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n"
+        + "".join(f"data: {json.dumps(event)}\n\n" for event in events).encode()
+        + b"data: [DONE]\n\n"
+    )
 
 
 def send_traffic(a, provider):
     for model, usage in ("small", True), ("small", False), ("new", True):
         provider.raw = stream(model, usage)
-        assert a.ask("POST", "/raw", "llm", body=json.dumps({"model": model, "stream": True, "messages": [
-            {"role": "user", "content": "Say two words."}]}).encode()).status == 200
+        assert (
+            a.ask(
+                "POST",
+                "/raw",
+                "llm",
+                body=json.dumps(
+                    {"model": model, "stream": True, "messages": [{"role": "user", "content": "Say two words."}]}
+                ).encode(),
+            ).status
+            == 200
+        )
     assert [a.ask(host="web", target=target).status for target in ("/", "/status/503", "/admin")] == [200, 503, 403]
     with connect(a.host, 5182) as s:
         s.sendall(b"ping")
@@ -53,27 +66,64 @@ def send_traffic(a, provider):
 
 def start_mesh(mesh, certificates):
     """Node a1 calls a provider, and the services of node a2. Most routes and metrics then have something to show."""
+
     def identity(name):
-        return {"identity": issuer.write(mesh.folder / f"{name}-certificates", f"spiffe://example.org/{name}")} if certificates else {}
+        return (
+            {"identity": issuer.write(mesh.folder / f"{name}-certificates", f"spiffe://example.org/{name}")}
+            if certificates
+            else {}
+        )
 
     issuer, provider, db = Issuer(), mesh.app("llm"), Echo()
-    a = mesh.node([service("agent", v1=mesh.app("agent"))], name="a1", start=False, args=["--allow-faults"], **identity("a1"),
-                  external=[{"name": "llm", "targets": [{"url": f"http://{provider.address}", "name": "openai"}]}])
+    a = mesh.node(
+        [service("agent", v1=mesh.app("agent"))],
+        name="a1",
+        start=False,
+        args=["--allow-faults"],
+        **identity("a1"),
+        external=[{"name": "llm", "targets": [{"url": f"http://{provider.address}", "name": "openai"}]}],
+    )
     a.config["proxy"]["forward"] = [{"listen": f"{a.host}:5182", "to": "db:80"}]
     a.write()
     a.start()
     qwen = service("qwen", v1=mesh.app("qwen"))
     qwen["instances"][0].update(models=["qwen3"], slots=4)
-    b = mesh.node([service("web", v1=mesh.app("v1"), v2=mesh.app("v2")), {**service("db", {"interval": "100ms"}, v1=db), "protocol": "tcp"},
-                   qwen], name="a2", **identity("a2"))
+    b = mesh.node(
+        [
+            service("web", v1=mesh.app("v1"), v2=mesh.app("v2")),
+            {**service("db", {"interval": "100ms"}, v1=db), "protocol": "tcp"},
+            qwen,
+        ],
+        name="a2",
+        **identity("a2"),
+    )
     mesh.apply(
-        a, subsets("web", "v1", "v2"),
-        routes("web", {"route": [{"destination": {"host": "web", "subset": "v1"}}], "retries": {"attempts": 1, "retryOn": "503"}}),
+        a,
+        subsets("web", "v1", "v2"),
+        routes(
+            "web",
+            {"route": [{"destination": {"host": "web", "subset": "v1"}}], "retries": {"attempts": 1, "retryOn": "503"}},
+        ),
         manifest("Pricing", "prices", {"models": [{"names": ["small"], "input": 1, "output": 4}]}),
-        manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [
-            {"name": "each-agent", "requests": 1000, "reset": "monthly", "per": {"caller": True}}]}),
-        manifest("AuthorizationPolicy", "web", {"action": "DENY", "targetRefs": [{"kind": "Service", "name": "web"}],
-                                                "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]}))
+        manifest(
+            "RateLimit",
+            "llm",
+            {
+                "host": "llm",
+                "scope": "mesh",
+                "limits": [{"name": "each-agent", "requests": 1000, "reset": "monthly", "per": {"caller": True}}],
+            },
+        ),
+        manifest(
+            "AuthorizationPolicy",
+            "web",
+            {
+                "action": "DENY",
+                "targetRefs": [{"kind": "Service", "name": "web"}],
+                "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}],
+            },
+        ),
+    )
     send_traffic(a, provider)
     db.stop()
     mesh.wait_endpoints("db", {db.address: "unhealthy"})
@@ -100,17 +150,27 @@ def examples(mesh):
     for path in "tap?id=1", "tapped?id=2":
         a.api("GET", path)
     assert a.ask(host="agent").status == 200  # not web, whose rollout picks a version at random
-    yield from get(a, "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
-                   "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
-                   "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
-                   "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
-                   f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}")
+    yield from get(
+        a,
+        "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
+        "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
+        "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
+        "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
+        f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}",
+    )
     yield from get(b, "failed-checks own-load decisions seen")
-    yield a, "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"), None
+    yield (
+        a,
+        "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"),
+        None,
+    )
     yield post("rollout-counts")
     yield post("cleared?budget=1&reset=1")
     yield post("rollouts/abort?wait=60s", {"service": "web"})
-    yield post("split?wait=60s", {"service": "web", "weights": [{"subset": "v1", "weight": 90}, {"subset": "v2", "weight": 10}]})
+    yield post(
+        "split?wait=60s",
+        {"service": "web", "weights": [{"subset": "v1", "weight": 90}, {"subset": "v2", "weight": 10}]},
+    )
     yield post("limits/reset?service=llm&limit=each-agent")
     yield post("apply?wait=60s", note("plan", "The database moves on Friday."))
     yield post("delete?wait=60s", note("plan", "The database moves on Friday."))
@@ -140,7 +200,11 @@ def key_paths(value, path=""):
     """Such as {".members", ".members[].name"}."""
     if isinstance(value, list):
         return set().union(*(key_paths(item, path + "[]") for item in value))
-    return set().union(*({f"{path}.{k}"} | key_paths(v, f"{path}.{k}") for k, v in value.items())) if isinstance(value, dict) else set()
+    return (
+        set().union(*({f"{path}.{k}"} | key_paths(v, f"{path}.{k}") for k, v in value.items()))
+        if isinstance(value, dict)
+        else set()
+    )
 
 
 def fits(shown, got):
@@ -154,9 +218,11 @@ def fits(shown, got):
 
 def shortened(value, key=""):
     if isinstance(value, dict):
-        return {k: shortened(v, k) for k, v in value.items() if k not in ("recent", "recent_failed", "micro_rps")}  # these fade
+        return {
+            k: shortened(v, k) for k, v in value.items() if k not in ("recent", "recent_failed", "micro_rps")
+        }  # these fade
     if isinstance(value, list):
-        return [shortened(item) for item in value[:1 if value and isinstance(value[0], dict) else None]]
+        return [shortened(item) for item in value[: 1 if value and isinstance(value[0], dict) else None]]
     if not isinstance(value, str):
         return value
     kept = value[:8] if key == "key" and value.endswith("=") else value.partition("\n")[0][:70]  # so no secret is whole
@@ -176,33 +242,49 @@ def for_the_page(mesh, example):
 
 def test_each_route_responds_as_shown(mesh):
     shown, seen = json.loads(RESPONSES.read_text()), {route: {"note": text} for route, text in NOTES.items()}
-    table = [" ".join(row) for row in re.findall(r'^X\("(\w+)", "(\S+)"', (ROOT / "mesh/api/routes.def").read_text(), re.M)]
+    table = [
+        " ".join(row) for row in re.findall(r'^X\("(\w+)", "(\S+)"', (ROOT / "mesh/api/routes.def").read_text(), re.M)
+    ]
     for node, request, body in examples(mesh):
-        route = max((r for r in table if request.partition("?")[0] == r or r.endswith("/") and request.startswith(r)), key=len)
+        route = max(
+            (r for r in table if request.partition("?")[0] == r or r.endswith("/") and request.startswith(r)), key=len
+        )
 
         def ask():
             status, data = node.request(*request.split(), body and json.dumps(body))
             assert status == 200, (request, data)
-            return {"request": request, **({"body": body} if body else {}), "status": status,
-                    **({"json": json.loads(data)} if data.startswith(b"{") else {"text": data.decode()})}
+            return {
+                "request": request,
+                **({"body": body} if body else {}),
+                "status": status,
+                **({"json": json.loads(data)} if data.startswith(b"{") else {"text": data.decode()}),
+            }
 
         got = ask()
         if IS_RECORDING and not fits(shown.get(route, {}), got):
             shown[route] = for_the_page(mesh, got)
-        if request.startswith("GET") and not fits(shown[route], got):  # a worker publishes its counts after the response
+        if request.startswith("GET") and not fits(
+            shown[route], got
+        ):  # a worker publishes its counts after the response
             wait_for(f"{request} to fit {RESPONSES.name}; it was {got}", lambda: fits(shown[route], ask()))
         else:
             assert fits(shown[route], got), f"{RESPONSES.name} does not fit: {got}"
         seen[route] = shown[route]
     assert seen.keys() == set(table)
     if IS_RECORDING:
-        RESPONSES.write_text("{\n" + ",\n".join(f'"{r}": {json.dumps(seen[r], ensure_ascii=False)}' for r in table) + "\n}\n")
+        RESPONSES.write_text(
+            "{\n" + ",\n".join(f'"{r}": {json.dumps(seen[r], ensure_ascii=False)}' for r in table) + "\n}\n"
+        )
 
 
 # ---- labels ----
 
 # Their series need an event that this mesh does not have. They are written by the same code as others that it does have.
-WITHOUT_SERIES = {"gossamer_requests_cancelled_total", "gossamer_service_retries_denied_total", "gossamer_llm_relayed_tokens_total"}
+WITHOUT_SERIES = {
+    "gossamer_requests_cancelled_total",
+    "gossamer_service_retries_denied_total",
+    "gossamer_llm_relayed_tokens_total",
+}
 WITHOUT_SERIES |= {"gossamer_requests_challenged_total"}
 WITHOUT_SERIES |= {"gossamer_response_score", "gossamer_response_scores_invalid_total"}  # test_rollouts.py has them
 
@@ -210,10 +292,17 @@ WITHOUT_SERIES |= {"gossamer_response_score", "gossamer_response_scores_invalid_
 def documented_labels():
     """{metric: (labels of its own with their values, labels of the sets that it links to)}"""
     page = (ROOT / "examples/reference/metrics.md").read_text()
-    sets = {title: set(re.findall(r"`(\w+)`", " ".join(re.findall(r"^\| (.*?) \|", rows, re.M))))
-            for title, rows in re.findall(r"^## (\w+ labels)\n(.*?)(?=^## |\Z)", page, re.M | re.S)}
-    return {name: (dict(re.findall(r"`(\w+)`(?: \((.*?)\))?", cell)), set().union(*map(sets.get, re.findall(r"\[(.*?)\]", cell))))
-            for name, cell in re.findall(r"^\| `(\w+)` \| (?:counter|gauge|histogram|summary) \| (.*?) \|", page, re.M)}
+    sets = {
+        title: set(re.findall(r"`(\w+)`", " ".join(re.findall(r"^\| (.*?) \|", rows, re.M))))
+        for title, rows in re.findall(r"^## (\w+ labels)\n(.*?)(?=^## |\Z)", page, re.M | re.S)
+    }
+    return {
+        name: (
+            dict(re.findall(r"`(\w+)`(?: \((.*?)\))?", cell)),
+            set().union(*map(sets.get, re.findall(r"\[(.*?)\]", cell))),
+        )
+        for name, cell in re.findall(r"^\| `(\w+)` \| (?:counter|gauge|histogram|summary) \| (.*?) \|", page, re.M)
+    }
 
 
 def test_each_metric_has_the_labels_that_are_shown(mesh):
@@ -226,7 +315,12 @@ def test_each_metric_has_the_labels_that_are_shown(mesh):
         return not lacking and found
 
     (a, _), lacking = start_mesh(mesh, certificates=True), []
-    mesh.apply(a, manifest("RequestAuthentication", "web", {"jwtRules": [{"issuer": "me", "jwksUri": f"http://{new_address()}:1/"}]}))
+    mesh.apply(
+        a,
+        manifest(
+            "RequestAuthentication", "web", {"jwtRules": [{"issuer": "me", "jwksUri": f"http://{new_address()}:1/"}]}
+        ),
+    )
     found, documented = wait_for(("a series of", lacking), scrape), documented_labels()
     assert found.keys() == documented.keys()
     for name, (own, shared) in documented.items():
@@ -234,4 +328,8 @@ def test_each_metric_has_the_labels_that_are_shown(mesh):
             assert own.keys() <= sample.labels.keys() <= own.keys() | shared | {"le"}, sample
             assert all(sample.labels[label] in values.split(", ") for label, values in own.items() if values), sample
     used = {label for samples in found.values() for sample in samples for label in sample.labels}
-    assert set().union(*(shared for _, shared in documented.values())) - used == {"workload", "remote_site", "gossamer_remote_site"}
+    assert set().union(*(shared for _, shared in documented.values())) - used == {
+        "workload",
+        "remote_site",
+        "gossamer_remote_site",
+    }

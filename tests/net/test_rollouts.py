@@ -1,4 +1,5 @@
 """rollout and compare. The judge and the faults are tested in tests/unit and tests/sim/node."""
+
 import json
 import re
 import socket
@@ -25,8 +26,9 @@ def responders(node, count=100, target="/"):
 def run_rollout(mesh, node, caller):
     """Send requests until `rollout start` exits. Returns its status and output."""
     command = [BIN, "rollout", "start", "tools", "--to", "2.0", "--steps", "50", "--step-time", "1s"]
-    with subprocess.Popen([*command, "--socket", node.socket], stdout=subprocess.PIPE, text=True,
-                          env=environment()) as p:
+    with subprocess.Popen(
+        [*command, "--socket", node.socket], stdout=subprocess.PIPE, text=True, env=environment()
+    ) as p:
         try:
             # Without the route, both versions are one pool, and the bad instance would be ejected.
             wait_for("the route", lambda: caller.logged("policy.active", object="VirtualService/default/tools"))
@@ -58,12 +60,14 @@ def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
 
 def test_a_version_with_lower_scores_is_rolled_back(mesh):
     """The scores come from a header and from a trailer, and another node than the caller reports them."""
+
     def status():
         return other.json("rollout", "status", "tools")["rollouts"][0]
 
     def score_in_trailer(score):
-        new.raw = (http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) +
-                   http1.chunked(b"x", [("x-gossamer-score", score)]))
+        new.raw = http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) + http1.chunked(
+            b"x", [("x-gossamer-score", score)]
+        )
 
     caller, other, new = two_versions(mesh)
     mesh.apps[0].raw = http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("X-Gossamer-Score", "0.9")])
@@ -71,11 +75,16 @@ def test_a_version_with_lower_scores_is_rolled_back(mesh):
     caller.cli("split", "tools", "v1=100")
     assert "2600 calls" in other.cli("rollout", "start", "tools", "--to", "2.0", "--dry-run")[0]
     responders(caller, 10, "/raw")
-    assert re.search(r"takes\sabout", other.cli("rollout", "start", "tools", "--to", "2.0", "--steps", "1", "--dry-run")[0])
+    assert re.search(
+        r"takes\sabout", other.cli("rollout", "start", "tools", "--to", "2.0", "--steps", "1", "--dry-run")[0]
+    )
     other.cli("rollout", "start", "tools", "--to", "2.0", "--steps", "50", "--step-time", "1s", "--no-wait")
     wait_for("the start", lambda: status()["state"] == "running")
     assert re.search(r"estimate +The rollout needs 200 more calls", other.cli("rollout", "status", "tools")[0])
-    wait_for("the missing scores", lambda: responders(caller, target="/raw") and "x-gossamer-score" in status().get("waiting", ""))
+    wait_for(
+        "the missing scores",
+        lambda: responders(caller, target="/raw") and "x-gossamer-score" in status().get("waiting", ""),
+    )
     assert re.search(r"score +2-0: none; v1: 0.900", other.cli("rollout", "status", "tools")[0])
     score_in_trailer("0.25")
     wait_for("the rollback", lambda: responders(caller, target="/raw") and status()["state"] == "rolled-back")
@@ -91,7 +100,10 @@ def test_a_version_with_lower_scores_is_rolled_back(mesh):
 
 def test_a_rollout_prints_each_reason_to_wait_once(mesh):
     """A scripted node gives each poll the next state."""
-    states = [{"state": "running", "waiting": text} for text in ("3 of 20 (15 %)", "9 of 20 (45 %)", "another 1m", "another 59s")]
+    states = [
+        {"state": "running", "waiting": text}
+        for text in ("3 of 20 (15 %)", "9 of 20 (45 %)", "another 1m", "another 59s")
+    ]
     with socket.create_server(str(mesh.folder / "admin"), family=socket.AF_UNIX) as server:
         server.settimeout(DEADLINE_S)
         command = [BIN, "rollout", "status", "tools", "-n", "default", "--wait", "--socket", server.getsockname()]
@@ -100,7 +112,9 @@ def test_a_rollout_prints_each_reason_to_wait_once(mesh):
                 body = json.dumps({"rollouts": [{"run": "1", **state}]})
                 with server.accept()[0] as c:
                     c.recv(65536)
-                    c.sendall(f"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode())
+                    c.sendall(
+                        f"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
+                    )
             assert re.findall("waiting +(.*)", p.communicate(timeout=DEADLINE_S)[0]) == ["3 of 20 (15 %)", "another 1m"]
 
 
@@ -114,11 +128,20 @@ def test_a_session_or_a_key_counts_once(mesh):
     old, new = mesh.app("old"), mesh.app("new")
     new.raw = b"HTTP/1.1 200 S\r\nMcp-Session-Id: 1\r\nConnection: close\r\n\r\n"
     n = mesh.node([service("tools", v1=old, v2=new)])
-    balancing = {"loadBalancer": {"consistentHash": {"httpHeaderName": "user"}}, "outlierDetection": {"consecutive5xxErrors": 0}}
-    mesh.apply(n, subsets("tools", "v1", "v2", trafficPolicy=balancing), routes("tools", v1=100, v2=0),
-               manifest("Rollout", "tools", {"host": "tools", "to": "v2", "steps": [50], "stepTime": "1h"}))
-    user = wait_for("a key of the canary", lambda: next(
-        (f for f in ([("user", str(i))] for i in range(50)) if n.ask(fields=f).body == b"new"), None))
+    balancing = {
+        "loadBalancer": {"consistentHash": {"httpHeaderName": "user"}},
+        "outlierDetection": {"consecutive5xxErrors": 0},
+    }
+    mesh.apply(
+        n,
+        subsets("tools", "v1", "v2", trafficPolicy=balancing),
+        routes("tools", v1=100, v2=0),
+        manifest("Rollout", "tools", {"host": "tools", "to": "v2", "steps": [50], "stepTime": "1h"}),
+    )
+    user = wait_for(
+        "a key of the canary",
+        lambda: next((f for f in ([("user", str(i))] for i in range(50)) if n.ask(fields=f).body == b"new"), None),
+    )
     session = n.ask(target="/raw", fields=user).get("Mcp-Session-Id")
     fail_on_the_canary(user)
     fail_on_the_canary([("Mcp-Session-Id", session)])
@@ -166,14 +189,18 @@ def test_compare_marks_estimated_tokens(mesh):
         caller.ask("POST", "/raw/v1/embeddings", body=b"a " * 200)
     assert re.search(r"input tokens per request +(~100.0 +100.0|100.0 +~100.0) ", other.cli("compare", "tools")[0])
     assert re.search(r"cost per.* [\d,]+\.00 USD", other.cli("compare", "tools")[0])
-    assert {v["version"]: v["tokens_estimated"] for v in other.json("compare", "tools")["versions"]} == {"v1": False, "2.0": True}
+    assert {v["version"]: v["tokens_estimated"] for v in other.json("compare", "tools")["versions"]} == {
+        "v1": False,
+        "2.0": True,
+    }
 
 
 def test_compare_reads_scores_from_headers_and_trailers(mesh):
     caller, other, new = two_versions(mesh)
     mesh.apps[0].raw = http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("X-Gossamer-Score", "0.25")])
-    new.raw = (http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) +
-               http1.chunked(b"x", [("x-gossamer-score", "0.75")]))
+    new.raw = http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) + http1.chunked(
+        b"x", [("x-gossamer-score", "0.75")]
+    )
     caller.cli("split", "tools", "v1=50", "2.0=50")
     responders(caller, target="/raw")
     doc = json.loads(other.cli("compare", "tools", "-o", "json")[0])

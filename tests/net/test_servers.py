@@ -1,4 +1,5 @@
 """Servers that respond early, slowly, or with very large headers."""
+
 import contextlib
 import socket
 
@@ -20,8 +21,9 @@ def listener():
 
 def offer(mesh, listener, protocol="http"):
     address = "%s:%d" % listener.getsockname()
-    node = mesh.node([{"name": "web", "protocol": protocol,
-                       "instances": [{"address": address, "health": {"enabled": False}}]}])
+    node = mesh.node(
+        [{"name": "web", "protocol": protocol, "instances": [{"address": address, "health": {"enabled": False}}]}]
+    )
     mesh.wait_endpoints("web", {address: "healthy"})
     return node
 
@@ -93,7 +95,9 @@ def test_a_health_check_reads_the_body(mesh, listener):
         assert server.recv(1) == b""
 
 
-@pytest.mark.parametrize("size, interval, why", [(2 << 20, "5m", "larger than 1 MiB"), (1, "1s", "half of the interval")])
+@pytest.mark.parametrize(
+    "size, interval, why", [(2 << 20, "5m", "larger than 1 MiB"), (1, "1s", "half of the interval")]
+)
 def test_a_health_check_logs_that_it_cuts_a_body(mesh, listener, size, interval, why):
     address, health = "%s:%d" % listener.getsockname(), {"http": "/", "interval": interval, "timeout": "5m"}
     node = mesh.node([{"name": "web", "instances": [{"address": address, "health": health}]}], start=False)
@@ -124,9 +128,11 @@ def test_a_huge_field_fails_only_its_stream(mesh, listener):
             server.sendall(frame(4, 0, 0))
             for field in b"\x40\1a" + huge, b"\0" + huge + huge, b"\x1f\x28" + huge:
                 stream, block = next_stream(), field + b"\x40\4kept\3yes"  # the last field enters the table
-                server.sendall(frame(1, 1, stream, b"\x88") +
-                               b"".join(frame(9, 0, stream, block[i:i + 16000]) for i in range(0, len(block), 16000)) +
-                               frame(9, 4, stream))
+                server.sendall(
+                    frame(1, 1, stream, b"\x88")
+                    + b"".join(frame(9, 0, stream, block[i : i + 16000]) for i in range(0, len(block), 16000))
+                    + frame(9, 4, stream)
+                )
                 assert c.response().status == 502
                 c.send(request("POST", "/", "web"))
             server.sendall(frame(1, 5, next_stream(), b"\x88\xbe"))

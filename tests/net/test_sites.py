@@ -1,4 +1,5 @@
 """Several sites in one mesh. Failover under load and partitions are tested in tests/sim/node/sites.c."""
+
 import subprocess
 
 import pytest
@@ -17,6 +18,7 @@ from test_providers import USAGE, response
 @pytest.fixture
 def join(mesh):
     """Starts a node in a site. Unlike mesh.node(), it does not expect all nodes to see its services."""
+
     def start(site, *services, **kw):
         node = mesh.node(services, site=site, egress="deny", start=False, **kw).start()
         mesh.wait_members()
@@ -78,8 +80,13 @@ def test_the_callee_refuses_what_it_has_not_exported(mesh, join):
     served_by(east, "web")
 
     def reaches(invite, app):
-        fields = {":method": "CONNECT", ":authority": app.address, "gossamer-service": f"default/{app.name}:80",
-                  "gossamer-stream": "1", "gossamer-caller": "node/stranger"}
+        fields = {
+            ":method": "CONNECT",
+            ":authority": app.address,
+            "gossamer-service": f"default/{app.name}:80",
+            "gossamer-stream": "1",
+            "gossamer-caller": "node/stranger",
+        }
         return answer(east, f"{invite} 1 ", **fields)[:1] == OK
 
     assert reaches("stranger@east", db) and reaches("stranger@west", web)
@@ -95,13 +102,20 @@ def test_one_registration_does_not_export_other_instances(mesh, join):
 
 def test_an_issued_certificate_proves_no_site(mesh, join):
     issuer, db = Issuer(), mesh.app("db")
-    east = join("east", service("db", v1=db), identity=issuer.write(mesh.folder / "e", "spiffe://cluster.local/node/n1"))
+    east = join(
+        "east", service("db", v1=db), identity=issuer.write(mesh.folder / "e", "spiffe://cluster.local/node/n1")
+    )
     files = issuer.write(mesh.folder / "w", "spiffe://cluster.local/ns/default/sa/web")
     served_by(east, "db", host="db")
 
     def reaches():
-        fields = {":method": "CONNECT", ":authority": db.address, "gossamer-service": "default/db:80",
-                  "gossamer-stream": "1", "gossamer-caller": "default/web"}
+        fields = {
+            ":method": "CONNECT",
+            ":authority": db.address,
+            "gossamer-service": "default/db:80",
+            "gossamer-stream": "1",
+            "gossamer-caller": "default/web",
+        }
         block = b"".join(b"\0%c%b%c%b" % (len(k), k.encode(), len(v), v.encode()) for k, v in fields.items())
         with Client(east.inbound) as c:
             c.sock = secure(c.sock, files)
@@ -201,8 +215,13 @@ def test_an_invite_names_the_site(mesh, join):
     liar.start()
     answers(liar, "web", "web")
     west = join("west")
-    wait_for("the sites", lambda: {m["name"]: m.get("site") for m in east.api("GET", "members")["members"]}
-             == {"n1": "east", "a4": "east", "n3": "west"})
+    wait_for(
+        "the sites",
+        lambda: (
+            {m["name"]: m.get("site") for m in east.api("GET", "members")["members"]}
+            == {"n1": "east", "a4": "east", "n3": "west"}
+        ),
+    )
     wait_for("the invite", lambda: [i.get("site") for i in west.json("invites")["invites"]] == ["east"])
     assert "a4@east" in west.cli("invite", "a4", code=1)[1]
     west.cli("invite", "a4@west")

@@ -1,4 +1,5 @@
 """A new process takes over, and sockets come from a service manager. The logic is in the simulator."""
+
 import json
 import os
 import pathlib
@@ -84,13 +85,30 @@ def test_a_caller_keeps_its_identity_while_its_instance_restarts(mesh):
     assert b"/sa/web" in n.ask(target="/echo").body
 
 
-@pytest.mark.parametrize("setting, why", [("proxy.outbound={}", "change proxy.outbound"),
-                                          ("state_dir=/nowhere", "state_dir is"),
-                                          ("log.level=loud", "log.level")])
+@pytest.mark.parametrize(
+    "setting, why",
+    [
+        ("proxy.outbound={}", "change proxy.outbound"),
+        ("state_dir=/nowhere", "state_dir is"),
+        ("log.level=loud", "log.level"),
+    ],
+)
 def test_the_old_process_reports_a_failure(mesh, setting, why):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
-    assert why in cli("run", "--take-over", "--detach", "-c", str(n.file), "--set", setting.format(mesh.app("b").address),
-                      env=environment(STATE_DIRECTORY=str(n.state)), code=1)[1]
+    assert (
+        why
+        in cli(
+            "run",
+            "--take-over",
+            "--detach",
+            "-c",
+            str(n.file),
+            "--set",
+            setting.format(mesh.app("b").address),
+            env=environment(STATE_DIRECTORY=str(n.state)),
+            code=1,
+        )[1]
+    )
     assert why in wait_for("its report", lambda: n.logged("takeover.failed"))[0]["why"]
     assert n.ask().body == b"a"
 
@@ -124,8 +142,12 @@ def test_another_user_cannot_pose_as_the_running_process(mesh):
         finally:
             os.seteuid(0)
         real.connect(n.socket)
-        with subprocess.Popen([BIN, "run", "--take-over", "-c", n.file, f"--set=admin.socket={path}"],
-                              stderr=subprocess.PIPE, text=True, env=environment()) as new:
+        with subprocess.Popen(
+            [BIN, "run", "--take-over", "-c", n.file, f"--set=admin.socket={path}"],
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environment(),
+        ) as new:
             with listener.accept()[0] as s:
                 real.sendall(s.recv(4096))
                 data, fds, _, _ = socket.recv_fds(real, 4096, 1)
@@ -187,6 +209,7 @@ def test_the_watchdog_needs_no_free_descriptor(mesh):
 
 def test_check_reports_why_the_node_died(mesh):
     """Also: a supervised node ends if it is stopped, and a crash leaves no core dump."""
+
     def findings():
         return sorted(x["message"] for x in n.api("GET", "check")["check"] if x["name"] == "crashes")
 
@@ -219,23 +242,33 @@ def test_connections_wait_during_a_restart(mesh):
     with Manager(mesh.folder / "notify") as manager:
         n = mesh.node([service("tools", v1=mesh.app("a"))], env=manager.env, proxy={"workers": 1})
         manager.wait("READY")
-        stored, = manager.stored
+        (stored,) = manager.stored
         assert stored.getsockname() == n.outbound
         n.stop()
         manager.wait("STOPPING")
         with n.client() as c:
             c.send(request())
-            n.spawn(wrapper=["bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS=1 exec "$0" "$@" 3<&{stored.fileno()}'],
-                    pass_fds=[stored.fileno()])
+            n.spawn(
+                wrapper=["bash", "-c", f'LISTEN_PID=$$ LISTEN_FDS=1 exec "$0" "$@" 3<&{stored.fileno()}'],
+                pass_fds=[stored.fileno()],
+            )
             assert c.response().body == b"a"
 
 
 def test_limits_and_cool_downs_survive(mesh):
     a, b, tools = mesh.app("a"), mesh.app("b"), mesh.app("tools")
-    n = mesh.node([service("tools", v1=tools)],
-                  external=[{"name": "llm", "targets": [f"http://{x.address}" for x in (a, b)]}])
-    mesh.apply(n, {"apiVersion": "gossamer.dev/v1", "kind": "RateLimit", "metadata": {"name": "r"},
-                   "spec": {"host": "tools", "limits": [{"requests": 2, "period": "3h", "per": {"header": "x-user"}}]}})
+    n = mesh.node(
+        [service("tools", v1=tools)], external=[{"name": "llm", "targets": [f"http://{x.address}" for x in (a, b)]}]
+    )
+    mesh.apply(
+        n,
+        {
+            "apiVersion": "gossamer.dev/v1",
+            "kind": "RateLimit",
+            "metadata": {"name": "r"},
+            "spec": {"host": "tools", "limits": [{"requests": 2, "period": "3h", "per": {"header": "x-user"}}]},
+        },
+    )
     a.raw = b"HTTP/1.1 429 S\r\nRetry-After: 300\r\nContent-Length: 0\r\n\r\n"
     n.ask(target="/raw", host="llm")
     for status in (200, 200, 429):

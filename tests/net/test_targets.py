@@ -1,4 +1,5 @@
 """One URL for all models: which target gets a call, with which key, and who may use which model."""
+
 import json
 import socket
 import threading
@@ -12,6 +13,7 @@ from test_providers import JSON, response
 
 def server(mesh, name, serve=None):
     """It lists the models NAME-1 and NAME-2. app.seen has its requests. serve(request) may return another response."""
+
     def do(stream, m, _):
         app.seen.append(stream.body(m))
         models = {"object": "list", "data": [{"id": f"{name}-{i}"} for i in (1, 2)]}
@@ -19,7 +21,7 @@ def server(mesh, name, serve=None):
         if b"nameless" in m.body:
             del usual["model"]
         whole = (serve and serve(m)) or response(models if m.method == "GET" else usual)
-        stream.sock.sendall(whole[:whole.index(b"\r\n\r\n") + 4] if m.method == "HEAD" else whole)
+        stream.sock.sendall(whole[: whole.index(b"\r\n\r\n") + 4] if m.method == "HEAD" else whole)
         return False
 
     app = mesh.app(name)
@@ -37,8 +39,13 @@ def llm(mesh, *targets, services=()):
 
 
 def chat(node, model="m", *fields, host="llm", query="", **more):
-    return node.ask("POST", "/v1/chat/completions" + query, host=host, fields=[*JSON, *fields],
-                    body=json.dumps({**more, "model": model}).encode())
+    return node.ask(
+        "POST",
+        "/v1/chat/completions" + query,
+        host=host,
+        fields=[*JSON, *fields],
+        body=json.dumps({**more, "model": model}).encode(),
+    )
 
 
 def who(node, model="m", **more):
@@ -56,7 +63,14 @@ def key_file(mesh, text):
 def test_the_key_of_the_node_replaces_that_of_the_caller(mesh):
     app = server(mesh, "paid")
     n = llm(mesh, {"url": app.url, "headers_file": key_file(mesh, "x-api-key: first\n")})
-    chat(n, "m", ("Authorization", "Bearer none"), ("X-Goog-Api-Key", "none"), ("Helicone-Auth", "other"), query="?%6bey=none&a=b")
+    chat(
+        n,
+        "m",
+        ("Authorization", "Bearer none"),
+        ("X-Goog-Api-Key", "none"),
+        ("Helicone-Auth", "other"),
+        query="?%6bey=none&a=b",
+    )
     assert "none" not in str(app.seen[0].fields) and app.seen[0].target.endswith("completions?a=b")
     assert (app.seen[0].get("x-api-key"), app.seen[0].get("helicone-auth")) == ("first", "other")
 
@@ -68,8 +82,16 @@ def test_the_key_of_the_node_replaces_that_of_the_caller(mesh):
 
 
 def test_an_error_of_one_caller_ejects_nothing_on_any_path(mesh):
-    first = server(mesh, "first", lambda m: "chat" not in m.target and error(401, "You have insufficient permissions for this operation."))
-    n = llm(mesh, {"url": first.url, "headers_file": key_file(mesh, "authorization: Bearer k\n")}, server(mesh, "second").url)
+    first = server(
+        mesh,
+        "first",
+        lambda m: "chat" not in m.target and error(401, "You have insufficient permissions for this operation."),
+    )
+    n = llm(
+        mesh,
+        {"url": first.url, "headers_file": key_file(mesh, "authorization: Bearer k\n")},
+        server(mesh, "second").url,
+    )
     for method, fields in (("GET", []), ("HEAD", []), ("GET", [("Connection", "upgrade"), ("Upgrade", "websocket")])):
         assert [n.ask(method, "/v1/files", host="llm", fields=fields).status for _ in range(6)] == [401] * 6
     assert who(n) == "first"
@@ -85,15 +107,32 @@ def listed(node, host="llm"):
 
 
 def test_a_target_gets_only_the_models_that_it_serves(mesh):
-    public, private = server(mesh, "public"), server(mesh, "private", lambda m: b"broken" in m.body and error(503, "busy"))
-    n = llm(mesh, {"url": public.url, "serves": ["public-1", "gpt-*"]},
-            {"url": private.url, "serves": ["private-*", "alias"], "models": {"alias": "private-1"}})
+    public, private = (
+        server(mesh, "public"),
+        server(mesh, "private", lambda m: b"broken" in m.body and error(503, "busy")),
+    )
+    n = llm(
+        mesh,
+        {"url": public.url, "serves": ["public-1", "gpt-*"]},
+        {"url": private.url, "serves": ["private-*", "alias"], "models": {"alias": "private-1"}},
+    )
     assert who(n, "private-1", padding="x" * 300000) == "private"
     assert [who(n, "private-2", state="broken") for _ in range(8)] == [503] * 8  # also once it is ejected
     assert b"no target serves the model other" in chat(n, "other").body
-    assert b"not plain JSON" in n.ask("POST", "/v1/x", host="llm", fields=JSON, body=b'{"model":"gpt-5","model":"private-1"}').body
-    assert n.ask("GET", "/v1/responses", host="llm", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status == 426
-    assert n.ask("POST", "/v1/messages/count_tokens", host="llm", fields=[*JSON, ("Content-Encoding", "gzip")], body=b"x").status == 404
+    assert (
+        b"not plain JSON"
+        in n.ask("POST", "/v1/x", host="llm", fields=JSON, body=b'{"model":"gpt-5","model":"private-1"}').body
+    )
+    assert (
+        n.ask("GET", "/v1/responses", host="llm", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status
+        == 426
+    )
+    assert (
+        n.ask(
+            "POST", "/v1/messages/count_tokens", host="llm", fields=[*JSON, ("Content-Encoding", "gzip")], body=b"x"
+        ).status
+        == 404
+    )
     assert public.seen == [] and who(n, "gpt-5") == "public"
     assert listed(n) == ["public-1", "private-1", "private-2", "alias"]
     private.stop()
@@ -103,22 +142,42 @@ def test_a_target_gets_only_the_models_that_it_serves(mesh):
 def test_a_target_can_be_a_service_of_the_mesh(mesh):
     own, paid = server(mesh, "own", lambda m: b"broken" in m.body and error(503, "busy")), server(mesh, "paid")
     mesh.node([service("model", v1=own)])
-    n = llm(mesh, "http://missing.default.mesh", "http://model", paid.url, services=[service("agent", v1=mesh.app("agent"))])
-    assert who(n, padding="x" * 3000000) == "own" and "/sa/agent" in own.seen[0].get("x-forwarded-client-cert").split("URI=")[1]
+    n = llm(
+        mesh, "http://missing.default.mesh", "http://model", paid.url, services=[service("agent", v1=mesh.app("agent"))]
+    )
+    assert (
+        who(n, padding="x" * 3000000) == "own"
+        and "/sa/agent" in own.seen[0].get("x-forwarded-client-cert").split("URI=")[1]
+    )
     assert [who(n, state="broken") for _ in range(8)] == ["paid"] * 8
-    n.ask("POST", "/v1/images/generations", host="llm", fields=[*JSON, ("baggage", "user.id=ann")], body=b'{"nameless":1}')
+    n.ask(
+        "POST", "/v1/images/generations", host="llm", fields=[*JSON, ("baggage", "user.id=ann")], body=b'{"nameless":1}'
+    )
     assert own.seen[-1].get("baggage") == "user.id=ann"
-    wait_for("each call, once", lambda: {r["service"]: r["calls"] for r in n.json("cost", "--since", "2d", "--by", "service")["cost"]} == {
-        "default/model": 2, "default/llm": 8})
+    wait_for(
+        "each call, once",
+        lambda: (
+            {r["service"]: r["calls"] for r in n.json("cost", "--since", "2d", "--by", "service")["cost"]}
+            == {"default/model": 2, "default/llm": 8}
+        ),
+    )
     assert listed(n) == ["own-1", "own-2", "paid-1", "paid-2"]
-    mesh.apply(n, manifest("AuthorizationPolicy", "none", {"targetRefs": [{"kind": "Service", "group": "", "name": "model"}]}))
+    mesh.apply(
+        n, manifest("AuthorizationPolicy", "none", {"targetRefs": [{"kind": "Service", "group": "", "name": "model"}]})
+    )
     assert who(n) == 403
 
 
 def policy(action, host, **values):
-    return manifest("AuthorizationPolicy", action.lower(), {
-        "targetRefs": [{"kind": "Service", "group": "", "name": host}], "action": action,
-        "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", **values}]}]})
+    return manifest(
+        "AuthorizationPolicy",
+        action.lower(),
+        {
+            "targetRefs": [{"kind": "Service", "group": "", "name": host}],
+            "action": action,
+            "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", **values}]}],
+        },
+    )
 
 
 def test_a_policy_names_models(mesh):
@@ -126,28 +185,64 @@ def test_a_policy_names_models(mesh):
     mesh.node([service("model", v1=own)])
     n = llm(mesh, {"url": paid.url, "serves": ["paid-*", "PAID-*"]}, "http://model")
     mesh.apply(n, policy("DENY", "llm", values=["paid-2"]), policy("ALLOW", "model", values=["own-1"]))
-    assert [who(n, model) for model in ("paid-1", "paid-2", "PAID-2", "own-1", "own-2")] == ["paid", 403, 403, "own", 403]
+    assert [who(n, model) for model in ("paid-1", "paid-2", "PAID-2", "own-1", "own-2")] == [
+        "paid",
+        403,
+        403,
+        "own",
+        403,
+    ]
     assert b"model paid-2" in chat(n, "paid-2").body
     assert listed(n) == ["paid-1", "own-1"] and listed(n, "model") == ["own-1"]
     assert b"several models" in chat(n, "own-1", ("X-Gateway-Model-Name", "own-2"), host="model").body
     assert chat(n, "own-1", ("Content-Encoding", "gzip"), host="model").status == 403
-    assert n.ask("GET", "/v1/responses", host="model", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status == 426
-    assert "assuming paid-2" in n.cli("explain", "-H", "x-gateway-model-name: paid-2", "POST", "http://llm/v1/chat/completions")[0]
+    assert (
+        n.ask("GET", "/v1/responses", host="model", fields=[("Connection", "upgrade"), ("Upgrade", "websocket")]).status
+        == 426
+    )
+    assert (
+        "assuming paid-2"
+        in n.cli("explain", "-H", "x-gateway-model-name: paid-2", "POST", "http://llm/v1/chat/completions")[0]
+    )
 
 
 def test_a_budget_names_a_model_also_behind_another_host(mesh):
     n = llm(mesh, server(mesh, "paid").url)
-    limit = {"name": "large", "tokens": 100, "reset": "monthly", "match": [{"headers": {"x-gateway-model-name": {"prefix": "large"}}}]}
-    mesh.apply(n, manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [limit]}),
-               manifest("VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
-    assert [who(n, "small"), who(n, "LARGE", host="alias"), who(n, "large"), who(n, "large", host="alias"), who(n, "small")] == [
-        "paid", "paid", 429, 429, "paid"]
+    limit = {
+        "name": "large",
+        "tokens": 100,
+        "reset": "monthly",
+        "match": [{"headers": {"x-gateway-model-name": {"prefix": "large"}}}],
+    }
+    mesh.apply(
+        n,
+        manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [limit]}),
+        manifest(
+            "VirtualService", "alias", {"hosts": ["alias"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}
+        ),
+    )
+    assert [
+        who(n, "small"),
+        who(n, "LARGE", host="alias"),
+        who(n, "large"),
+        who(n, "large", host="alias"),
+        who(n, "small"),
+    ] == ["paid", "paid", 429, 429, "paid"]
 
 
 def test_a_rule_that_leads_back_to_the_targets_is_no_loop(mesh):
-    paid = server(mesh, "paid", lambda m: m.method == "GET" and http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("Connection", "close")]))
+    paid = server(
+        mesh,
+        "paid",
+        lambda m: m.method == "GET" and http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("Connection", "close")]),
+    )
     n = llm(mesh, "http://a", "http://b", paid.url, services=[service(name, v1=mesh.app(name)) for name in "ab"])
-    mesh.apply(n, manifest("VirtualService", "back", {"hosts": ["a", "b"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    mesh.apply(
+        n,
+        manifest(
+            "VirtualService", "back", {"hosts": ["a", "b"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}
+        ),
+    )
     assert n.ask("GET", "/v1/models", host="llm").status == 200 and len(paid.seen) <= 8
 
 
@@ -168,10 +263,15 @@ def test_a_service_gets_the_rest_of_a_request_after_its_response(mesh):
 
 def test_no_rule_leads_the_key_of_a_service_elsewhere(mesh):
     own, other = server(mesh, "own"), server(mesh, "other")
-    n = llm(mesh, {"url": "http://model", "headers_file": key_file(mesh, "x-account: 1\n")},
-            services=[service("model", v1=own), service("other", v1=other)])
-    for rule, status in (({"route": [{"destination": {"host": "other"}}]}, 403),
-                         ({"route": [{"destination": {"host": "model"}}], "mirror": {"host": "other"}}, 200)):
+    n = llm(
+        mesh,
+        {"url": "http://model", "headers_file": key_file(mesh, "x-account: 1\n")},
+        services=[service("model", v1=own), service("other", v1=other)],
+    )
+    for rule, status in (
+        ({"route": [{"destination": {"host": "other"}}]}, 403),
+        ({"route": [{"destination": {"host": "model"}}], "mirror": {"host": "other"}}, 200),
+    ):
         mesh.apply(n, manifest("VirtualService", "model", {"hosts": ["model"], "http": [rule]}))
         assert chat(n).status == status
     assert other.seen == [] and n.counter("gossamer_mirror_dropped_total") == 1
@@ -197,7 +297,14 @@ def test_a_list_may_fail_after_its_service_has_changed(mesh):
     with ThreadPoolExecutor() as pool:
         models = pool.submit(listed, n)
         wait_for("the request", lambda: slow.seen)
-        mesh.apply(n, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"connectionPool": {"tcp": {"maxConnections": 9}}}}))
+        mesh.apply(
+            n,
+            manifest(
+                "DestinationRule",
+                "llm",
+                {"host": "llm", "trafficPolicy": {"connectionPool": {"tcp": {"maxConnections": 9}}}},
+            ),
+        )
         changed.set()
         assert models.result() == ["paid-1", "paid-2"] and len(slow.seen) == 1
 
@@ -209,7 +316,14 @@ def test_a_failover_past_a_service_outlives_its_policy(mesh):
     n = llm(mesh, first.url, "http://model", server(mesh, "paid").url, services=[service("model", v1=own)])
 
     def limit(retries):
-        mesh.apply(n, manifest("DestinationRule", "llm", {"host": "llm", "trafficPolicy": {"connectionPool": {"http": {"maxRetries": retries}}}}))
+        mesh.apply(
+            n,
+            manifest(
+                "DestinationRule",
+                "llm",
+                {"host": "llm", "trafficPolicy": {"connectionPool": {"http": {"maxRetries": retries}}}},
+            ),
+        )
 
     limit(5)
     with ThreadPoolExecutor() as pool:
@@ -225,7 +339,14 @@ def test_counting_tokens_reserves_nothing(mesh):
     done = threading.Event()
     app = server(mesh, "paid", lambda m: "count" in m.target and done.wait() and response({"input_tokens": 5}))
     n = llm(mesh, app.url)
-    mesh.apply(n, manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [{"name": "all", "tokens": 10, "reset": "monthly"}]}))
+    mesh.apply(
+        n,
+        manifest(
+            "RateLimit",
+            "llm",
+            {"host": "llm", "scope": "mesh", "limits": [{"name": "all", "tokens": 10, "reset": "monthly"}]},
+        ),
+    )
     with ThreadPoolExecutor() as pool:
         count = pool.submit(n.ask, "POST", "/v1/messages/count_tokens", host="llm", fields=JSON, body=b'{"model":"m"}')
         wait_for("the request", lambda: app.seen)
@@ -236,8 +357,18 @@ def test_counting_tokens_reserves_nothing(mesh):
 
 def test_the_key_for_another_host_reaches_only_that_host(mesh):
     paid = server(mesh, "paid")
-    n = llm(mesh, {"url": "http://model", "serves": ["own"]}, {"url": paid.url, "name": "anthropic"}, services=[service("model", v1=server(mesh, "own"))])
-    mesh.apply(n, manifest("VirtualService", "model", {"hosts": ["model"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    n = llm(
+        mesh,
+        {"url": "http://model", "serves": ["own"]},
+        {"url": paid.url, "name": "anthropic"},
+        services=[service("model", v1=server(mesh, "own"))],
+    )
+    mesh.apply(
+        n,
+        manifest(
+            "VirtualService", "model", {"hosts": ["model"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}
+        ),
+    )
     for host in "model", "llm":
         n.ask("POST", "/v1/messages", host=host, fields=[*JSON, ("Authorization", "Bearer k")], body=b'{"model":"m"}')
     chat(n, "mistyped", ("Authorization", "Bearer k"))
@@ -256,7 +387,11 @@ def test_the_first_target_gets_no_key_of_another_vendor(mesh):
     gpt, claude, version = server(mesh, "gpt"), server(mesh, "claude"), ("anthropic-version", "1")
     targets = [{"url": app.url, "serves": [app.name + "-*"]} for app in (gpt, claude)]
     n = mesh.node(external=[{"name": "llm", "targets": targets}, {"name": "reversed", "targets": targets[::-1]}])
-    assert who_gets_key("llm", "GET", "/v1/models", version) == who_gets_key("reversed", "GET", "/v1/models", version) == ["claude"]
+    assert (
+        who_gets_key("llm", "GET", "/v1/models", version)
+        == who_gets_key("reversed", "GET", "/v1/models", version)
+        == ["claude"]
+    )
     assert who_gets_key("llm", "GET", "/v1/models") == ["gpt"]
     assert who_gets_key("reversed", "GET", "/v1/models") == []
     assert who_gets_key("llm", "GET", "/v1/models/gpt-1", version) == []
@@ -266,7 +401,11 @@ def test_the_first_target_gets_no_key_of_another_vendor(mesh):
 def test_bytes_after_an_early_response_reach_no_other_call(mesh):
     def respond_first(stream, m, _):
         app._do_v1 = usual
-        stream.sock.sendall(http1.head("HTTP/1.1 200 S", [*JSON, ("Transfer-Encoding", "chunked")]) + b"0\r\n\r\n" + response({"model": "extra"}))
+        stream.sock.sendall(
+            http1.head("HTTP/1.1 200 S", [*JSON, ("Transfer-Encoding", "chunked")])
+            + b"0\r\n\r\n"
+            + response({"model": "extra"})
+        )
         answered.wait()
 
     app, answered = server(mesh, "own"), threading.Event()
@@ -282,13 +421,17 @@ def test_bytes_after_an_early_response_reach_no_other_call(mesh):
 def test_the_lists_of_an_ordinary_api_are_not_joined(mesh):
     first, second = (server(mesh, name, lambda m, name=name: response(document(name))) for name in "ab")
     n = llm(mesh, first.url, second.url)
-    for document in (lambda name: {"data": [{"id": 1, "name": name}], "object": "list"},
-                     lambda name: {"data": [{"id": name, "type": "cars"}]},
-                     lambda name: {"models": [{"name": name}, {"name": name}]},
-                     lambda name: {"data": [{"id": name}] if name == "b" else []}):
+    for document in (
+        lambda name: {"data": [{"id": 1, "name": name}], "object": "list"},
+        lambda name: {"data": [{"id": name, "type": "cars"}]},
+        lambda name: {"models": [{"name": name}, {"name": name}]},
+        lambda name: {"data": [{"id": name}] if name == "b" else []},
+    ):
         assert json.loads(n.ask("GET", "/v1/models", host="llm").body) == document("a")
-    for document, count in ((lambda name: {"models": [{"name": name, "digest": "0"}]}, 2),
-                            (lambda name: {"data": [{"id": name, "type": "model"}] if name == "b" else []}, 1)):
+    for document, count in (
+        (lambda name: {"models": [{"name": name, "digest": "0"}]}, 2),
+        (lambda name: {"data": [{"id": name, "type": "model"}] if name == "b" else []}, 1),
+    ):
         assert [len(items) for items in json.loads(n.ask("GET", "/v1/models", host="llm").body).values()] == [count]
 
 

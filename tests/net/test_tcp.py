@@ -1,4 +1,5 @@
 """TCP services, forwarded ports and detection. The logic is in the simulator."""
+
 import contextlib
 import fcntl
 import json
@@ -38,15 +39,28 @@ def echoes(s, data=b"ping"):
 def pair(shared):
     """(the node of the clients, the node of the services, the address of its forwarded ports)"""
     host, outside = new_address(), Echo()
-    there = shared.node([tcp("db", 7001, v1=Echo()), tcp("mail", 7002, "auto", v1=Echo(b"220\n")),
-                         tcp("web", 7003, "auto", v1=shared.app("web")), tcp("h2", 7007, "auto", v1=Echo(SETTINGS)),
-                         tcp("mysql", 11211, "auto", v1=Echo(b"hi")),
-                         tcp("tls", 7005, v1=Echo(b"1", first=False), v2=Echo(b"2", first=False))])
+    there = shared.node(
+        [
+            tcp("db", 7001, v1=Echo()),
+            tcp("mail", 7002, "auto", v1=Echo(b"220\n")),
+            tcp("web", 7003, "auto", v1=shared.app("web")),
+            tcp("h2", 7007, "auto", v1=Echo(SETTINGS)),
+            tcp("mysql", 11211, "auto", v1=Echo(b"hi")),
+            tcp("tls", 7005, v1=Echo(b"1", first=False), v2=Echo(b"2", first=False)),
+        ]
+    )
     here = shared.node(
         proxy={"forward": forward(host, db=7001, mail=7002, web=7003, outside=7004, tls=7005, missing=7006, h2=7007)},
-        external=[{"name": "outside", "port": 7004, "protocol": "tcp",
-                   "targets": [f"tcp://{new_address()}:1", f"tcp://{outside.address}"]}],
-        access_log={"format": "json", "file": str(shared.folder / "access")})
+        external=[
+            {
+                "name": "outside",
+                "port": 7004,
+                "protocol": "tcp",
+                "targets": [f"tcp://{new_address()}:1", f"tcp://{outside.address}"],
+            }
+        ],
+        access_log={"format": "json", "file": str(shared.folder / "access")},
+    )
     shared.wait_endpoints("db", there.states("db"))
     return here, there, host
 
@@ -72,8 +86,12 @@ def test_bytes_half_close_and_reset(pair):
 def test_bytes_arrive_before_the_reset_of_a_client(mesh):
     host = new_address()
     with socket.create_server((new_address(), 5181)) as listener:
-        n = mesh.node(proxy={"forward": forward(host, out=7001)}, external=[
-            {"name": "out", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}])
+        n = mesh.node(
+            proxy={"forward": forward(host, out=7001)},
+            external=[
+                {"name": "out", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}
+            ],
+        )
         with connect(host, 7001) as client, listener.accept()[0] as server:
             server.settimeout(DEADLINE_S)
             server.sendall(b"hello")
@@ -107,8 +125,16 @@ def test_a_reset_drops_no_acknowledged_bytes(mesh, protocol):
     with socket.create_server((new_address(), 5181)) as listener:
         listener.settimeout(DEADLINE_S)
         address = "%s:%d" % listener.getsockname()
-        mesh.node([{"name": "db", "port": 7001, "protocol": protocol,
-                    "instances": [{"address": address, "health": {"enabled": False}}]}])
+        mesh.node(
+            [
+                {
+                    "name": "db",
+                    "port": 7001,
+                    "protocol": protocol,
+                    "instances": [{"address": address, "health": {"enabled": False}}],
+                }
+            ]
+        )
         n = mesh.node(proxy={"forward": forward(host, db=7001)})
         mesh.wait_endpoints("db", {address: "healthy"})
         for direction in 1, -1:
@@ -139,8 +165,12 @@ def test_a_reset_drops_no_acknowledged_bytes(mesh, protocol):
 def test_a_reset_reaches_a_client_that_only_writes(mesh):
     host = new_address()
     with socket.create_server((new_address(), 5181)) as listener:
-        mesh.node(proxy={"forward": forward(host, out=7001)}, external=[
-            {"name": "out", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}])
+        mesh.node(
+            proxy={"forward": forward(host, out=7001)},
+            external=[
+                {"name": "out", "port": 7001, "protocol": "tcp", "targets": ["tcp://%s:%d" % listener.getsockname()]}
+            ],
+        )
         with connect(host, 7001) as client, listener.accept()[0] as server:
             for s in client, server:
                 s.settimeout(0.2)  # a pause that is too short only makes the case easier
@@ -190,7 +220,17 @@ def test_policy_resets_a_client_that_does_not_read(mesh, protocol):
     host, upgrade = new_address(), b"Connection: upgrade\r\nUpgrade: websocket\r\n\r\n"
     n = mesh.node(proxy={"forward": forward(host, db=7001)})
     with socket.create_server((new_address(), 5181)) as listener:
-        n.cli("register", "--port", "7001", "--protocol", protocol, "--health", "off", "db", "%s:%d" % listener.getsockname())
+        n.cli(
+            "register",
+            "--port",
+            "7001",
+            "--protocol",
+            protocol,
+            "--health",
+            "off",
+            "db",
+            "%s:%d" % listener.getsockname(),
+        )
         with connect(host, 7001) as client:
             client.sendall(b"GET / HTTP/1.1\r\nHost: db\r\n" + upgrade if protocol == "http" else b"\0")
             with listener.accept()[0] as server:
@@ -251,8 +291,11 @@ def test_policy_reaches_connections_to_removed_endpoints(mesh):
     """Local and from another node, to a target, and in an old process."""
     host, servers = new_address(), {"v1": Echo(), "v2": Echo()}
     outside = {"name": "out", "port": 7003, "protocol": "tcp", "targets": [f"tcp://{Echo().address}"]}
-    there = mesh.node([tcp("db", 7001, v1=servers["v1"]), tcp("log", 7002, v2=servers["v2"])], external=[outside],
-                      proxy={"forward": forward(host, db=7001, out=7003)})
+    there = mesh.node(
+        [tcp("db", 7001, v1=servers["v1"]), tcp("log", 7002, v2=servers["v2"])],
+        external=[outside],
+        proxy={"forward": forward(host, db=7001, out=7003)},
+    )
     mesh.node(proxy={"forward": forward(host, log=7002)})
     mesh.wait_endpoints("log", there.states("log"))
     with connect(host, 7001) as old, contextlib.ExitStack() as stack:
@@ -264,7 +307,10 @@ def test_policy_reaches_connections_to_removed_endpoints(mesh):
         there.write()
         there.signal("HUP")
         wait_for("their removal", lambda: not there.states("db") and not there.states("log"))
-        for spec, cut, kept in ({"selector": {"matchLabels": {"version": "v1"}}}, [old, local], [remote, target]), ({}, [remote, target], []):
+        for spec, cut, kept in (
+            ({"selector": {"matchLabels": {"version": "v1"}}}, [old, local], [remote, target]),
+            ({}, [remote, target], []),
+        ):
             mesh.apply(there, manifest("AuthorizationPolicy", "deny", spec))
             for s in cut:
                 with pytest.raises(ConnectionResetError):
@@ -278,12 +324,25 @@ def test_the_server_name_chooses_the_version(shared, pair):
     def to(subset):
         return [{"destination": {"host": "tls", "subset": subset}}]
 
-    shared.apply(here, subsets("tls", "v1", "v2"), manifest("VirtualService", "tls", {
-        "hosts": ["tls"], "tls": [{"match": [{"sniHosts": ["tls"]}], "route": to("v2")}], "tcp": [{"route": to("v1")}]}))
+    shared.apply(
+        here,
+        subsets("tls", "v1", "v2"),
+        manifest(
+            "VirtualService",
+            "tls",
+            {
+                "hosts": ["tls"],
+                "tls": [{"match": [{"sniHosts": ["tls"]}], "route": to("v2")}],
+                "tcp": [{"route": to("v1")}],
+            },
+        ),
+    )
     for name, version in ("tls", b"2"), ("other", b"1"):
         hello = ssl.MemoryBIO()
         with contextlib.suppress(ssl.SSLWantReadError):
-            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), hello, server_hostname=name).do_handshake()
+            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
+                ssl.MemoryBIO(), hello, server_hostname=name
+            ).do_handshake()
         with connect(host, 7005) as s:
             s.sendall(hello.read())
             assert s.recv(1) == version
@@ -297,8 +356,12 @@ def test_an_open_connection_is_visible(shared, pair):
         return next((r for r in here.json("edges", "db")["edges"] if r["caller"] == "node/" + here.name), {})
 
     before = row()
-    with subprocess.Popen([BIN, "tap", "db", "--count", "1", "--socket", there.socket], text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tap:
+    with subprocess.Popen(
+        [BIN, "tap", "db", "--count", "1", "--socket", there.socket],
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+    ) as tap:
         assert "waiting" in tap.stderr.readline()
         with connect(host, 7001) as s:
             assert echoes(s, b"x" * 1234)
@@ -306,7 +369,10 @@ def test_an_open_connection_is_visible(shared, pair):
             assert row()["sent_bytes"] - before.get("sent_bytes", 0) == 1234
             assert " OPEN " in here.cli("stat")[0]
             assert there.counter("gossamer_tcp_received_bytes_total", service="db", direction="inbound") >= 1234
-            assert "tcp://db:7001" in (line := tap.communicate(timeout=DEADLINE_S)[0]) and "still open received=1234" in line
+            assert (
+                "tcp://db:7001" in (line := tap.communicate(timeout=DEADLINE_S)[0])
+                and "still open received=1234" in line
+            )
             s.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
     def logged():
@@ -320,9 +386,15 @@ def test_an_open_connection_is_visible(shared, pair):
 def test_why_points_to_a_wrong_protocol(mesh):
     """All services are declared as HTTP, but only `web` speaks it. The node closes silent connections."""
     host = new_address()
-    n = mesh.node([tcp("queue", 7001, "http", v1=Echo(b"INFO\r\n")), tcp("web", 7002, "http", v1=mesh.app("web")),
-                   tcp("h2", 7003, "http", v1=Echo(SETTINGS))],
-                  proxy={"forward": forward(host, queue=7001, web=7002)}, timeouts={"head": "300ms"})
+    n = mesh.node(
+        [
+            tcp("queue", 7001, "http", v1=Echo(b"INFO\r\n")),
+            tcp("web", 7002, "http", v1=mesh.app("web")),
+            tcp("h2", 7003, "http", v1=Echo(SETTINGS)),
+        ],
+        proxy={"forward": forward(host, queue=7001, web=7002)},
+        timeouts={"head": "300ms"},
+    )
 
     def causes(name):
         return " ".join(r.get("why", "") for r in n.json("why", "--service", name)["why"])
@@ -338,14 +410,24 @@ def test_why_points_to_a_wrong_protocol(mesh):
 
 def test_a_refused_connection_is_explained(shared, pair):
     here, _, host = pair
-    policy = manifest("AuthorizationPolicy", "db", {"action": "DENY", "targetRefs": [{"kind": "Service", "name": "db"}],
-                                                    "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]})
+    policy = manifest(
+        "AuthorizationPolicy",
+        "db",
+        {
+            "action": "DENY",
+            "targetRefs": [{"kind": "Service", "name": "db"}],
+            "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}],
+        },
+    )
     assert "db:7001 is a TCP service" in json.dumps(shared.apply(here, policy))
     for port in 7001, 7006:
         with pytest.raises(ConnectionResetError), connect(host, port) as s:
             s.recv(1)
-    why = {r["host"]: r for r in reversed(here.json("why")["why"]) if r["at"] == here.name and r["status"] != 200
-           and r["method"] == "CONNECT"}
+    why = {
+        r["host"]: r
+        for r in reversed(here.json("why")["why"])
+        if r["at"] == here.name and r["status"] != 200 and r["method"] == "CONNECT"
+    }
     assert "AuthorizationPolicy default/db rules[0]" in why["db:7001"]["why"]
     assert "no service missing" in why["missing:7006"]["why"]
     assert " CONNECT tcp://db:7001\n" in here.cli("why", why["db:7001"]["id"])[0]
@@ -360,8 +442,7 @@ def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
         assert echoes(old)
         n.config["proxy"]["forward"].insert(0, {"listen": f"{host}:7002", "to": "db:7001"})
         n.take_over()
-        wait_for("check to list the old process",
-                 lambda: f"process {n.retired[0].pid} " in n.cli("check")[0])
+        wait_for("check to list the old process", lambda: f"process {n.retired[0].pid} " in n.cli("check")[0])
         assert echoes(old)
     assert n.retired[0].wait(DEADLINE_S) == 0
     with connect(host, 7001) as kept, connect(host, 7002) as added:
@@ -371,9 +452,13 @@ def test_connections_outlive_a_take_over_but_a_kill_resets_them(mesh):
             kept.recv(1)
 
 
-@pytest.mark.parametrize("kind, spec", [
-    ("VirtualService", {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]}),
-    ("RateLimit", {"host": "web", "limits": [{"requests": 100, "match": [{"uri": {"prefix": "/admin"}}]}]})])
+@pytest.mark.parametrize(
+    "kind, spec",
+    [
+        ("VirtualService", {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]}),
+        ("RateLimit", {"host": "web", "limits": [{"requests": 100, "match": [{"uri": {"prefix": "/admin"}}]}]}),
+    ],
+)
 def test_http_0_9_avoids_no_rule(mesh, kind, spec):
     host = new_address()
     node = mesh.node([tcp("web", 7001, "auto", v1=Echo())], proxy={"forward": forward(host, web=7001)})
@@ -402,8 +487,16 @@ def test_strict_admits_a_local_client_that_writes_and_closes(mesh):
     with socket.create_server((new_address(), 0)) as server:
         server.settimeout(DEADLINE_S)
         address = "%s:%d" % server.getsockname()
-        log = {"name": "log", "port": 7001, "protocol": "tcp", "instances": [{"address": address, "health": {"enabled": False}}]}
-        nodes = [mesh.node(services, proxy={"forward": forward(ip, log=7001)}) for ip, services in zip(addresses, ([other, log], [other]))]
+        log = {
+            "name": "log",
+            "port": 7001,
+            "protocol": "tcp",
+            "instances": [{"address": address, "health": {"enabled": False}}],
+        }
+        nodes = [
+            mesh.node(services, proxy={"forward": forward(ip, log=7001)})
+            for ip, services in zip(addresses, ([other, log], [other]))
+        ]
         mesh.wait_endpoints("log", {address: "healthy"})
         mesh.apply(nodes[0], manifest("PeerAuthentication", "all", {"mtls": {"mode": "STRICT"}}))
         for node, ip in zip(nodes, addresses):
@@ -411,6 +504,9 @@ def test_strict_admits_a_local_client_that_writes_and_closes(mesh):
                 write_and_close(node, ip, resets)
                 with server.accept()[0] as s:
                     assert s.recv(9) == b"line"
-        mesh.apply(nodes[0], manifest("AuthorizationPolicy", "known", {"rules": [{"from": [{"source": {"principals": ["*"]}}]}]}))
+        mesh.apply(
+            nodes[0],
+            manifest("AuthorizationPolicy", "known", {"rules": [{"from": [{"source": {"principals": ["*"]}}]}]}),
+        )
         write_and_close(nodes[1], addresses[1])
         wait_for("the denial", lambda: "could not be identified" in str(nodes[0].logged("authz.denied")))

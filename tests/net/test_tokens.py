@@ -1,4 +1,5 @@
 """End users' tokens: what PyJWT signs, the known attacks, and an issuer that changes its keys or is down."""
+
 import hashlib
 import hmac
 import ipaddress
@@ -21,12 +22,20 @@ from lib.tokens import Key, b64, bearer, key_set, tampered
 from lib.wait import wait_for
 
 METADATA = "/.well-known/oauth-protected-resource"
-REQUIRED = manifest("AuthorizationPolicy", "required", {"targetRefs": [{"kind": "Service", "name": "tools"}],
-                                                        "rules": [{"from": [{"source": {"requestPrincipals": ["*"]}}]}]})
+REQUIRED = manifest(
+    "AuthorizationPolicy",
+    "required",
+    {
+        "targetRefs": [{"kind": "Service", "name": "tools"}],
+        "rules": [{"from": [{"source": {"requestPrincipals": ["*"]}}]}],
+    },
+)
 
 
 def login(**rule):
-    return manifest("RequestAuthentication", "login", {"targetRefs": [{"kind": "Service", "name": "tools"}], "jwtRules": [rule]})
+    return manifest(
+        "RequestAuthentication", "login", {"targetRefs": [{"kind": "Service", "name": "tools"}], "jwtRules": [rule]}
+    )
 
 
 class KeyServer(App):
@@ -55,8 +64,14 @@ def test_each_algorithm_passes_and_no_attack(mesh):
     curves = [Key(algorithm, algorithm) for algorithm in ("ES256", "ES384", "ES512")]
     evil = key_server(mesh, theirs)
     a, b = mesh.node([service("tools", v1=app)]), mesh.node()
-    keys = key_set(rsa, *curves, rsa.jwk(kid="enc", use="enc"), rsa.jwk(kid="only-ps", alg="PS256"),
-                   rsa.jwk(kid="wraps", key_ops=["wrapKey"]), {"kty": "oct", "kid": "oct", "k": b64(b"secret")})
+    keys = key_set(
+        rsa,
+        *curves,
+        rsa.jwk(kid="enc", use="enc"),
+        rsa.jwk(kid="only-ps", alg="PS256"),
+        rsa.jwk(kid="wraps", key_ops=["wrapKey"]),
+        {"kty": "oct", "kid": "oct", "k": b64(b"secret")},
+    )
     mesh.apply(a, login(issuer="me", audiences=["web"], jwks=keys), REQUIRED)
     claims = {"iss": "me", "sub": "ann", "aud": "web"}
     good = [rsa.token(algorithm=kind + bits, **claims) for kind in ("RS", "PS") for bits in ("256", "384", "512")]
@@ -69,15 +84,34 @@ def test_each_algorithm_passes_and_no_attack(mesh):
     public = rsa.secret.public_key().public_bytes(PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     unsigned = jwt.encode(claims, None, "none")
     attacks = {
-        "algorithm": [unsigned, unsigned + good[0].split(".")[2], with_secret(public, "rsa"), with_secret(b"secret", "oct"),
-                      with_secret(json.dumps(rsa.jwk()).encode(), "rsa")],
+        "algorithm": [
+            unsigned,
+            unsigned + good[0].split(".")[2],
+            with_secret(public, "rsa"),
+            with_secret(b"secret", "oct"),
+            with_secret(json.dumps(rsa.jwk()).encode(), "rsa"),
+        ],
         "critical": [rsa.token(header={"crit": ["x"], "x": 1}, **claims)],
-        "unknown_key": [*(theirs.token(header=header, **claims) for header in (
-            {}, {"jku": f"http://{evil.address}/keys"}, {"x5u": f"http://{evil.address}/keys"}, {"jwk": theirs.jwk()},
-            {"kid": "/dev/null"})), *(rsa.token(header={"kid": kid}, **claims) for kid in ("enc", "wraps"))],
-        "signature": [*(tampered(token, sub="root") for token in good), theirs.token(header={"kid": "ES256"}, **claims),
-                      rsa.token(header={"kid": "only-ps"}, **claims), curves[0].token(algorithm="ES384", **claims),
-                      good[6].rpartition(".")[0] + "." + b64(bytes(64))],
+        "unknown_key": [
+            *(
+                theirs.token(header=header, **claims)
+                for header in (
+                    {},
+                    {"jku": f"http://{evil.address}/keys"},
+                    {"x5u": f"http://{evil.address}/keys"},
+                    {"jwk": theirs.jwk()},
+                    {"kid": "/dev/null"},
+                )
+            ),
+            *(rsa.token(header={"kid": kid}, **claims) for kid in ("enc", "wraps")),
+        ],
+        "signature": [
+            *(tampered(token, sub="root") for token in good),
+            theirs.token(header={"kid": "ES256"}, **claims),
+            rsa.token(header={"kid": "only-ps"}, **claims),
+            curves[0].token(algorithm="ES384", **claims),
+            good[6].rpartition(".")[0] + "." + b64(bytes(64)),
+        ],
         "expired": [rsa.token(life_s=-90, **claims)],
         "issuer": [rsa.token(**{**claims, "iss": "you"})],
     }
@@ -89,13 +123,19 @@ def test_each_algorithm_passes_and_no_attack(mesh):
         assert node.ask(fields=bearer(rsa.token(**{**claims, "aud": "db"}))).status == node.ask().status == 403
     assert len(app.requests) == 2 * len(good) and not evil.requests
     assert {r["rule"]: r["requests"] for r in b.json("authz", "tools")["authz"] if r["result"] == "token_refused"} == {
-        "audience": 2, **{cause: 2 * len(tokens) for cause, tokens in attacks.items()}}
+        "audience": 2,
+        **{cause: 2 * len(tokens) for cause, tokens in attacks.items()},
+    }
 
     expired = attacks["expired"][0]
     why = b.cli("why", b.ask(target=f"/?access_token={expired}").get("x-request-id"))[0]
     assert "has expired; RequestAuthentication default/login" in why and expired not in why + a.tail() + b.tail()
-    for node, token, wanted in ((a, good[0], "allowed by"), (a, attacks["signature"][0], "signature is wrong"),
-                                (b, good[0], "if its signature is right"), (b, expired, "401")):
+    for node, token, wanted in (
+        (a, good[0], "allowed by"),
+        (a, attacks["signature"][0], "signature is wrong"),
+        (b, good[0], "if its signature is right"),
+        (b, expired, "401"),
+    ):
         assert wanted in node.cli("explain", "GET", "http://tools/", "-H", f"Authorization: Bearer {token}")[0]
     assert "GS0238" not in "".join(a.cli("analyze"))
     a.cli("delete", "ap", "required")
@@ -114,32 +154,72 @@ def test_a_client_is_led_to_its_login(mesh):
         node.start()
     mesh.wait_members()
     mesh.wait_endpoints("tools", {app.address: "healthy"})
-    mesh.apply(a, login(issuer="https://me", jwks=key_set(key), presence="REQUIRED"), manifest("AuthorizationPolicy", "p", {"rules": [
-        {"when": [{"key": "request.auth.claims[scope]", "values": ["write"]}, {"key": "request.headers[mcp-name]", "values": ["save"]}]},
-        {"when": [{"key": "request.auth.claims[scope]", "values": ["read"]}, {"key": "request.headers[mcp-name]", "notValues": ["save"]}]}]}))
+    mesh.apply(
+        a,
+        login(issuer="https://me", jwks=key_set(key), presence="REQUIRED"),
+        manifest(
+            "AuthorizationPolicy",
+            "p",
+            {
+                "rules": [
+                    {
+                        "when": [
+                            {"key": "request.auth.claims[scope]", "values": ["write"]},
+                            {"key": "request.headers[mcp-name]", "values": ["save"]},
+                        ]
+                    },
+                    {
+                        "when": [
+                            {"key": "request.auth.claims[scope]", "values": ["read"]},
+                            {"key": "request.headers[mcp-name]", "notValues": ["save"]},
+                        ]
+                    },
+                ]
+            },
+        ),
+    )
     reader = bearer(key.token("https://me", scope="read"))
     for node in a, b:
+
         def ask(method, target, *fields):
             with http1.Client((node.host, 5182)) as c:
                 return c.ask(method, target, host="here:5182", fields=fields)
 
-        assert f'resource_metadata="https://here:5182{METADATA}/mcp"' in ask("POST", "/mcp?a", ("X-Forwarded-Proto", "https")).get("www-authenticate")
+        assert f'resource_metadata="https://here:5182{METADATA}/mcp"' in ask(
+            "POST", "/mcp?a", ("X-Forwarded-Proto", "https")
+        ).get("www-authenticate")
         assert ask("POST", '/a"b').get("www-authenticate") == 'Bearer realm="gossamer"'
         app.status = 200
         assert ask("GET", METADATA + "/mcp").body == b"tools"
         app.status = 404
         assert json.loads(ask("GET", METADATA + "/mcp").body) == {
-            "resource": "http://here:5182/mcp", "authorization_servers": ["https://me"], "scopes_supported": ["write", "read"]}
+            "resource": "http://here:5182/mcp",
+            "authorization_servers": ["https://me"],
+            "scopes_supported": ["write", "read"],
+        }
         assert ask("HEAD", METADATA).status == 200
         r = ask("GET", "/.well-known/agent-card.json")
         assert r.status == 404 and not r.get("gossamer-metadata")
         r = node.call_tool("save", fields=reader)
-        assert r.status == 403 and 'error="insufficient_scope", scope="write read", resource_metadata=' in r.get("www-authenticate")
-    wait_for("the counts", lambda: [(r["requests"], r["challenged"], r["refused"], r["success_rate"])
-                                    for r in b.api("GET", "history")["history"]] == [(14, 4, 2, 0.8)])
+        assert r.status == 403 and 'error="insufficient_scope", scope="write read", resource_metadata=' in r.get(
+            "www-authenticate"
+        )
+    wait_for(
+        "the counts",
+        lambda: (
+            [
+                (r["requests"], r["challenged"], r["refused"], r["success_rate"])
+                for r in b.api("GET", "history")["history"]
+            ]
+            == [(14, 4, 2, 0.8)]
+        ),
+    )
     assert "does not log in" not in json.dumps(b.api("GET", "check"))
     assert "needs no token" in b.cli("explain", "GET", f"http://tools{METADATA}")[0]
-    assert "with the scopes: write read" in a.cli("explain", "POST", "http://tools/", "-H", "mcp-name: save", "-H", ": ".join(reader[0]))[0]
+    assert (
+        "with the scopes: write read"
+        in a.cli("explain", "POST", "http://tools/", "-H", "mcp-name: save", "-H", ": ".join(reader[0]))[0]
+    )
 
 
 def test_a_forged_claim_header_decides_nothing(mesh):
@@ -149,15 +229,35 @@ def test_a_forged_claim_header_decides_nothing(mesh):
     vip = {"match": [{"headers": {"x-user": {"exact": "root"}}}]}
 
     def route(host, first, second):
-        return manifest("VirtualService", host, {"hosts": [host], "http": [
-            {**vip, "route": [{"destination": {"host": first}}]}, {"route": [{"destination": {"host": second}}]}]})
+        return manifest(
+            "VirtualService",
+            host,
+            {
+                "hosts": [host],
+                "http": [
+                    {**vip, "route": [{"destination": {"host": first}}]},
+                    {"route": [{"destination": {"host": second}}]},
+                ],
+            },
+        )
 
-    mesh.apply(a, route("front", "tools", "other"), manifest("RateLimit", "tools", {"host": "tools", "limits": [
-        {"requests": 1, "period": "1h", "per": {"header": "x-user"}}]}))
+    mesh.apply(
+        a,
+        route("front", "tools", "other"),
+        manifest(
+            "RateLimit",
+            "tools",
+            {"host": "tools", "limits": [{"requests": 1, "period": "1h", "per": {"header": "x-user"}}]},
+        ),
+    )
     assert b.ask(host="front", fields=[("X-User", "root")]).body == b"tools"
     mesh.apply(a, login(issuer="me", jwks=key_set(key), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}]))
     assert b.ask(host="front", fields=[("X-User", "root")]).body == b"other"
-    assert [b.ask(fields=[field]).status for field in (("x-user", "a"), ("x-user", "b"), ("X_User", "c"))] == [200, 429, 429]
+    assert [b.ask(fields=[field]).status for field in (("x-user", "a"), ("x-user", "b"), ("X_User", "c"))] == [
+        200,
+        429,
+        429,
+    ]
     assert "makes from claims" in b.cli("explain", "GET", "http://front/", "-H", "x-user: root")[0]
 
 
@@ -165,10 +265,14 @@ def test_keys_outlast_their_issuer(mesh):
     """The issuer has HTTPS and discovery. It changes its keys twice without notice, and then goes down."""
     keys, ca, secret = [Key(f"k{i}") for i in range(3)], Issuer(), ec.generate_private_key(ec.SECP256R1())
     server = key_server(mesh, keys[0])
-    leaf = ca.sign(name("keys"), secret, 3600, x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(server.host))]))
+    leaf = ca.sign(
+        name("keys"), secret, 3600, x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(server.host))])
+    )
     (mesh.folder / "ca.pem").write_bytes(ca.root.public_bytes(PEM))
-    (mesh.folder / "leaf.pem").write_bytes(leaf.public_bytes(PEM) + secret.private_bytes(
-        PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+    (mesh.folder / "leaf.pem").write_bytes(
+        leaf.public_bytes(PEM)
+        + secret.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    )
     server.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.tls.load_cert_chain(mesh.folder / "leaf.pem")
     issuer, env = f"https://{server.address}/", {"SSL_CERT_FILE": str(mesh.folder / "ca.pem")}
@@ -177,10 +281,15 @@ def test_keys_outlast_their_issuer(mesh):
     for key in keys:
         server.keys = key_set(key)
         assert a.ask(fields=bearer(key.token(issuer))).status == 200
-    wait_for("the file", lambda: (a.state / "issuers.state").exists() and b'"k2"' in (a.state / "issuers.state").read_bytes())
+    wait_for(
+        "the file", lambda: (a.state / "issuers.state").exists() and b'"k2"' in (a.state / "issuers.state").read_bytes()
+    )
 
     def finding(node, wanted):
-        return wait_for(wanted, lambda: [c for c in node.api("GET", "check")["check"] if c["name"] == wanted and c["result"] != "ok"])[0]
+        return wait_for(
+            wanted,
+            lambda: [c for c in node.api("GET", "check")["check"] if c["name"] == wanted and c["result"] != "ok"],
+        )[0]
 
     server.stop()
     token = bearer(keys[2].token(issuer))
@@ -202,11 +311,15 @@ def test_keys_outlast_their_issuer(mesh):
 def test_no_claim_is_forged_beside_the_headers(mesh):
     app = mesh.app("tools")
     far, near = mesh.node([{**service("tools", v1=app), "protocol": "auto"}]), mesh.node()
-    mesh.apply(far, login(issuer="me", jwks=key_set(Key("k")), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}]))
+    mesh.apply(
+        far, login(issuer="me", jwks=key_set(Key("k")), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}])
+    )
     for node in far, near:
         with node.client() as c:
-            c.send(http1.head("POST / HTTP/1.1", [("Host", "tools"), ("Transfer-Encoding", "chunked")]) +
-                   http1.chunked(b"a", [("X_User", "root"), ("Authorization", "Bearer forged"), ("sum", "1")]))
+            c.send(
+                http1.head("POST / HTTP/1.1", [("Host", "tools"), ("Transfer-Encoding", "chunked")])
+                + http1.chunked(b"a", [("X_User", "root"), ("Authorization", "Bearer forged"), ("sum", "1")])
+            )
             assert c.response().status == 200 and app.requests[-1].trailers == [("sum", "1")]
         with node.client() as c:
             assert c.send(http1.request("CONNECT", "tools:80")).response_head().status == 200
@@ -219,7 +332,9 @@ def test_no_claim_is_forged_beside_the_headers(mesh):
 def test_no_claim_is_forged_after_a_line_that_only_the_server_takes_for_http(mesh):
     server = Echo(b"HTTP/1.1 200 S\r\nContent-Length: 11\r\n\r\n", first=False)
     n = mesh.node([{"name": "tools", "protocol": "auto", "instances": [{"address": server.address}]}])
-    mesh.apply(n, login(issuer="me", jwks=key_set(Key("k")), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}]))
+    mesh.apply(
+        n, login(issuer="me", jwks=key_set(Key("k")), outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}])
+    )
     with n.client() as c:
         assert c.send(http1.request("CONNECT", "tools:80")).response_head().status == 200
         assert c.send(b"ODD x y\r\n\r\n").response().status == 200
@@ -231,13 +346,19 @@ def test_no_claim_is_forged_after_a_line_that_only_the_server_takes_for_http(mes
 def test_claims_that_do_not_fit_into_the_headers(mesh):
     key, app = Key("k"), mesh.app("tools")
     n = mesh.node([service("tools", v1=app)])
-    mesh.apply(n, login(issuer="me", jwks=key_set(key), outputClaimToHeaders=[{"header": f"x-{i}", "claim": "a"} for i in range(12)]))
+    mesh.apply(
+        n,
+        login(
+            issuer="me", jwks=key_set(key), outputClaimToHeaders=[{"header": f"x-{i}", "claim": "a"} for i in range(12)]
+        ),
+    )
     r = n.ask(fields=bearer(key.token("me", a="a" * 5600)))
     assert r.status == 431 and b"with the claims of its token" in r.body and not app.requests
 
 
 def test_the_tasks_of_istios_manual(mesh):
     """The keys come from a service on the caller's node."""
+
     def call(path, fields):
         before = len(app.requests)
         status = near.ask(target=path, host="web", fields=fields).status
@@ -251,10 +372,16 @@ def test_the_tasks_of_istios_manual(mesh):
     web["instances"][0]["labels"]["app"] = "web"
     mesh.node([web], egress="deny")
     near = mesh.node([service("login", v1=key_server(mesh, key))])
-    token_tasks.run(types.SimpleNamespace(
-        key=key, url="http://login.default.svc.cluster.local/keys", call=call, expect=expect,
-        put=lambda kind, name, **spec: mesh.apply(near, manifest(kind, name, spec)),
-        delete=lambda kind, name: near.cli("delete", kind, name)))
+    token_tasks.run(
+        types.SimpleNamespace(
+            key=key,
+            url="http://login.default.svc.cluster.local/keys",
+            call=call,
+            expect=expect,
+            put=lambda kind, name, **spec: mesh.apply(near, manifest(kind, name, spec)),
+            delete=lambda kind, name: near.cli("delete", kind, name),
+        )
+    )
 
 
 def test_a_url_with_nothing_but_its_token(mesh):

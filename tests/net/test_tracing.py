@@ -1,4 +1,5 @@
 """Spans and their headers. `./run outside jaeger` has a real collector."""
+
 import subprocess
 
 from lib.collector import Collector
@@ -25,8 +26,11 @@ def test_a_retry_between_nodes_is_one_trace(mesh):
     near = mesh.node(tracing=tracing)
     mesh.wait_endpoints("tools", {app.address: "healthy"})
     delay = {"delay": {"fixedDelay": "5ms", "percentage": {"value": 100}}}
-    mesh.apply(near, subsets("tools", "v1"),
-               routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, "fault": delay, **route("tools", v1=1)}))
+    mesh.apply(
+        near,
+        subsets("tools", "v1"),
+        routes("tools", {"retries": {"attempts": 1, "retryOn": "5xx"}, "fault": delay, **route("tools", v1=1)}),
+    )
     near.ask()
     near.ask(fields=parent("2", "00"))
     assert [r.get("traceparent") for r in app.requests] == [None, parent("2", "00")[0][1]]
@@ -57,12 +61,21 @@ def test_a_retry_between_nodes_is_one_trace(mesh):
 def test_agents_tools_and_models_have_their_conventions(tmp_path):
     """The demo, configured by the variables of OpenTelemetry."""
     collector = Collector()
-    variables = {"OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{collector.address}/", "OTEL_TRACES_SAMPLER": "always_on",
-                 "OTEL_EXPORTER_OTLP_HEADERS": "api-key=a%20b", "OTEL_RESOURCE_ATTRIBUTES": "team=ai"}
-    demo = subprocess.Popen([BIN, "demo", "--no-tour", "--nodes", "3"], stdout=subprocess.DEVNULL,
-                            env=environment(TMPDIR=str(tmp_path), **variables))
+    variables = {
+        "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{collector.address}/",
+        "OTEL_TRACES_SAMPLER": "always_on",
+        "OTEL_EXPORTER_OTLP_HEADERS": "api-key=a%20b",
+        "OTEL_RESOURCE_ATTRIBUTES": "team=ai",
+    }
+    demo = subprocess.Popen(
+        [BIN, "demo", "--no-tour", "--nodes", "3"],
+        stdout=subprocess.DEVNULL,
+        env=environment(TMPDIR=str(tmp_path), **variables),
+    )
     try:
-        model = wait_for("a model call", lambda: next((s for s in list(collector.spans) if s.name == "chat primary-llm"), None))
+        model = wait_for(
+            "a model call", lambda: next((s for s in list(collector.spans) if s.name == "chat primary-llm"), None)
+        )
         wait_for("its trace", lambda: len(collector.of(model.trace)) >= 7)
     finally:
         demo.terminate()
@@ -70,8 +83,10 @@ def test_agents_tools_and_models_have_their_conventions(tmp_path):
     trace = collector.of(model.trace)
     assert [s.service for s in trace if s.parent not in {s.id for s in trace}] == ["node/n1"]
     assert model.service == "specialist" and model.attributes["gen_ai.usage.output_tokens"] == 7
-    assert {(s.service, s.attributes["rpc.grpc.status_code"]) for s in trace
-            if s.name == "demo.Search/Find"} == {("specialist", 0), ("search", 0)}
+    assert {(s.service, s.attributes["rpc.grpc.status_code"]) for s in trace if s.name == "demo.Search/Find"} == {
+        ("specialist", 0),
+        ("search", 0),
+    }
     assert model.resource["team"] == "ai" and collector.requests[0].get("api-key") == "a b"
     assert b"refund" not in collector.bodies
 

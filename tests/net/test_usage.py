@@ -1,4 +1,5 @@
 """The node asks for the usage of a stream, and reads sockets. `./run outside agents bill` uses the real clients."""
+
 import codecs
 import contextlib
 import json
@@ -20,6 +21,7 @@ STREAM = [("Content-Type", "text/event-stream"), ("Connection", "close")]
 
 def provider(mesh, serve):
     """serve(call) returns the whole response. app.calls has the bodies of the requests."""
+
     def do(stream, m, _):
         app.heads.append(m)
         app.calls.append(json.loads(stream.body(m).body))
@@ -45,7 +47,13 @@ def external(mesh, app, **more):
 
 
 def chat(node, host="llm", **call):
-    return node.ask("POST", "/v1/chat/completions", host=host, fields=JSON, body=json.dumps({"model": "m", "stream": True, **call}).encode())
+    return node.ask(
+        "POST",
+        "/v1/chat/completions",
+        host=host,
+        fields=JSON,
+        body=json.dumps({"model": "m", "stream": True, **call}).encode(),
+    )
 
 
 def test_a_stream_is_counted_although_its_caller_has_not_asked(mesh):
@@ -73,13 +81,19 @@ def test_the_usage_stays_hidden_if_the_metrics_are_turned_off_meanwhile(mesh):
 
 def test_only_an_event_without_choices_is_hidden(mesh):
     """Each chunk reaches the node's reader by itself. Azure begins with an event without choices, and LiteLLM ends with both."""
-    shown = [b": ping\n\n", b'data: {"choices":[],"prompt_filter_results":[]}\n\n', TEXT.replace(b'"a"', b'"%b"' % (b"a" * 5000)),
-             USAGE.replace(b"[]", b'[{"delta":{}}]')]
+    shown = [
+        b": ping\n\n",
+        b'data: {"choices":[],"prompt_filter_results":[]}\n\n',
+        TEXT.replace(b'"a"', b'"%b"' % (b"a" * 5000)),
+        USAGE.replace(b"[]", b'[{"delta":{}}]'),
+    ]
 
     def serve(call):
         body = (b"".join(shown) + USAGE + DONE + b"data: cut").replace(b"\n", call["end"].encode())
-        pieces = [body[i:i + call["step"]] for i in range(0, len(body), call["step"])]
-        return http1.head("HTTP/1.1 200 S", [*STREAM, ("Transfer-Encoding", "chunked")]) + b"".join(b"%x\r\n%b\r\n" % (len(p), p) for p in [*pieces, b""])
+        pieces = [body[i : i + call["step"]] for i in range(0, len(body), call["step"])]
+        return http1.head("HTTP/1.1 200 S", [*STREAM, ("Transfer-Encoding", "chunked")]) + b"".join(
+            b"%x\r\n%b\r\n" % (len(p), p) for p in [*pieces, b""]
+        )
 
     n = external(mesh, provider(mesh, serve))
     for step in 1, 7, 100, 10_000:
@@ -125,23 +139,33 @@ def refusal(text):
 def test_a_status_alone_repeats_only_a_call_to_a_model(mesh):
     def asked(host, **call):
         app.calls.clear()
-        r = n.ask("POST", "/v1/chat/completions", host, JSON, json.dumps({"model": host, "stream": True, **call}).encode())
+        r = n.ask(
+            "POST", "/v1/chat/completions", host, JSON, json.dumps({"model": host, "stream": True, **call}).encode()
+        )
         return r.status, [is_asking(c) for c in app.calls]
 
     app = provider(mesh, lambda call: refusal(f"cannot do {call}") if call.get("invalid") else like_openai(call))
     url = f"http://{app.address}"
-    n = mesh.node([service("agent", v1=app)], external=[{"name": "outside", "targets": [url]}, {"name": "llm", "targets": [{"url": url, "serves": ["*"]}]}])
+    n = mesh.node(
+        [service("agent", v1=app)],
+        external=[{"name": "outside", "targets": [url]}, {"name": "llm", "targets": [{"url": url, "serves": ["*"]}]}],
+    )
     for host in "agent", "outside":
         assert [asked(host, invalid=True), asked(host)] == [(400, [True]), (200, [False])]
     assert asked("llm", invalid=True) == (400, [True, False])
     for host in "agent", "llm":
-        assert [asked(host, model="good", invalid=bad) for bad in (False, True, False)] == [(200, [True]), (400, [True]), (200, [True])]
+        assert [asked(host, model="good", invalid=bad) for bad in (False, True, False)] == [
+            (200, [True]),
+            (400, [True]),
+            (200, [True]),
+        ]
     mesh.apply(n, routes("llm", {"route": [{"destination": {"host": "llm"}}], "retries": {"attempts": 0}}))
     assert asked("llm", invalid=True) == (400, [True])
 
 
 def test_a_server_that_rejects_the_field_is_not_asked_again(mesh):
     """Only for that model, and not because of a request that is invalid anyway."""
+
     def serve(call):
         is_refused = call.get("invalid") or (call["model"] == "old" and is_asking(call))
         return refusal("unknown field stream_options") if is_refused else like_openai(call)
@@ -202,22 +226,50 @@ def test_what_cannot_be_counted_needs_the_operators_consent(mesh):
         for kind, method, path, body, fields in calls:
             before, r = len(app.requests), n.ask(method, path, host="llm", fields=fields, body=body)
             assert (r.status, len(app.requests) - before) == ((200, 1) if kind in allowed else (403, 0)), path
-            assert kind in allowed or f"each: 1000000 tokens a month; to admit it, add {kind} to allowUncounted" in r.body.decode()
+            assert (
+                kind in allowed
+                or f"each: 1000000 tokens a month; to admit it, add {kind} to allowUncounted" in r.body.decode()
+            )
         assert n.ask("POST", "/v1/chat/completions", host="llm", fields=signed, body=b"{}").status == 200
-        assert n.ask("POST", "/model/m%3A0/invoke", host="llm", fields=[*signed, ("Accept-Encoding", "gzip")], body=b"{}").status == 200
+        assert (
+            n.ask(
+                "POST", "/model/m%3A0/invoke", host="llm", fields=[*signed, ("Accept-Encoding", "gzip")], body=b"{}"
+            ).status
+            == 200
+        )
         assert n.ask("POST", "/v1/messages/count_tokens", host="llm", body=b"{}").status == 200
-    mesh.apply(n, budget(tokens=1), manifest("VirtualService", "llm", {"hosts": ["llm"], "http": [
-        {"route": [{"destination": {"host": "llm"}}], "headers": {"request": {"set": {"x-team": "a"}}}}]}))
-    assert [n.ask(method, path, host="llm", body=body).status for method, path, body in [
-        ("POST", "/v1/responses", b"{}"), ("GET", "/v1/models", None), ("POST", "/v1/batches/1/cancel", b"")]] == [429, 200, 200]
+    mesh.apply(
+        n,
+        budget(tokens=1),
+        manifest(
+            "VirtualService",
+            "llm",
+            {
+                "hosts": ["llm"],
+                "http": [
+                    {"route": [{"destination": {"host": "llm"}}], "headers": {"request": {"set": {"x-team": "a"}}}}
+                ],
+            },
+        ),
+    )
+    assert [
+        n.ask(method, path, host="llm", body=body).status
+        for method, path, body in [
+            ("POST", "/v1/responses", b"{}"),
+            ("GET", "/v1/models", None),
+            ("POST", "/v1/batches/1/cancel", b""),
+        ]
+    ] == [429, 200, 200]
     mesh.apply(n, budget(requests=1))
     assert [n.ask(host="llm").status for _ in range(2)] == [200, 429]
 
 
 def test_a_wrong_list_of_uncounted_calls_is_refused(mesh):
     n, file = mesh.node(), mesh.folder / "budget.json"
-    for limit, error in [({"tokens": 9, "allowUncounted": ["batch"]}, "must be background, batches, audio, embeddings or other"),
-                         ({"requests": 9, "allowUncounted": ["audio"]}, "only a budget of tokens or cost has this field")]:
+    for limit, error in [
+        ({"tokens": 9, "allowUncounted": ["batch"]}, "must be background, batches, audio, embeddings or other"),
+        ({"requests": 9, "allowUncounted": ["audio"]}, "only a budget of tokens or cost has this field"),
+    ]:
         file.write_text(json.dumps(budget(**limit)))
         assert error in "".join(n.cli("apply", "-f", str(file), code=1))
 
@@ -228,9 +280,17 @@ def test_a_prompt_cannot_pose_as_another_call(mesh):
     app.raw = response({})
     headers.touch(0o600)
     headers.write_text("X-Api-Key: key\n")
-    n = mesh.node(external=[{"name": "llm", "targets": [{"url": f"http://{app.address}/raw", "headers_file": str(headers)}]}])
+    n = mesh.node(
+        external=[{"name": "llm", "targets": [{"url": f"http://{app.address}/raw", "headers_file": str(headers)}]}]
+    )
     mesh.apply(n, budget(tokens=1000))
-    n.ask("POST", "/model/m/invoke", host="llm", fields=[("Signature", "x"), ("Accept-Encoding", "gzip")], body=b" {%3997s}" % b"")
+    n.ask(
+        "POST",
+        "/model/m/invoke",
+        host="llm",
+        fields=[("Signature", "x"), ("Accept-Encoding", "gzip")],
+        body=b" {%3997s}" % b"",
+    )
     wait_for("the whole estimate", lambda: used(n) == [(1000, 1000)])
     assert app.requests[-1].get("accept-encoding") == "identity"
 
@@ -239,9 +299,18 @@ def test_no_route_leads_around_a_budget(mesh):
     app, other = provider(mesh, like_openai), mesh.app("other")
     n = external(mesh, app, services=[service("tools", v1=other)])
     to = {name: {"host": name} for name in ("llm", "tools")}
-    mesh.apply(n, budget(tokens=2000),
-               manifest("VirtualService", "alias", {"hosts": ["alias.example"], "http": [{"route": [{"destination": to["llm"]}]}]}),
-               manifest("VirtualService", "copy", {"hosts": ["tools"], "http": [{"route": [{"destination": to["tools"]}], "mirror": to["llm"]}]}))
+    mesh.apply(
+        n,
+        budget(tokens=2000),
+        manifest(
+            "VirtualService", "alias", {"hosts": ["alias.example"], "http": [{"route": [{"destination": to["llm"]}]}]}
+        ),
+        manifest(
+            "VirtualService",
+            "copy",
+            {"hosts": ["tools"], "http": [{"route": [{"destination": to["tools"]}], "mirror": to["llm"]}]},
+        ),
+    )
     for i, host in enumerate(["alias.example", "tools"], 1):
         assert chat(n, host).status == 200
         wait_for(f"the tokens through {host}", lambda: used(n) == [(120 * i, 0)])
@@ -253,21 +322,44 @@ def test_no_route_leads_around_a_budget(mesh):
 def test_a_copy_may_be_refused_for_its_first_bytes(mesh):
     """The budget cannot count such a body, so the copy ends while the node is still passing bytes to it."""
     n = external(mesh, provider(mesh, like_openai), services=[service("tools", v1=mesh.app("other"))])
-    mesh.apply(n, budget(tokens=2000), manifest("VirtualService", "copy", {"hosts": ["tools"], "http": [
-        {"route": [{"destination": {"host": "tools"}}], "mirror": {"host": "llm"}}]}))
+    mesh.apply(
+        n,
+        budget(tokens=2000),
+        manifest(
+            "VirtualService",
+            "copy",
+            {"hosts": ["tools"], "http": [{"route": [{"destination": {"host": "tools"}}], "mirror": {"host": "llm"}}]},
+        ),
+    )
     with n.client() as c:
         for _ in range(3):
-            c.send(http1.head("POST /v1/chat/completions HTTP/1.1", [("Host", "tools"), *JSON, ("Content-Length", 7)]) + b"no json")
+            c.send(
+                http1.head("POST /v1/chat/completions HTTP/1.1", [("Host", "tools"), *JSON, ("Content-Length", 7)])
+                + b"no json"
+            )
             assert c.response().status == 200
     n.wait_counter(3, "gossamer_mirror_requests_total")
 
 
 def test_a_host_may_vanish_while_its_limits_wait_for_the_body(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
-    mesh.apply(n, manifest("VirtualService", "alias", {"hosts": ["alias.example"], "http": [{"route": [{"destination": {"host": "tools"}}]}]}),
-               manifest("RateLimit", "alias", {"host": "alias.example", "limits": [{"requests": 9, "per": {"header": "mcp-name"}}]}))
+    mesh.apply(
+        n,
+        manifest(
+            "VirtualService",
+            "alias",
+            {"hosts": ["alias.example"], "http": [{"route": [{"destination": {"host": "tools"}}]}]},
+        ),
+        manifest(
+            "RateLimit", "alias", {"host": "alias.example", "limits": [{"requests": 9, "per": {"header": "mcp-name"}}]}
+        ),
+    )
     with n.client() as c:
-        c.send(http1.head("POST / HTTP/1.1", [("Host", "alias.example"), *JSON, ("Content-Length", 2), ("Expect", "100-continue")]))
+        c.send(
+            http1.head(
+                "POST / HTTP/1.1", [("Host", "alias.example"), *JSON, ("Content-Length", 2), ("Expect", "100-continue")]
+            )
+        )
         assert c.line().startswith(b"HTTP/1.1 100") and c.fields() == []
         n.cli("delete", "VirtualService", "alias")
         assert c.send(b"{}").response().status == 200
@@ -280,7 +372,12 @@ def chat_during(node, host, change):
     """Makes the change while the node waits for the body."""
     body = json.dumps({"model": "m", "stream": True}).encode()
     with node.client() as c:
-        c.send(http1.head("POST /v1/chat/completions HTTP/1.1", [("Host", host), *JSON, ("Content-Length", len(body)), ("Expect", "100-continue")]))
+        c.send(
+            http1.head(
+                "POST /v1/chat/completions HTTP/1.1",
+                [("Host", host), *JSON, ("Content-Length", len(body)), ("Expect", "100-continue")],
+            )
+        )
         assert c.line().startswith(b"HTTP/1.1 100") and c.fields() == []
         change()
         return c.send(body).response()
@@ -289,10 +386,19 @@ def chat_during(node, host, change):
 def test_a_budget_outlives_the_route_of_a_request_that_waits_for_its_body(mesh):
     """The host `alias.example` vanishes with its route, while `tools` stays as a service. A plain rate limit is for its own host only."""
     n = external(mesh, provider(mesh, like_openai), services=[service("tools", v1=mesh.app("other"))])
-    mesh.apply(n, budget(tokens=2000, match=BY_MODEL), manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h"}]}))
+    mesh.apply(
+        n,
+        budget(tokens=2000, match=BY_MODEL),
+        manifest("RateLimit", "rate", {"host": "llm", "limits": [{"requests": 1, "period": "1h"}]}),
+    )
     assert [chat(n, model="other").status for _ in range(2)] == [200, 429]
     for i, host in enumerate(["alias.example", "tools"], 1):
-        mesh.apply(n, manifest("VirtualService", "alias", {"hosts": [host], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+        mesh.apply(
+            n,
+            manifest(
+                "VirtualService", "alias", {"hosts": [host], "http": [{"route": [{"destination": {"host": "llm"}}]}]}
+            ),
+        )
         assert chat_during(n, host, lambda: n.cli("delete", "VirtualService", "alias")).status == 200
         wait_for(f"the tokens through {host}", lambda: used(n) == [(120 * i, 0)])
 
@@ -310,8 +416,15 @@ def configure(node, services):
 def test_a_budget_outlives_its_service_while_a_request_waits_for_its_body(mesh, host):
     n = external(mesh, provider(mesh, like_openai))
     llm = n.config["external"]
-    mesh.apply(n, budget(tokens=2000, match=BY_MODEL),
-               manifest("VirtualService", "alias", {"hosts": ["alias.example"], "http": [{"route": [{"destination": {"host": "llm"}}]}]}))
+    mesh.apply(
+        n,
+        budget(tokens=2000, match=BY_MODEL),
+        manifest(
+            "VirtualService",
+            "alias",
+            {"hosts": ["alias.example"], "http": [{"route": [{"destination": {"host": "llm"}}]}]},
+        ),
+    )
     assert chat_during(n, host, lambda: configure(n, [])).status == 200
     configure(n, llm)
     wait_for("the tokens", lambda: used(n) == [(120, 0)])
@@ -326,7 +439,12 @@ def test_a_reservation_follows_the_body(mesh):
     with contextlib.ExitStack() as stack:
         first, *clients = [stack.enter_context(n.client()) for _ in range(12)]
         for c in first, *clients:
-            c.send(http1.head("POST /v1/messages HTTP/1.1", [("Host", "llm"), ("Content-Type", "multipart/x"), ("Content-Length", len(text))]))
+            c.send(
+                http1.head(
+                    "POST /v1/messages HTTP/1.1",
+                    [("Host", "llm"), ("Content-Type", "multipart/x"), ("Content-Length", len(text))],
+                )
+            )
         wait_for("the heads", lambda: used(n) == [(12_000, 0)])
         for i, (c, body) in enumerate([(first, picture), *((c, text) for c in clients[:9])], 1):
             c.send(body)
@@ -345,7 +463,10 @@ def test_a_prompt_that_the_node_cannot_read_must_fit_too(mesh):
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(n.client()) for _ in range(11)]
         for c in clients:
-            c.send(http1.head("POST /silent/v1/messages HTTP/1.1", [("Host", "llm"), *JSON, ("Content-Length", len(text))]) + text[:4])
+            c.send(
+                http1.head("POST /silent/v1/messages HTTP/1.1", [("Host", "llm"), *JSON, ("Content-Length", len(text))])
+                + text[:4]
+            )
         wait_for("the heads", lambda: len(app.requests) == 11)
         for i, c in enumerate(clients[:9], 1):
             c.send(text[4:])
@@ -356,14 +477,25 @@ def test_a_prompt_that_the_node_cannot_read_must_fit_too(mesh):
 
 def test_an_attempt_that_was_given_up_is_an_estimate_everywhere(mesh):
     slow, good, log = mesh.app("slow"), provider(mesh, like_openai), mesh.folder / "access.log"
-    n = mesh.node(external=[{"name": "llm", "first_token": "100ms", "targets": [f"http://{slow.address}/silent", f"http://{good.address}"]}],
-                  access_log={"file": str(log), "format": "json"})
+    n = mesh.node(
+        external=[
+            {
+                "name": "llm",
+                "first_token": "100ms",
+                "targets": [f"http://{slow.address}/silent", f"http://{good.address}"],
+            }
+        ],
+        access_log={"file": str(log), "format": "json"},
+    )
     mesh.apply(n, budget(tokens=10**6))
     body = b'{"model":"m","stream":true,"messages":"%b"}' % (b"a " * 179)
     assert n.ask("POST", "/v1/chat/completions", host="llm", fields=JSON, body=body).body == TEXT + DONE
     wait_for("both attempts", lambda: used(n) == [(99 + 120, 99)])
     assert n.counter("gossamer_llm_estimated_tokens_total") == 99
-    wait_for("the log", lambda: log.exists() and '"input_tokens":199,"output_tokens":20,"usage":"estimated"' in log.read_text())
+    wait_for(
+        "the log",
+        lambda: log.exists() and '"input_tokens":199,"output_tokens":20,"usage":"estimated"' in log.read_text(),
+    )
 
 
 # ---- sockets ----
@@ -395,13 +527,19 @@ COMPLETED = {"type": "response.completed", "response": {"usage": {"input_tokens"
 @contextlib.contextmanager
 def model_socket(node, path="/v1/responses", host="llm"):
     with node.client() as c:
-        fields = [("Host", host), ("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Extensions", "permessage-deflate")]
+        fields = [
+            ("Host", host),
+            ("Connection", "Upgrade"),
+            ("Upgrade", "websocket"),
+            ("Sec-WebSocket-Extensions", "permessage-deflate"),
+        ]
         assert c.send(http1.head(f"GET {path} HTTP/1.1", fields)).line().startswith(b"HTTP/1.1 101") and c.fields()
         yield c
 
 
 def echoing_model(mesh):
     """Each message lists the events with which the model responds."""
+
     def serve(stream, m, _):
         assert not m.get("sec-websocket-extensions")
         app.socket = stream.sock
@@ -423,7 +561,12 @@ def turn(c, *events):
 
 def is_ended_by_budget(c):
     error = read_frame(c)
-    return error["status"] == 400 and "budget used up: RateLimit default/llm each" in error["error"]["message"] and read_frame(c) == 1008 and not c.until_closed()
+    return (
+        error["status"] == 400
+        and "budget used up: RateLimit default/llm each" in error["error"]["message"]
+        and read_frame(c) == 1008
+        and not c.until_closed()
+    )
 
 
 @pytest.mark.parametrize("is_in_mesh", [False, True])
@@ -473,11 +616,22 @@ def test_a_domain_that_is_routed_elsewhere_keeps_its_budget_and_is_checked(mesh)
 @pytest.mark.parametrize("change", ["hidden before", "hidden later", "left to a wildcard"])
 def test_a_socket_ends_if_its_host_means_something_else(mesh, change):
     """The host ai.shop has a budget. The caller's namespace hides it behind a ServiceEntry, or its route is deleted."""
+
     def to_llm(name, host):
-        return manifest("VirtualService", name, {"hosts": [host], "http": [{"route": [{"destination": {"host": "llm.default"}}]}]}, "shop")
+        return manifest(
+            "VirtualService",
+            name,
+            {"hosts": [host], "http": [{"route": [{"destination": {"host": "llm.default"}}]}]},
+            "shop",
+        )
 
     n, hiding = external(mesh, echoing_model(mesh)), entry("ai.shop", mesh.app("unused"), exportTo=["."])
-    mesh.apply(n, manifest("RateLimit", "ai", budget(tokens=1000)["spec"] | {"host": "ai"}, "shop"), to_llm("ai", "ai"), to_llm("all", "*.shop"))
+    mesh.apply(
+        n,
+        manifest("RateLimit", "ai", budget(tokens=1000)["spec"] | {"host": "ai"}, "shop"),
+        to_llm("ai", "ai"),
+        to_llm("all", "*.shop"),
+    )
     if change == "hidden before":
         mesh.apply(n, hiding)
     with model_socket(n, host="ai.shop.svc") as c:
@@ -538,7 +692,13 @@ def test_messages_in_flight_count_for_a_socket(mesh):
             turn(c, {"type": "input_audio_buffer.committed"})
         wait_for("an idle socket", lambda: used(n) == [(0, 0)])
         app.calls.clear()
-        c.send(b"".join(frame({"type": kind}, is_masked=True) * 10 for kind in ("input_audio_buffer.append", "conversation.item.create")) + frame({"type": "response.create"}, is_masked=True) * 4)
+        c.send(
+            b"".join(
+                frame({"type": kind}, is_masked=True) * 10
+                for kind in ("input_audio_buffer.append", "conversation.item.create")
+            )
+            + frame({"type": "response.create"}, is_masked=True) * 4
+        )
         wait_for("those messages", lambda: len(app.calls) == 24)
         c.send(frame({"type": "response.create"}, is_masked=True) * 9)
         assert read_frame(c)["status"] == 503

@@ -3,6 +3,7 @@
 An ack shows that a node has processed a packet. Boots, incarnations and generations never go down, so
 they show whether a node has believed it, even after the victim has corrected the lie.
 """
+
 import base64
 import collections
 import contextlib
@@ -77,8 +78,10 @@ def attacks(split, shared):
     has, nodes = credentials(shared), {"full": full, "limited": limited}
     victim_id = bytes.fromhex(victim.json("node", "identity")["id"])
     with joined(has["key"], *shared.nodes) as key, joined(has["invite"], *shared.nodes) as invite:
-        yield {(who, to): Attack(key if who == "key" else invite, who == "key", nodes[to], victim, victim_id)
-               for who, to in CASES}
+        yield {
+            (who, to): Attack(key if who == "key" else invite, who == "key", nodes[to], victim, victim_id)
+            for who, to in CASES
+        }
 
 
 @pytest.fixture(params=CASES, ids="-to-".join)
@@ -152,8 +155,13 @@ def test_a_member_without_a_required_feature_is_named(mesh):
     with joined(with_key(mesh), n) as x:
         value = wire.pack({**wire.unpack(x.node_value), 1: b"elder", 3: wire.pack({1: "0.1.0"})})
         boot = wire.now_ms() + 1
-        x.deliver(n.gossip, {RECORDS: [wire.record(wire.OWNER, wire.KIND_NODE, b"node", boot, 1, x.id, value)],
-                             wire.CLAIMS: wire.claim(x.id, wire.ALIVE, boot, 1)})
+        x.deliver(
+            n.gossip,
+            {
+                RECORDS: [wire.record(wire.OWNER, wire.KIND_NODE, b"node", boot, 1, x.id, value)],
+                wire.CLAIMS: wire.claim(x.id, wire.ALIVE, boot, 1),
+            },
+        )
         wait_for("the log", lambda: n.logged("member.incompatible", name="elder"))
         assert "incompatible with this one: elder" in str(n.api("GET", "check"))
 
@@ -234,7 +242,7 @@ def test_only_the_key_of_a_node_sends_under_its_id(t, shared):
 def test_invented_members_do_not_overflow_a_frame(t, shared):
     """A digest exchange has a claim about each member in one frame, so a node must limit its members."""
     to, noise = t.node.gossip, os.urandom(16 * 16360)
-    ids = [noise[at:at + 16] for at in range(0, len(noise), 16)]
+    ids = [noise[at : at + 16] for at in range(0, len(noise), 16)]
     counter, labels = (MERGES, {"outcome": "refused"}) if t.has_key else (HINTS, {"result": "dropped"})
     dropped = t.node.counter(counter, **labels)
     bare = wire.pack({1: b"x", 2: wire.pack_address(t.x.address), 3: b""})
@@ -244,7 +252,7 @@ def test_invented_members_do_not_overflow_a_frame(t, shared):
         for at in range(0, len(ids), 1000):
             value = bare if at or t.has_key else t.x.node_value  # without a grant, a record is not even a hint
             template = wire.record(wire.OWNER, wire.KIND_NODE, b"node", 1, 1, t.x.id, value)
-            s.send({RECORDS: [template.replace(t.x.id, i, 1) for i in ids[at:at + 1000]]})
+            s.send({RECORDS: [template.replace(t.x.id, i, 1) for i in ids[at : at + 1000]]})
         s.send(t.x.ping(to))
         while s.read().get(wire.PROBE) != wire.ACK:
             pass
@@ -267,10 +275,14 @@ def test_false_mesh_ids_do_not_split_a_mesh(split):
 
 def test_an_invite_cannot_respond_for_a_dead_node(mesh):
     """It takes the address while the witness is frozen, because a closed port would show the death at once."""
+
     def is_suspected():
         with contextlib.suppress(OSError):
             acks.append(wire.ack_probe(x, listener.accept()[0]))
-        return any(acks) and {m["name"]: m["state"] for m in witness.api("GET", "members")["members"]}[dead.name] != "alive"
+        return (
+            any(acks)
+            and {m["name"]: m["state"] for m in witness.api("GET", "members")["members"]}[dead.name] != "alive"
+        )
 
     witness, dead, acks = mesh.node(), mesh.node(), []
     with joined(credentials(mesh)["invite"], witness) as x, socket.socket(type=socket.SOCK_DGRAM) as udp:
@@ -288,7 +300,14 @@ def test_only_a_full_node_causes_events_about_clones(mesh):
     for port, who in enumerate(("invite", "key"), 1):
         with joined(credentials(mesh)[who] if who == "invite" else with_key(mesh), n) as x:
             value = {**wire.unpack(x.node_value), 6: wire.clone_proof(x.key, ("192.0.2.1", port), ("192.0.2.1", port))}
-            x.deliver(n.gossip, {RECORDS: [wire.record(wire.OWNER, wire.KIND_NODE, b"node", wire.now_ms() + 1, 2, x.id, wire.pack(value))]})
+            x.deliver(
+                n.gossip,
+                {
+                    RECORDS: [
+                        wire.record(wire.OWNER, wire.KIND_NODE, b"node", wire.now_ms() + 1, 2, x.id, wire.pack(value))
+                    ]
+                },
+            )
     assert [e["clone"] for e in wait_for("the event", lambda: n.logged("member.cloned"))] == ["192.0.2.1:2"]
 
 

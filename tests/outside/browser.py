@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """The dashboard's page in headless Chromium, against real nodes. The rules of ../net/README.md apply."""
+
 import contextlib
 import http.client
 import json
@@ -76,9 +77,13 @@ def shows(text, value):
 
 def overlapping_texts(page):
     boxes = page.each(".canvas text", "[e.textContent, e.getBoundingClientRect().toJSON()]")
-    return [(a, b) for i, (a, r) in enumerate(boxes) for b, s in boxes[:i]
-            if min(r["right"], s["right"]) - max(r["left"], s["left"]) > 1 and
-            min(r["bottom"], s["bottom"]) - max(r["top"], s["top"]) > 2]
+    return [
+        (a, b)
+        for i, (a, r) in enumerate(boxes)
+        for b, s in boxes[:i]
+        if min(r["right"], s["right"]) - max(r["left"], s["left"]) > 1
+        and min(r["bottom"], s["bottom"]) - max(r["top"], s["top"]) > 2
+    ]
 
 
 # ---- nodes of their own ----
@@ -87,8 +92,11 @@ def overlapping_texts(page):
 def test_a_month_of_cost(page, mesh):
     """The node runs on each of the last 30 days. With SCREENSHOT=FILE, the page is saved."""
     provider = billing(mesh)
-    node = mesh.node([service("triage", v1=mesh.app("v1"))], start=False,
-                     external=[{"name": "llm", "targets": [f"http://{provider.address}"]}])
+    node = mesh.node(
+        [service("triage", v1=mesh.app("v1"))],
+        start=False,
+        external=[{"name": "llm", "targets": [f"http://{provider.address}"]}],
+    )
     for age in range(29, -1, -1):
         node.env = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-age * 86400 * 1000)}
         node.start()
@@ -119,15 +127,23 @@ def test_a_month_of_cost(page, mesh):
 def test_a_denied_caller_a_used_up_budget_and_a_quiet_service(page, mesh):
     """The node's first run, with a clock that is 20 minutes behind, has the only call to `reports`.
     With SCREENSHOT=FILE, the graph and the pages of two services are saved."""
-    node = mesh.node([service(name, v1=mesh.app(name)) for name in ("reports", "billing")], start=False,
-                     external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}],
-                     env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "-1200000"}).start()
+    node = mesh.node(
+        [service(name, v1=mesh.app(name)) for name in ("reports", "billing")],
+        start=False,
+        external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}],
+        env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "-1200000"},
+    ).start()
     wait_for("the service", lambda: node.ask(host="reports").status == 200)
     node.stop()
     node.env = {}
     node.start()
-    mesh.apply(node, budgets({"name": "all", "requests": 3}),
-               manifest("AuthorizationPolicy", "billing", {"targetRefs": [{"group": "", "kind": "Service", "name": "billing"}]}))
+    mesh.apply(
+        node,
+        budgets({"name": "all", "requests": 3}),
+        manifest(
+            "AuthorizationPolicy", "billing", {"targetRefs": [{"group": "", "kind": "Service", "name": "billing"}]}
+        ),
+    )
     assert {node.ask(host="billing").status for _ in range(5)} == {403}
     assert [ask(node, "small").status for _ in range(4)] == [200, 200, 200, 429]
     with dashboard_of(node, page) as dashboard:
@@ -136,9 +152,12 @@ def test_a_denied_caller_a_used_up_budget_and_a_quiet_service(page, mesh):
         page.wait(".problem", "25% refused")
         page.wait(".edge[data-key$='default/reports']", "3 req/h")
         assert overlapping_texts(page) == []
-        for name, selector, text in (("graph", ".edge", "refused"), ("service/default/llm", ".causes", "429 RL: budget used up"),
-                                     ("service/default/reports", "[data-key='Last hour']", "1 request"),
-                                     ("service/default/llm", "[data-key=Changes]", "has used up the budget all")):
+        for name, selector, text in (
+            ("graph", ".edge", "refused"),
+            ("service/default/llm", ".causes", "429 RL: budget used up"),
+            ("service/default/reports", "[data-key='Last hour']", "1 request"),
+            ("service/default/llm", "[data-key=Changes]", "has used up the budget all"),
+        ):
             page.go(f"#/{name}")
             page.wait(selector, text)
             if "SCREENSHOT" in os.environ:
@@ -153,10 +172,17 @@ def test_six_targets_and_twenty_callers(page, mesh):
     node.config["services"] = [{"name": f"agent-{i}", "outbound": f"{node.host}:{5200 + i}"} for i in range(20)]
     node.write()
     node.start()
-    mesh.apply(node, in_currency("USD", pricing(SMALL)), budgets({"name": "each", "cost": 0.05, "per": {"caller": True}}))
+    mesh.apply(
+        node, in_currency("USD", pricing(SMALL)), budgets({"name": "each", "cost": 0.05, "per": {"caller": True}})
+    )
     for i in [*range(20), *[7] * 8]:
         with contextlib.closing(http.client.HTTPConnection(node.host, 5200 + i)) as c:
-            c.request("POST", "http://llm/v1/chat/completions", json.dumps({"model": f"small-{names[i % 5]}"}), {"Content-Type": "application/json"})
+            c.request(
+                "POST",
+                "http://llm/v1/chat/completions",
+                json.dumps({"model": f"small-{names[i % 5]}"}),
+                {"Content-Type": "application/json"},
+            )
             assert b"usage" in c.getresponse().read()
     with dashboard_of(node, page) as dashboard:
         page.open(dashboard.url)
@@ -167,7 +193,9 @@ def test_six_targets_and_twenty_callers(page, mesh):
         page.click(".box", "llm")
         page.wait(".budgets tbody tr", "0.045 USD of 0.050 USD")
         page.wait(".endpoints tbody tr", "mistral")
-        assert page.texts("section.panel h2")[:2] == ["Endpoints", "Budgets"] and len(page.texts(".budgets tbody tr")) == 1
+        assert (
+            page.texts("section.panel h2")[:2] == ["Endpoints", "Budgets"] and len(page.texts(".budgets tbody tr")) == 1
+        )
         if "SCREENSHOT" in os.environ:
             page.screenshot(os.environ["SCREENSHOT"] + ".service.png")
         page.click(".budgets a", "Show all")
@@ -189,7 +217,9 @@ def test_the_cost_of_a_banned_invite_and_of_an_unknown_path(page, mesh):
         page.go("#/cost?days=30d")
         page.wait("[data-key='Banned invites'] tbody tr")
         page.wait("[data-key=figures] p", "POST /v1/think (1)")
-        assert page.texts("[data-key='Banned invites'] td") == ["n2", "1.1k", "0.12"] and page.texts("[data-key=Cost] dd") == ["0.010"]
+        assert page.texts("[data-key='Banned invites'] td") == ["n2", "1.1k", "0.12"] and page.texts(
+            "[data-key=Cost] dd"
+        ) == ["0.010"]
 
 
 def test_a_gap_in_cost_is_a_remark_and_no_missing_node(page, mesh):
@@ -210,8 +240,9 @@ def test_a_gap_in_cost_is_a_remark_and_no_missing_node(page, mesh):
 
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
     good, bad = mesh.app("v1"), mesh.app("v2")
-    node = mesh.node([service("tools", v1=good, v2=bad)],
-                     env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-20 * 60 * 1000)})
+    node = mesh.node(
+        [service("tools", v1=good, v2=bad)], env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-20 * 60 * 1000)}
+    )
     mesh.apply(node, subsets("tools", "v1", "v2"), routes("tools", v1=1, v2=1))
     bad.status = 500
     assert 500 in {node.ask(host="tools").status for _ in range(8)}
@@ -282,12 +313,15 @@ def test_a_service_shows_its_models_and_slots(page, mesh):
 def test_markup_is_shown_as_text(page, mesh):
     """Nodes refuse markup in a service's name, so the test puts it into their responses."""
     node = mesh.node([service("renamed", v1=mesh.app("v1"))])
-    script = page.call("Page.addScriptToEvaluateOnNewDocument", source=f"""
+    script = page.call(
+        "Page.addScriptToEvaluateOnNewDocument",
+        source=f"""
         const markup = {json.dumps(MARKUP)}, realFetch = fetch;
         window.fetch = async (url, options) => {{
             const response = await realFetch(url.replaceAll(encodeURIComponent(markup), 'renamed'), options);
             return new Response((await response.text()).replaceAll('renamed', markup), response);
-        }};""")
+        }};""",
+    )
 
     def is_text(selector, text=MARKUP):
         page.wait(selector, text)
@@ -364,9 +398,18 @@ def test_undo_deletes_a_new_route_but_spares_the_change_of_another(page, mesh):
 def test_the_slider_changes_an_httproute_unless_the_dashboard_is_read_only(page, mesh):
     node = mesh.node([service(name, v1=mesh.app(name)) for name in ("web", "web-v1", "web-v2")])
     backends = [{"name": "web-v1", "port": 80, "weight": 3}, {"name": "web-v2", "port": 80}]
-    mesh.apply(node, {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "HTTPRoute", "metadata": {"name": "web"},
-                      "spec": {"parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
-                               "rules": [{"backendRefs": backends}]}})
+    mesh.apply(
+        node,
+        {
+            "apiVersion": "gateway.networking.k8s.io/v1",
+            "kind": "HTTPRoute",
+            "metadata": {"name": "web"},
+            "spec": {
+                "parentRefs": [{"group": "", "kind": "Service", "name": "web"}],
+                "rules": [{"backendRefs": backends}],
+            },
+        },
+    )
     with dashboard_of(node, page) as dashboard:
         page.open(dashboard.url)
         page.go("#/service/default/web")
@@ -451,8 +494,13 @@ def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):
 
 def test_the_graph_has_exactly_the_edges_of_the_demo(page, demo):
     """It runs before the other tests of the demo, whose own requests add an edge."""
-    calls = {"node/n1 > default/triage", "default/triage > default/specialist", "default/specialist > default/search",
-             "default/specialist > default/store", "default/specialist > default/model"}
+    calls = {
+        "node/n1 > default/triage",
+        "default/triage > default/specialist",
+        "default/specialist > default/search",
+        "default/specialist > default/store",
+        "default/specialist > default/model",
+    }
     providers = {f"default/model > default/model/{name}" for name in ("acme-ai", "globex-ai")}
     page.open(demo.url)
     wait_for("the edges", lambda: edges_of(page) == calls | providers, 0.1)
@@ -532,9 +580,15 @@ def test_the_numbers_are_those_of_stat(page, demo):
 
     def service_differences():
         shown = dict(page.each(".figures div", "[e.dataset.key, e.lastChild.textContent]"))
-        (row, ) = [r for r in ask_demo(demo, "stat", "triage", *period)["stat"] if r["direction"] == "outbound"]
-        names = {"Rate": "rps", "Total": "requests", "Failed": "failed", "p50 latency": "p50_ms",
-                 "p95 latency": "p95_ms", "p99 latency": "p99_ms"}
+        (row,) = [r for r in ask_demo(demo, "stat", "triage", *period)["stat"] if r["direction"] == "outbound"]
+        names = {
+            "Rate": "rps",
+            "Total": "requests",
+            "Failed": "failed",
+            "p50 latency": "p50_ms",
+            "p95 latency": "p95_ms",
+            "p99 latency": "p99_ms",
+        }
         assert row["requests"] > 0
         return [(shown[k], row[name]) for k, name in names.items() if not shows(shown[k], row[name])]
 
@@ -548,7 +602,8 @@ def test_the_numbers_are_those_of_stat(page, demo):
     # The command at the bottom of the page selects the same period.
     command = page.texts("#footer code")[0].split()[1:]
     assert [r["requests"] for r in ask_demo(demo, *command)["stat"]] == [
-        r["requests"] for r in ask_demo(demo, "stat", "triage", *period)["stat"]]
+        r["requests"] for r in ask_demo(demo, "stat", "triage", *period)["stat"]
+    ]
 
 
 def test_the_demo_has_prices_and_users(page, demo):

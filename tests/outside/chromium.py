@@ -1,4 +1,5 @@
 """Headless Chromium, driven through its DevTools protocol on a pipe. It needs no further package."""
+
 import base64
 import json
 import os
@@ -14,10 +15,21 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "net"))
 
 from lib.wait import BIN, DEADLINE_S, environment, wait_for  # noqa: E402
 
-FLAGS = ["--headless", "--remote-debugging-pipe", "--no-sandbox", "--no-zygote", "--disable-gpu",
-         "--disable-dev-shm-usage", "--no-first-run", "--disable-background-networking",
-         "--disable-component-update", "--disable-sync", "--disable-extensions", "--no-proxy-server",
-         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+FLAGS = [
+    "--headless",
+    "--remote-debugging-pipe",
+    "--no-sandbox",
+    "--no-zygote",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-extensions",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+]
 KEY_CODES = {"Tab": 9, "Enter": 13, "PageUp": 33, "End": 35, "Home": 36, "ArrowLeft": 37, "ArrowRight": 39}
 
 
@@ -27,10 +39,22 @@ class Browser:
     def __init__(self):
         self.profile = tempfile.TemporaryDirectory(prefix="gossamer-chromium-", ignore_cleanup_errors=True)
         self.process = subprocess.Popen(  # Chromium reads descriptor 3 and writes to 4
-            ["sh", "-c", 'exec "$@" 3<&0 4>&1 </dev/null >/dev/null', "sh", shutil.which("chromium"), *FLAGS,
-             f"--user-data-dir={self.profile.name}", "about:blank"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0,
-            start_new_session=True)
+            [
+                "sh",
+                "-c",
+                'exec "$@" 3<&0 4>&1 </dev/null >/dev/null',
+                "sh",
+                shutil.which("chromium"),
+                *FLAGS,
+                f"--user-data-dir={self.profile.name}",
+                "about:blank",
+            ],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+            bufsize=0,
+            start_new_session=True,
+        )
         self.poll = select.poll()
         self.poll.register(self.process.stdout, select.POLLIN)
         self.buffer, self.calls, self.session, self.urls, self.errors = b"", 0, None, [], []
@@ -68,7 +92,7 @@ class Browser:
         elif method == "Runtime.consoleAPICalled" and params["type"] in ("error", "warning", "assert"):
             self.errors.append(params["args"])
         elif method == "Log.entryAdded" and params["entry"]["level"] == "error":
-            self.errors.append(f'{params["entry"]["text"]} {params["entry"].get("url", "")}')
+            self.errors.append(f"{params['entry']['text']} {params['entry'].get('url', '')}")
 
     def call(self, method, **params):
         self.calls += 1
@@ -129,8 +153,9 @@ class Browser:
 
     # ---- acting ----
     def resize(self, width, height, scale=1):
-        self.call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale,
-                  mobile=False)
+        self.call(
+            "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=scale, mobile=False
+        )
 
     def theme(self, name):
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": name}])
@@ -162,8 +187,9 @@ class Browser:
             self.evaluate(f"document.querySelector({json.dumps(on)}).focus()")
         text = "\r" if key == "Enter" else key if len(key) == 1 else ""
         for kind in ("keyDown", "keyUp"):
-            self.call("Input.dispatchKeyEvent", type=kind, key=key, text=text,
-                      windowsVirtualKeyCode=KEY_CODES.get(key, 0))
+            self.call(
+                "Input.dispatchKeyEvent", type=kind, key=key, text=text, windowsVirtualKeyCode=KEY_CODES.get(key, 0)
+            )
         self.next_frame()
 
 
@@ -171,8 +197,9 @@ class Demo:
     """`gossamer demo` with its clients and its dashboard, but without the tour."""
 
     def __init__(self):
-        self.process = subprocess.Popen([BIN, "demo", "--no-tour", "--json"], stdin=subprocess.DEVNULL,
-                                        stdout=subprocess.PIPE, env=environment())
+        self.process = subprocess.Popen(
+            [BIN, "demo", "--no-tour", "--json"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, env=environment()
+        )
         ready = json.loads(self.process.stdout.readline())
         self.url, self.nodes, self.services = ready["dashboard"], ready["nodes"], ready["services"]
 

@@ -7,6 +7,7 @@ It needs no registry. The agents' image is built from the example's Containerfil
 image holds build/gossamer with its libraries. The engine has a network namespace of its own, so its bridges and its packet
 filter never touch this machine. Images are kept for the next run.
 """
+
 import contextlib
 import json
 import os
@@ -25,8 +26,23 @@ from lib.wait import BIN, ROOT, wait_for
 COMPOSE = "docker-compose=5.5.1"
 EXAMPLE, WORK = ROOT / "examples/compose", counterparts.FOLDER / "compose"
 ENGINE = counterparts.HERE / "engine"
-PODMAN = ["podman", "--root", WORK / "storage", "--runroot", WORK / "run", "--tmpdir", WORK / "tmp", "--network-config-dir", WORK / "networks",
-          "--runtime", "runc", "--cgroup-manager", "cgroupfs", "--events-backend", "file"]
+PODMAN = [
+    "podman",
+    "--root",
+    WORK / "storage",
+    "--runroot",
+    WORK / "run",
+    "--tmpdir",
+    WORK / "tmp",
+    "--network-config-dir",
+    WORK / "networks",
+    "--runtime",
+    "runc",
+    "--cgroup-manager",
+    "cgroupfs",
+    "--events-backend",
+    "file",
+]
 # By default podman raises the limits, which fails if this machine is itself a container.
 SETTINGS = """
 containers = { default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"], http_proxy = false }
@@ -58,6 +74,7 @@ def ok(text):
 
 # ---- images ----
 
+
 def import_image(engine, folder, name, *changes):
     run("tar", "-cf", WORK / "image.tar", "-C", folder, ".")
     run(*engine, "import", *(f"--change={c}" for c in changes), WORK / "image.tar", name)
@@ -66,16 +83,36 @@ def import_image(engine, folder, name, *changes):
 
 def build_base():
     """A Debian 12 with Python, which uses this machine's mirrors. It stands in for python:3.12-slim."""
-    mirrors = run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages", "Component: main", "Origin: Debian").split()
+    mirrors = run(
+        "apt-get",
+        "indextargets",
+        "--format",
+        "$(REPO_URI)",
+        "Created-By: Packages",
+        "Component: main",
+        "Origin: Debian",
+    ).split()
     with tempfile.TemporaryDirectory() as folder:
-        run("debootstrap", "--variant=minbase", "--include=python3-venv,ca-certificates", "bookworm", folder,
-            next(m for m in mirrors if "security" not in m))
+        run(
+            "debootstrap",
+            "--variant=minbase",
+            "--include=python3-venv,ca-certificates",
+            "bookworm",
+            folder,
+            next(m for m in mirrors if "security" not in m),
+        )
         run(sys.executable, "-m", "venv", WORK / "venv")
-        settings = dict(re.findall(r"^(?:global|:env:)\.(cert|index-url|proxy)='(.*)'$", run(WORK / "venv/bin/pip", "config", "list"), re.M))
+        settings = dict(
+            re.findall(
+                r"^(?:global|:env:)\.(cert|index-url|proxy)='(.*)'$", run(WORK / "venv/bin/pip", "config", "list"), re.M
+            )
+        )
         if "cert" in settings:
             shutil.copy(settings["cert"], f"{folder}/etc/pip.pem")
             settings["cert"] = "/etc/pip.pem"
-        pathlib.Path(folder, "etc/pip.conf").write_text("[global]\n" + "".join(f"{k} = {v}\n" for k, v in settings.items()))
+        pathlib.Path(folder, "etc/pip.conf").write_text(
+            "[global]\n" + "".join(f"{k} = {v}\n" for k, v in settings.items())
+        )
         import_image(PODMAN, folder, "base")
 
 
@@ -89,6 +126,7 @@ def import_gossamer(engine):
 
 # ---- the engine ----
 
+
 class Project:
     """A subclass sets three commands: `program` is Compose, `engine` the engine's client, and `inside` enters the engine's network."""
 
@@ -96,7 +134,9 @@ class Project:
         self.compose("up", "--detach", "--no-build", "--pull", "never", *services, **kw)
 
     def down(self):
-        run(*self.engine, "rm", "--force", "shop-load", check=False)  # `down` does not remove the containers of `compose run`
+        run(
+            *self.engine, "rm", "--force", "shop-load", check=False
+        )  # `down` does not remove the containers of `compose run`
         self.compose("--profile", "customer", "down", "--volumes", "--timeout", "0")
 
     def compose(self, *args, **kw):
@@ -106,8 +146,11 @@ class Project:
         return self.compose("exec", "-T", "gossamer", "gossamer", *args)
 
     def healthy(self, service):
-        return [e["address"] for e in json.loads(self.gossamer("endpoints", "-o", "json"))["endpoints"]
-                if e["service"] == service and e["state"] == "healthy"]
+        return [
+            e["address"]
+            for e in json.loads(self.gossamer("endpoints", "-o", "json"))["endpoints"]
+            if e["service"] == service and e["state"] == "healthy"
+        ]
 
     def wait_healthy(self, service, count):
         wait_for(f"{count} instances of {service}", lambda: len(self.healthy(service)) == count, pause_s=1)
@@ -119,7 +162,9 @@ class Project:
         return self.compose("exec", "-T", container, "python3", "-c", GET, url, way).strip()
 
     def scale(self, count):
-        self.compose("up", "--detach", "--no-build", "--no-deps", "--no-recreate", "--scale", f"billing={count}", "billing")
+        self.compose(
+            "up", "--detach", "--no-build", "--no-deps", "--no-recreate", "--scale", f"billing={count}", "billing"
+        )
         self.wait_healthy("billing", count)
 
 
@@ -144,11 +189,26 @@ class Podman(Project):
         stack.callback(run, "umount", "--quiet", WORK / "storage/overlay", check=False)
         if "localhost/base" not in run(*PODMAN, "images"):
             build_base()
-        run(*PODMAN, "build", "--network", "host", "--build-arg", "BASE=base", "-t", "docker.io/library/shop-agents:dev",
-            "-f", EXAMPLE / "Containerfile", ROOT / "examples/agents")
+        run(
+            *PODMAN,
+            "build",
+            "--network",
+            "host",
+            "--build-arg",
+            "BASE=base",
+            "-t",
+            "docker.io/library/shop-agents:dev",
+            "-f",
+            EXAMPLE / "Containerfile",
+            ROOT / "examples/agents",
+        )
         socket = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()), "podman.sock")
-        engine = stack.enter_context(subprocess.Popen(["unshare", "--net", *PODMAN, "system", "service", "--time=0", f"unix://{socket}"],
-                                                      stderr=subprocess.DEVNULL))
+        engine = stack.enter_context(
+            subprocess.Popen(
+                ["unshare", "--net", *PODMAN, "system", "service", "--time=0", f"unix://{socket}"],
+                stderr=subprocess.DEVNULL,
+            )
+        )
         stack.callback(engine.terminate)
         wait_for("podman's socket", socket.exists)
         self.inside = ["nsenter", f"--net=/proc/{engine.pid}/ns/net"]
@@ -181,6 +241,7 @@ class Podman(Project):
 
 # ---- checks ----
 
+
 def it_starts(p):
     p.up()
     for service in "triage", "billing", "shipping", "tools":
@@ -190,7 +251,9 @@ def it_starts(p):
     assert edges >= {("customer", "triage"), ("triage", "shipping"), ("shipping", "tools"), ("shipping", "llm")}, edges
     ok("a question is answered, and the graph names each container's service")
     url, token = re.search(r"(http://127.0.0.1:4192/)#token=(\w+)", p.compose("logs", "dashboard")).groups()
-    assert "compose" in run(*p.inside, "curl", "-sf", "--noproxy", "*", "-H", f"Authorization: Bearer {token}", f"{url}api/v1/members")
+    assert "compose" in run(
+        *p.inside, "curl", "-sf", "--noproxy", "*", "-H", f"Authorization: Bearer {token}", f"{url}api/v1/members"
+    )
     ok("the dashboard works at the URL that it prints")
 
 
@@ -209,7 +272,17 @@ def only_triage_calls_the_specialists(p):
 
 
 def scaling_fails_no_request(p):
-    p.compose("run", "--detach", "--use-aliases", "--name", "shop-load", "customer", "Explain the invoice of order 7.", "--times", "9999")
+    p.compose(
+        "run",
+        "--detach",
+        "--use-aliases",
+        "--name",
+        "shop-load",
+        "customer",
+        "Explain the invoice of order 7.",
+        "--times",
+        "9999",
+    )
 
     def answers():
         return run(*p.engine, "logs", "shop-load").splitlines()
@@ -228,16 +301,25 @@ def scaling_fails_no_request(p):
     run(*p.engine, "kill", "shop-load")
     assert not (failed := [line for line in said if not line.startswith("completed: ")]), failed
     assert p.compose("logs", "gossamer").count("/healthz: status 503") >= 2
-    ok(f"billing was scaled from 1 to 3 and back: 0 of {len(said)} questions failed, and the two that ended failed their health check first")
+    ok(
+        f"billing was scaled from 1 to 3 and back: 0 of {len(said)} questions failed, and the two that ended failed their health check first"
+    )
 
 
 def it_survives_restarts(p):
     if not isinstance(p, Docker):
         return  # podman has no daemon to restart, and leaves health checks to systemd
-    for what, restart in ("docker compose restart", lambda: p.compose("restart")), ("a restart of the engine", lambda: run(ENGINE, "restart")):
+    for what, restart in (
+        ("docker compose restart", lambda: p.compose("restart")),
+        ("a restart of the engine", lambda: run(ENGINE, "restart")),
+    ):
         restart()
         wait_for("an answer", lambda: "completed: " in p.ask("Explain the invoice of order 7."), pause_s=1)
-        wait_for("the dashboard", lambda: run(*p.inside, "curl", "-sf", "--noproxy", "*", "http://127.0.0.1:4192/", check=False), pause_s=1)
+        wait_for(
+            "the dashboard",
+            lambda: run(*p.inside, "curl", "-sf", "--noproxy", "*", "http://127.0.0.1:4192/", check=False),
+            pause_s=1,
+        )
         p.wait_healthy("shipping", 1)
         assert p.get("tools", "http://llm/models") == "403"
         ok(f"after {what}, a question is answered, the policy holds, and the dashboard runs")
@@ -255,26 +337,73 @@ def another_machine_joins(p):
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         (key := pathlib.Path(folder, "key")).touch(0o600)
         key.write_text(run(BIN, "keys", "generate"))
-        settings = {"node": "other", "state_dir": f"{folder}/state", "admin.socket": f"{folder}/socket", "gossip.key_file": key,
-                    "gossip.join": "192.0.2.1"}
-        machine = stack.enter_context(subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        settings = {
+            "node": "other",
+            "state_dir": f"{folder}/state",
+            "admin.socket": f"{folder}/socket",
+            "gossip.key_file": key,
+            "gossip.join": "192.0.2.1",
+        }
+        machine = stack.enter_context(
+            subprocess.Popen(
+                ["unshare", "--net", "sh", "-c", "echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+            )
+        )
         machine.stdout.readline()
         there = ["nsenter", f"--net=/proc/{machine.pid}/ns/net"]
         run(*p.inside, "ip", "link", "add", "wire", "type", "veth", "peer", "wire", "netns", str(machine.pid))
         for side, address in (p.inside, "192.0.2.1"), (there, "192.0.2.2"):
-            run(*side, "ip", "-batch", "-", input=f"address add {address}/24 dev wire\nlink set wire up\nlink set lo up\n")
-        p.up("triage", "billing", env={**os.environ, "COMPOSE_FILE": "compose.yaml:machines.yaml", "NODE": "one", "ADDRESS": "192.0.2.1",
-                                       "MESH_KEY": key.read_text()})
-        node = stack.enter_context(subprocess.Popen([*there, BIN, "run", *(f"--set={k}={v}" for k, v in settings.items())], stderr=subprocess.DEVNULL))
+            run(
+                *side,
+                "ip",
+                "-batch",
+                "-",
+                input=f"address add {address}/24 dev wire\nlink set wire up\nlink set lo up\n",
+            )
+        p.up(
+            "triage",
+            "billing",
+            env={
+                **os.environ,
+                "COMPOSE_FILE": "compose.yaml:machines.yaml",
+                "NODE": "one",
+                "ADDRESS": "192.0.2.1",
+                "MESH_KEY": key.read_text(),
+            },
+        )
+        node = stack.enter_context(
+            subprocess.Popen(
+                [*there, BIN, "run", *(f"--set={k}={v}" for k, v in settings.items())], stderr=subprocess.DEVNULL
+            )
+        )
         stack.callback(node.terminate)
-        app = stack.enter_context(subprocess.Popen([*there, BIN, "demo", "serve", "--version", "v1", "--listen", "127.0.0.1:9000"], stdout=subprocess.DEVNULL))
+        app = stack.enter_context(
+            subprocess.Popen(
+                [*there, BIN, "demo", "serve", "--version", "v1", "--listen", "127.0.0.1:9000"],
+                stdout=subprocess.DEVNULL,
+            )
+        )
         stack.callback(app.terminate)
 
         def status(service):
-            return run(*there, "curl", "-so", os.devnull, "-w", "%{http_code}", "--noproxy", "", "-x", "127.0.0.1:4140",
-                       f"http://{service}/healthz", check=False)
+            return run(
+                *there,
+                "curl",
+                "-so",
+                os.devnull,
+                "-w",
+                "%{http_code}",
+                "--noproxy",
+                "",
+                "-x",
+                "127.0.0.1:4140",
+                f"http://{service}/healthz",
+                check=False,
+            )
 
-        wait_for("the containers to be reached", lambda: (status("triage"), status("billing")) == ("200", "403"), pause_s=1)
+        wait_for(
+            "the containers to be reached", lambda: (status("triage"), status("billing")) == ("200", "403"), pause_s=1
+        )
         run(BIN, "register", "shipping", "127.0.0.1:9000", "--socket", settings["admin.socket"])
         assert [p.get(name, "http://shipping/") for name in ("triage", "billing")] == ["200", "403"]
     ok("with machines.yaml, another machine joins; calls pass both ways, and a container keeps its identity there")
@@ -286,8 +415,14 @@ def test(kind):
         stack.callback(p.down)
         import_gossamer(p.engine)
         try:
-            for check in (it_starts, only_triage_calls_the_specialists, scaling_fails_no_request, it_survives_restarts,
-                          a_budget_stops_one_container, another_machine_joins):
+            for check in (
+                it_starts,
+                only_triage_calls_the_specialists,
+                scaling_fails_no_request,
+                it_survives_restarts,
+                a_budget_stops_one_container,
+                another_machine_joins,
+            ):
                 check(p)
         except BaseException:
             print(p.compose("logs", "--tail", "30"))

@@ -1,4 +1,5 @@
 """Gets the programs of other projects. Each is built once, into the folder `outside` of the build."""
+
 import hashlib
 import json
 import os
@@ -58,8 +59,11 @@ def go(module, package, command=("build",), **environment):
 def go_source(module, dependency):
     """The folder with the files of a Go module that go/MODULE requires. `module` can also be a folder from go_module()."""
     _run("go", "mod", "download", dependency, cwd=HERE / "go" / module)
-    return pathlib.Path(subprocess.check_output(["go", "list", "-m", "-f", "{{.Dir}}", dependency],
-                                                cwd=HERE / "go" / module, text=True).strip())
+    return pathlib.Path(
+        subprocess.check_output(
+            ["go", "list", "-m", "-f", "{{.Dir}}", dependency], cwd=HERE / "go" / module, text=True
+        ).strip()
+    )
 
 
 def go_module(requirement):
@@ -77,8 +81,17 @@ def go_program(requirement, source):
     folder, program = go_module(requirement), _cached("program", requirement + source)
     if not program.exists():
         (folder / "main.go").write_text(source)
-        _run("go", "build", "-mod=mod", "-buildvcs=false", f"-gcflags={requirement.partition('@')[0]}/...=-N -l -dwarf=false",
-             "-ldflags=-s", "-o", program, cwd=folder)
+        _run(
+            "go",
+            "build",
+            "-mod=mod",
+            "-buildvcs=false",
+            f"-gcflags={requirement.partition('@')[0]}/...=-N -l -dwarf=false",
+            "-ldflags=-s",
+            "-o",
+            program,
+            cwd=folder,
+        )
     return program
 
 
@@ -107,8 +120,10 @@ def conda(package):
 def maven_project(artifact):
     """A pom.xml that depends on GROUP:ARTIFACT:VERSION."""
     names, pom = "<groupId>{}</groupId><artifactId>{}</artifactId><version>{}</version>", _cached("pom", artifact)
-    pom.write_text(f"<project><modelVersion>4.0.0</modelVersion>{names.format('gossamer', 'client', 1)}"
-                   f"<dependencies><dependency>{names.format(*artifact.split(':'))}</dependency></dependencies></project>")
+    pom.write_text(
+        f"<project><modelVersion>4.0.0</modelVersion>{names.format('gossamer', 'client', 1)}"
+        f"<dependencies><dependency>{names.format(*artifact.split(':'))}</dependency></dependencies></project>"
+    )
     return pom
 
 
@@ -163,8 +178,19 @@ def guest_files():
     """A folder with the programs in guest/ and all that they need, for machines with Debian 12."""
     folder = _cached("guest", " ".join(GUEST_PACKAGES))
     if not (folder / "complete").exists():
-        _run(str(pathlib.Path(python()).with_name("pip")), "install", "-q", "--upgrade", "--target", folder / "python",
-             "--python-version", "3.11", "--only-binary", ":all:", *GUEST_PACKAGES)
+        _run(
+            str(pathlib.Path(python()).with_name("pip")),
+            "install",
+            "-q",
+            "--upgrade",
+            "--target",
+            folder / "python",
+            "--python-version",
+            "3.11",
+            "--only-binary",
+            ":all:",
+            *GUEST_PACKAGES,
+        )
         (folder / "complete").touch()
     shutil.copytree(HERE / "guest", folder, dirs_exist_ok=True)
     shutil.copy(go("grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl"), folder / "grpcurl")
@@ -195,8 +221,24 @@ def debian(*packages):
 def newest_python(pin):
     """The version that `pip install` would choose. A newer one may need a dependency that is not published yet."""
     name = pin.partition("==")[0]
-    plan = _run(sys.executable, "-m", "pip", "install", "-q", "--dry-run", "--ignore-installed", "--prefer-binary", "--report", "-", name)
-    return name + "==" + next(package["metadata"]["version"] for package in json.loads(plan)["install"] if package["requested"])
+    plan = _run(
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "-q",
+        "--dry-run",
+        "--ignore-installed",
+        "--prefer-binary",
+        "--report",
+        "-",
+        name,
+    )
+    return (
+        name
+        + "=="
+        + next(package["metadata"]["version"] for package in json.loads(plan)["install"] if package["requested"])
+    )
 
 
 def newest_npm(pin):
@@ -217,6 +259,8 @@ def newest_maven(pin):
 
 def newest_conda(pin):
     name, _, build = pin.split("=")
-    found = json.loads(_run("micromamba", "search", "--json", "-c", "conda-forge", f"{name}=*={build}"))["result"]["pkgs"]
+    found = json.loads(_run("micromamba", "search", "--json", "-c", "conda-forge", f"{name}=*={build}"))["result"][
+        "pkgs"
+    ]
     version = max((package["version"] for package in found), key=lambda v: [int(n) for n in re.findall(r"\d+", v)])
     return f"{name}={version}={build}"

@@ -5,6 +5,7 @@ psql, pgbench, redis-cli with SUBSCRIBE and the MariaDB client each keep their c
 are reloaded and the mesh key is rotated. Then 1 GB passes in each direction. MariaDB speaks first, and is
 declared as `auto`.
 """
+
 import argparse
 import contextlib
 import glob
@@ -58,8 +59,17 @@ def start_servers(stack, host):
     start(stack, "redis-server", "--bind", host, "--protected-mode", "no", "--save", "", **own)
     data = ["--no-defaults", f"--datadir={folder}/my"]
     subprocess.run(["mariadb-install-db", *data, "--auth-root-authentication-method=normal"], check=True, **own)
-    start(stack, "mariadbd", *data, f"--bind-address={host}", "--port=13306", f"--socket={folder}/my.sock",
-          "--skip-grant-tables", "--skip-name-resolve", **own)
+    start(
+        stack,
+        "mariadbd",
+        *data,
+        f"--bind-address={host}",
+        "--port=13306",
+        f"--socket={folder}/my.sock",
+        "--skip-grant-tables",
+        "--skip-name-resolve",
+        **own,
+    )
     Echo(address=(host, 7000))
     wait_for("the servers", lambda: all(accepts((host, port)) for port, _ in SERVICES.values()))
 
@@ -70,8 +80,9 @@ class Session:
     def __init__(self, stack, *args):
         self.name, self.lines = args[0], queue.Queue()
         self.process = start(stack, "stdbuf", "-oL", *args, text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        threading.Thread(target=lambda: [*map(self.lines.put, self.process.stdout), self.lines.put(None)],
-                         daemon=True).start()
+        threading.Thread(
+            target=lambda: [*map(self.lines.put, self.process.stdout), self.lines.put(None)], daemon=True
+        ).start()
 
     def read(self):
         line = self.lines.get(timeout=DEADLINE_S)
@@ -111,10 +122,17 @@ def run(stack, seconds):
     servers, host = new_address(), new_address()
     start_servers(stack, servers)
     mesh = stack.enter_context(contextlib.closing(gossamer.Mesh()))
-    there = mesh.node([{"name": name, "port": port, "protocol": protocol, "instances": [{"address": f"{servers}:{port}"}]}
-                       for name, (port, protocol) in SERVICES.items()])
-    here = mesh.node(proxy={"forward": [{"listen": f"{host}:{port}", "to": f"{name}:{port}"}
-                                        for name, (port, _) in SERVICES.items()]})
+    there = mesh.node(
+        [
+            {"name": name, "port": port, "protocol": protocol, "instances": [{"address": f"{servers}:{port}"}]}
+            for name, (port, protocol) in SERVICES.items()
+        ]
+    )
+    here = mesh.node(
+        proxy={
+            "forward": [{"listen": f"{host}:{port}", "to": f"{name}:{port}"} for name, (port, _) in SERVICES.items()]
+        }
+    )
     mesh.wait_endpoints("echo", there.states("echo"))
 
     pg = ["-h", host, "-U", "test", "postgres"]
@@ -123,8 +141,10 @@ def run(stack, seconds):
     mariadb = Session(stack, "mariadb", "--no-defaults", "-h", host, "-P", "13306", "-BNn", "--skip-reconnect")
     redis = Session(stack, "redis-cli", "-h", host, "SUBSCRIBE", "news")
     assert [redis.read() for _ in range(3)] == ["subscribe", "news", "1"]
-    loads = [start(stack, "pgbench", "-n", "-T", str(seconds), *args, *pg, text=True, stdout=subprocess.PIPE)
-             for args in (["-c", "8", "-R", "200"], ["-c", "2", "-R", "20", "-S", "--connect"])]
+    loads = [
+        start(stack, "pgbench", "-n", "-T", str(seconds), *args, *pg, text=True, stdout=subprocess.PIPE)
+        for args in (["-c", "8", "-R", "200"], ["-c", "2", "-R", "20", "-S", "--connect"])
+    ]
 
     def sessions():
         subprocess.run(["redis-cli", "-h", host, "PUBLISH", "news", "hello"], check=True, **QUIET)
@@ -135,8 +155,12 @@ def run(stack, seconds):
         here.cli("keys", "rotate")
 
     first = sessions()
-    for name, change in ("reload of the clients' node", here.take_over), ("key rotation", rotate), \
-            ("reload of the servers' node", there.take_over), ("key rotation", rotate):
+    for name, change in (
+        ("reload of the clients' node", here.take_over),
+        ("key rotation", rotate),
+        ("reload of the servers' node", there.take_over),
+        ("key rotation", rotate),
+    ):
         time.sleep(seconds / 8)  # for the load between two changes
         change()
         assert sessions() == first and all(p.poll() is None for p in loads)
@@ -144,7 +168,10 @@ def run(stack, seconds):
     for p in loads:
         out = p.communicate()[0]
         assert p.returncode == 0 and "failed transactions: 0 " in out, out
-        print("ok    pgbench %s: %s transactions, none failed" % (" ".join(p.args[4:-5]), re.search(r"processed: (\d+)", out)[1]))
+        print(
+            "ok    pgbench %s: %s transactions, none failed"
+            % (" ".join(p.args[4:-5]), re.search(r"processed: (\d+)", out)[1])
+        )
     began = time.monotonic()
     transfer(host, 1_000_000_000, lambda: (rotate(), here.take_over(), there.take_over()))
     print(f"ok    1 GB in each direction, across a rotation and two reloads, in {time.monotonic() - began:.0f} s")

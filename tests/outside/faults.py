@@ -4,6 +4,7 @@
 Clients on all nodes send GETs, POSTs with unique ids, calls to a model server with two slots, and paid calls to a
 provider. Operators write unique objects, delete some, and fight over one. The seed fixes the faults and their victims,
 but not the timing of real processes. --keep also saves history.json."""
+
 import collections
 import itertools
 import json
@@ -21,8 +22,7 @@ import harness
 from faultlab import Machine, background, cut
 from harness import sh
 
-FAULTS = ("halves,sites,alone,one-way,bridge,proxy-port,gossip-port,loss,mtu,"
-          "freeze,kill,full-disk,clock,old-disk,reload")
+FAULTS = "halves,sites,alone,one-way,bridge,proxy-port,gossip-port,loss,mtu,freeze,kill,full-disk,clock,old-disk,reload"
 CALLS = ("get", "web", None, 0), ("post", "web", b"{}", 0), ("slot", "gpu", b"{}", 150)  # kind, host, body, ms
 SLOTS = 2
 CALLS_LOST_IN_A_CRASH = 25  # a node makes two paid calls a second, and saves them every 10 s
@@ -56,8 +56,15 @@ class Run:
         harness.until("all calls to work", lambda: not any(check_final_calls(self)))
 
     def record(self, kind, node, **more):
-        self.history.append({"time": round(time.monotonic() - self.began, 2), "kind": kind, "node": node.name,
-                             "site": node.config["site"], **more})
+        self.history.append(
+            {
+                "time": round(time.monotonic() - self.began, 2),
+                "kind": kind,
+                "node": node.name,
+                "site": node.config["site"],
+                **more,
+            }
+        )
 
     def events(self, *kinds, **fields):
         return [e for e in self.history if e["kind"] in kinds and fields.items() <= e.items()]
@@ -75,8 +82,15 @@ def call_services(run, node):
             if run.up_since[node] < math.inf:
                 call_id, fault, began = str(next(run.ids)), run.fault, time.monotonic()
                 result = node.call(host, f"/job?id={call_id}&ms={ms}", body)
-                run.record(kind, node, id=call_id, status=result.status, seconds=round(result.seconds, 2),
-                           fault=fault, was_down=run.up_since[node] > began - 3)
+                run.record(
+                    kind,
+                    node,
+                    id=call_id,
+                    status=result.status,
+                    seconds=round(result.seconds, 2),
+                    fault=fault,
+                    was_down=run.up_since[node] > began - 3,
+                )
         time.sleep(0.15)
 
 
@@ -203,6 +217,7 @@ def notes_of(node):
 
 def check_policy(run):
     for site, nodes in run.sites.items():
+
         def names(kind, **fields):
             return {event["name"] for event in run.events(kind, site=site, **fields)}
 
@@ -241,8 +256,10 @@ def print_summary(run):
         parts = []
         for kind, *_ in CALLS:
             calls = run.events(kind, fault=fault, was_down=False)
-            parts.append(f"{kind} {sum(call['status'] != 200 for call in calls)}/{len(calls)} "
-                         f"max {max((call['seconds'] for call in calls), default=0):.1f} s")
+            parts.append(
+                f"{kind} {sum(call['status'] != 200 for call in calls)}/{len(calls)} "
+                f"max {max((call['seconds'] for call in calls), default=0):.1f} s"
+            )
         mended = max(event["seconds"] for event in run.events("mended", name=fault))
         print(f"{fault:12} failed: {', '.join(parts)}; mended in {mended:.1f} s")
     writes = collections.Counter(event["status"] for event in run.events("add", "fight", "delete"))
@@ -250,8 +267,12 @@ def print_summary(run):
 
 
 def main():
-    args = faultlab.start(__doc__, seed=(1, "of the faults"), seconds=(150, "no fault begins after this time"),
-                          faults=(FAULTS, "separated by commas"))
+    args = faultlab.start(
+        __doc__,
+        seed=(1, "of the faults"),
+        seconds=(150, "no fault begins after this time"),
+        faults=(FAULTS, "separated by commas"),
+    )
     faults, rng = args.faults.split(","), random.Random(args.seed)
     if not set(faults) <= set(FAULTS.split(",")):
         sys.exit(f"the faults are: {FAULTS}")

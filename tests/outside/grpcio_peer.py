@@ -1,8 +1,9 @@
 """Both ends of interop.py's calls with Python's grpcio. Messages are plain bytes.
 
-    grpcio_peer.py serve ADDRESS VERSION
-    grpcio_peer.py kinds|split|silent TARGET AUTHORITY [NUMBER]     prints a result as JSON
+grpcio_peer.py serve ADDRESS VERSION
+grpcio_peer.py kinds|split|silent TARGET AUTHORITY [NUMBER]     prints a result as JSON
 """
+
 import collections
 import concurrent.futures
 import itertools
@@ -34,17 +35,23 @@ def serve(address, version):
             time.sleep(1)
         yield next(requests)
 
-    server = grpc.server(concurrent.futures.ThreadPoolExecutor(8), options=[
-        ("grpc.max_receive_message_length", -1)])
-    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler("test.Peer", {
-        "Version": grpc.unary_unary_rpc_method_handler(lambda request, context: version.encode()),
-        "Fail": grpc.unary_unary_rpc_method_handler(fail),
-        "Health": grpc.unary_unary_rpc_method_handler(set_health),
-        "Join": grpc.stream_unary_rpc_method_handler(lambda requests, context: b"".join(requests)),
-        "Split": grpc.unary_stream_rpc_method_handler(lambda request, context: iter(request.split())),
-        "Echo": grpc.stream_stream_rpc_method_handler(lambda requests, context: requests),
-        "Ticks": grpc.stream_stream_rpc_method_handler(ticks),
-    })])
+    server = grpc.server(concurrent.futures.ThreadPoolExecutor(8), options=[("grpc.max_receive_message_length", -1)])
+    server.add_generic_rpc_handlers(
+        [
+            grpc.method_handlers_generic_handler(
+                "test.Peer",
+                {
+                    "Version": grpc.unary_unary_rpc_method_handler(lambda request, context: version.encode()),
+                    "Fail": grpc.unary_unary_rpc_method_handler(fail),
+                    "Health": grpc.unary_unary_rpc_method_handler(set_health),
+                    "Join": grpc.stream_unary_rpc_method_handler(lambda requests, context: b"".join(requests)),
+                    "Split": grpc.unary_stream_rpc_method_handler(lambda request, context: iter(request.split())),
+                    "Echo": grpc.stream_stream_rpc_method_handler(lambda requests, context: requests),
+                    "Ticks": grpc.stream_stream_rpc_method_handler(ticks),
+                },
+            )
+        ]
+    )
     statuses.set("test.Peer", "SERVING")
     health_pb2_grpc.add_HealthServicer_to_server(statuses, server)
     reflection.enable_server_reflection([health.SERVICE_NAME, reflection.SERVICE_NAME], server)
@@ -101,6 +108,8 @@ if __name__ == "__main__":
     command, target, name, *rest = sys.argv[1:]
     if command == "serve":
         serve(target, name)
-    with grpc.insecure_channel(target, options=[("grpc.default_authority", name), ("grpc.enable_retries", 0),
-                                                ("grpc.max_receive_message_length", -1)]) as c:
+    with grpc.insecure_channel(
+        target,
+        options=[("grpc.default_authority", name), ("grpc.enable_retries", 0), ("grpc.max_receive_message_length", -1)],
+    ) as c:
         print(json.dumps(globals()[command](c, *rest)))

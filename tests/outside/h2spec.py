@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """h2spec in its strict mode against the outbound listener of a node, with an application behind it."""
+
 import subprocess
 import sys
 import xml.etree.ElementTree as xml
@@ -15,13 +16,17 @@ CASES_MIN = 140
 
 
 def failures(program, host, port, report):
-    subprocess.run([program, "-S", "-h", host, "-p", str(port), "-o", "5", "-j", report],
-                   stdout=subprocess.DEVNULL, timeout=900)
+    subprocess.run(
+        [program, "-S", "-h", host, "-p", str(port), "-o", "5", "-j", report], stdout=subprocess.DEVNULL, timeout=900
+    )
     cases = list(xml.parse(report).iter("testcase"))
     assert len(cases) >= CASES_MIN, f"h2spec ran only {len(cases)} cases"
     # A skipped case would prove nothing, so it counts as a failure.
-    return len(cases), {f"{c.get('package')}: {c.get('classname')}": " ".join("".join(c.itertext()).split())
-                        for c in cases if len(c) > 0}
+    return len(cases), {
+        f"{c.get('package')}: {c.get('classname')}": " ".join("".join(c.itertext()).split())
+        for c in cases
+        if len(c) > 0
+    }
 
 
 def main():
@@ -39,10 +44,20 @@ def main():
             node = mesh.node()
             host, port = node.outbound
             # h2spec sends the address that it connects to as :authority.
-            mesh.apply(node, gossamer.manifest("ServiceEntry", "h2spec", {
-                "hosts": ["h2spec.test"], "addresses": [host], "resolution": "STATIC",
-                "ports": [{"number": port, "name": "http", "protocol": "HTTP", "targetPort": app.port}],
-                "endpoints": [{"address": app.host}]}))
+            mesh.apply(
+                node,
+                gossamer.manifest(
+                    "ServiceEntry",
+                    "h2spec",
+                    {
+                        "hosts": ["h2spec.test"],
+                        "addresses": [host],
+                        "resolution": "STATIC",
+                        "ports": [{"number": port, "name": "http", "protocol": "HTTP", "targetPort": app.port}],
+                        "endpoints": [{"address": app.host}],
+                    },
+                ),
+            )
         count, failed = failures(program, host, port, mesh.folder / "report.xml")
         assert len(sys.argv) > 1 or app.requests, "no request has reached the application"
     finally:

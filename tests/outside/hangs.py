@@ -3,6 +3,7 @@
 
 The program has no code for this test. ptrace makes one of its threads wait for a lock, or jump to itself.
 """
+
 import argparse
 import contextlib
 import ctypes
@@ -72,7 +73,11 @@ def inject(tid, how):
 
 def thread_of(pid, name):
     tasks = pathlib.Path(f"/proc/{pid}/task")
-    return pid if name == "control" else next(int(t.name) for t in tasks.iterdir() if (t / "comm").read_text() == name + "\n")
+    return (
+        pid
+        if name == "control"
+        else next(int(t.name) for t in tasks.iterdir() if (t / "comm").read_text() == name + "\n")
+    )
 
 
 # ---- under systemd ----
@@ -82,7 +87,11 @@ def processes():
     """Of the unit, as this host numbers them."""
     root = subprocess.check_output(["findmnt", "-nft", "cgroup2", "-o", "TARGET"], text=True).strip()
     with contextlib.suppress(OSError):
-        return set(map(int, pathlib.Path(root, f"gvm-{MACHINE}/system.slice/gossamer.service/cgroup.procs").read_text().split()))
+        return set(
+            map(
+                int, pathlib.Path(root, f"gvm-{MACHINE}/system.slice/gossamer.service/cgroup.procs").read_text().split()
+            )
+        )
     return set()
 
 
@@ -98,7 +107,7 @@ def expect_end(what, pid, cause):
 
 def retire():
     """Returns an old process that a TCP connection keeps alive."""
-    (old, ) = processes()
+    (old,) = processes()
     sh(MACHINE, "cat >/tmp/hold.py; rm -f /tmp/held; python3 /tmp/hold.py >/tmp/held 2>&1 </dev/null &", HOLD.encode())
     until(MACHINE, "grep 200 /tmp/held")
     sh(MACHINE, "systemctl reload gossamer")
@@ -111,22 +120,26 @@ def replace(stack):
     vm("up", MACHINE, "10.52.0.77")
     until(MACHINE, "systemctl is-system-running --wait | grep -E 'running|degraded'")
     sh(MACHINE, "cat >gossamer; chmod +x gossamer; ./gossamer install", pathlib.Path(BIN).read_bytes())
-    sh(MACHINE, "cat >/etc/gossamer/gossamer.yaml; systemd-run -q python3 -m http.server 8080; systemctl start gossamer", CONFIG)
+    sh(
+        MACHINE,
+        "cat >/etc/gossamer/gossamer.yaml; systemd-run -q python3 -m http.server 8080; systemctl start gossamer",
+        CONFIG,
+    )
     until(MACHINE, CALL)
     for name in "worker1", "gossip", "control", "log", "pool":
         # An idle thread of the pool may wait for ever, so that one is stopped instead.
         for how in "stop" if name == "pool" else "block", "spin":
-            (pid, ) = processes()
+            (pid,) = processes()
             inject(thread_of(pid, name), how)
             if name == "log":
                 sh(MACHINE, "systemctl kill -s HUP gossamer")  # so that it has a line to write
             expect_end(f"{how} {name}", pid, f"hang: thread {name} was {'spinning' if how == 'spin' else 'blocked'}")
-    (pid, ) = processes()
+    (pid,) = processes()
     owner = os.stat(f"/proc/{pid}")  # root may lack CAP_SYS_RESOURCE
     subprocess.run(["prlimit", f"--pid={pid}", "--nofile=8"], user=owner.st_uid, group=owner.st_gid, check=True)
     inject(thread_of(pid, "worker1"), "block")
     expect_end("block worker1 without a free descriptor", pid, "hang: thread worker1 was blocked")
-    (pid, ) = processes()
+    (pid,) = processes()
     os.kill(pid, signal.SIGSTOP)
     expect_end("SIGSTOP", pid, "hang: the whole process")
     old = retire()
@@ -136,7 +149,7 @@ def replace(stack):
     inject(thread_of(old, "control"), "spin")
     expect_end("spin control of an old process", old, "hang: thread control")
     old = retire()
-    (pid, ) = processes() - {old}
+    (pid,) = processes() - {old}
     os.kill(pid, signal.SIGSTOP)
     expect_end("SIGSTOP beside an old process", pid, "hang: the whole process")
 
@@ -156,8 +169,11 @@ def supervised(what, mesh, **sections):
                 pings.extend([time.monotonic()] * (text == b"WATCHDOG=1"))
 
         threading.Thread(target=listen, daemon=True).start()
-        node = mesh.node([gossamer.service("tools", v1=mesh.app("a"))],
-                         env={"NOTIFY_SOCKET": path, "WATCHDOG_USEC": f"{WATCHDOG_S}000000"}, **sections)
+        node = mesh.node(
+            [gossamer.service("tools", v1=mesh.app("a"))],
+            env={"NOTIFY_SOCKET": path, "WATCHDOG_USEC": f"{WATCHDOG_S}000000"},
+            **sections,
+        )
         yield node
         gap = max(b - a for a, b in zip(pings, [*pings[1:], time.monotonic()]))
         report(what, node.runs() and gap < WATCHDOG_S, f"at most {gap:.1f} s between two pings")
@@ -175,8 +191,11 @@ def throttle(stack, minutes):
         (group / "cgroup.procs").write_text(str(node.process.pid))
         # The node responds itself, so that the load is not limited by an application.
         mesh.apply(node, gossamer.routes("tools", {"directResponse": {"status": 200}}))
-        load = subprocess.Popen(["h2load", "--h1", "-c200", f"-D{minutes * 60}", "-H:authority: tools", "http://%s:%d/" % node.outbound],
-                                stdout=subprocess.PIPE, text=True)
+        load = subprocess.Popen(
+            ["h2load", "--h1", "-c200", f"-D{minutes * 60}", "-H:authority: tools", "http://%s:%d/" % node.outbound],
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         stack.callback(load.kill)
         while load.poll() is None and node.runs():  # work for the other threads
             mesh.apply(node, *(gossamer.note(f"n{i}", str(time.time())) for i in range(100)))
@@ -185,22 +204,33 @@ def throttle(stack, minutes):
         print(*(x for x in load.communicate()[0].splitlines() if x.startswith(("finished", "requests"))), sep="\n")
         stat = dict(x.split() for x in (group / "cpu.stat").read_text().splitlines())
         periods = max(int(stat["nr_periods"]), minutes * 600)  # a load that ends early does not pass
-        report("it was throttled", int(stat["nr_throttled"]) > periods * 0.9, f"{stat['nr_throttled']} of {periods} periods")
+        report(
+            "it was throttled",
+            int(stat["nr_throttled"]) > periods * 0.9,
+            f"{stat['nr_throttled']} of {periods} periods",
+        )
 
 
 def disk(stack):
     mesh = stack.enter_context(contextlib.closing(gossamer.Mesh()))
     image, folder = mesh.folder / "image", mesh.folder / "disk"
-    subprocess.run(f"truncate -s 64M {image}; mkfs.ext4 -q {image}; mkdir {folder}; mount {image} {folder}", shell=True, check=True)
+    subprocess.run(
+        f"truncate -s 64M {image}; mkfs.ext4 -q {image}; mkdir {folder}; mount {image} {folder}", shell=True, check=True
+    )
     stack.callback(subprocess.run, ["umount", "-l", folder])
-    with supervised("30 s without a disk", mesh, state_dir=str(folder / "state")) as node, contextlib.ExitStack() as frozen:
+    with (
+        supervised("30 s without a disk", mesh, state_dir=str(folder / "state")) as node,
+        contextlib.ExitStack() as frozen,
+    ):
         (folder / "state/run.dead").touch()  # `check` writes its cause, on the control thread
         subprocess.run(["fsfreeze", "-f", folder], check=True)
         frozen.callback(subprocess.run, ["fsfreeze", "-u", folder])
         for command, text in (["apply", "-f", "-"], gossamer.documents(gossamer.note("a", "b"))), (["check"], b""):
             subprocess.run(["timeout", "2", BIN, *command, "--socket", node.socket], input=text, capture_output=True)
         time.sleep(30)
-        states = [pathlib.Path(f"/proc/{t}/stat").read_text().split()[2] for t in os.listdir(f"/proc/{node.process.pid}/task")]
+        states = [
+            pathlib.Path(f"/proc/{t}/stat").read_text().split()[2] for t in os.listdir(f"/proc/{node.process.pid}/task")
+        ]
         report("the control thread and the pool wait for it", states[0] == "D" and "D" in states[1:], " ".join(states))
         report("calls work meanwhile", node.ask().status == 200)
 

@@ -1,11 +1,12 @@
 #!/usr/bin/python3
 """gRPC's own implementations through one node and through two.
 
-    go, java   the interoperability cases: both clients against both servers
-    python     grpcio: all kinds of calls, grpc_proxy, health checks, a split of 10,000 calls, a reload
-    grpcurl    reflection and a call
-    silent     only if named: a stream whose client is silent for 5 minutes, with reloads
+go, java   the interoperability cases: both clients against both servers
+python     grpcio: all kinds of calls, grpc_proxy, health checks, a split of 10,000 calls, a reload
+grpcurl    reflection and a call
+silent     only if named: a stream whose client is silent for 5 minutes, with reloads
 """
+
 import argparse
 import contextlib
 import json
@@ -46,9 +47,21 @@ class Run:
 
     def offer(self, name, health, **addresses):
         self.served[name] = addresses
-        self.near.config["services"].append({"name": name, "port": PORT, "protocol": "grpc", "instances": [
-            {"address": a, "labels": {"version": v}, "health": {**health, "interval": "200ms", "timeout": "10s"}}
-            for v, a in addresses.items()]})
+        self.near.config["services"].append(
+            {
+                "name": name,
+                "port": PORT,
+                "protocol": "grpc",
+                "instances": [
+                    {
+                        "address": a,
+                        "labels": {"version": v},
+                        "health": {**health, "interval": "200ms", "timeout": "10s"},
+                    }
+                    for v, a in addresses.items()
+                ],
+            }
+        )
         self.near.take_over()
         self.mesh.wait_endpoints(name, dict.fromkeys(addresses.values(), "healthy"))
 
@@ -93,12 +106,17 @@ def interop(run, client, server):
     for way, node in run.ways.items():
         host, port = node.outbound
         # Without TLS, Go's client cannot set :authority, so it uses the node as its proxy.
-        target = [f"--server_host={server}", f"--server_port={PORT}"] if client == "go" else [
-            f"--server_host={host}", f"--server_port={port}", f"--server_host_override={server}:{PORT}"]
+        target = (
+            [f"--server_host={server}", f"--server_port={PORT}"]
+            if client == "go"
+            else [f"--server_host={host}", f"--server_port={port}", f"--server_host_override={server}:{PORT}"]
+        )
         proxy = {"HTTPS_PROXY": f"http://{host}:{port}", "NO_PROXY": "", "no_proxy": ""} if client == "go" else {}
         for case in CASES + ["server_compressed_unary"] * (client == server == "java"):
-            run.check(f"{client} to {server}, {way}, {case}",
-                      lambda: output(*command, *target, f"--test_case={case}", **proxy) and None)
+            run.check(
+                f"{client} to {server}, {way}, {case}",
+                lambda: output(*command, *target, f"--test_case={case}", **proxy) and None,
+            )
 
 
 # ---- Python and grpcurl ----
@@ -121,8 +139,9 @@ def all_kinds(target, **variables):
 
 
 def split(run, node):
-    route = gossamer.manifest("VirtualService", "peer", {"hosts": ["peer"], "http": [
-        gossamer.route("peer", v1=90, v2=10)]})
+    route = gossamer.manifest(
+        "VirtualService", "peer", {"hosts": ["peer"], "http": [gossamer.route("peer", v1=90, v2=10)]}
+    )
     run.mesh.apply(node, gossamer.subsets("peer", "v1", "v2"), route)
     client = run.spawn(*peer("split", "%s:%d" % node.outbound, "10000"), stdout=subprocess.PIPE)
     ports = set()
@@ -154,8 +173,10 @@ def health(run):
 
 def silent_stream(run, seconds):
     """Both ways at once. Both nodes are replaced after the start, and again halfway."""
-    clients = [run.spawn(*peer("silent", "%s:%d" % n.outbound, str(seconds)), stdout=subprocess.PIPE)
-               for n in run.ways.values()]
+    clients = [
+        run.spawn(*peer("silent", "%s:%d" % n.outbound, str(seconds)), stdout=subprocess.PIPE)
+        for n in run.ways.values()
+    ]
     assert all(c.stdout.readline() == "started\n" for c in clients)
     for pause in 0, seconds / 2:
         time.sleep(pause)
@@ -169,8 +190,10 @@ def python(run):
     serve_python(run)
     for way, node in run.ways.items():
         run.check(f"grpcio, {way}", lambda: all_kinds("%s:%d" % node.outbound))
-        run.check(f"grpcio with grpc_proxy, {way}", lambda: all_kinds(
-            f"peer:{PORT}", grpc_proxy="http://%s:%d" % node.outbound, no_grpc_proxy="", no_proxy=""))
+        run.check(
+            f"grpcio with grpc_proxy, {way}",
+            lambda: all_kinds(f"peer:{PORT}", grpc_proxy="http://%s:%d" % node.outbound, no_grpc_proxy="", no_proxy=""),
+        )
         run.check(f"10,000 calls on one connection split 90/10, {way}", lambda: split(run, node))
     run.check("health checks, also across a reload", lambda: health(run))
     run.check("a stream with a silent client lasts across reloads", lambda: silent_stream(run, 8))
@@ -182,8 +205,12 @@ def silent(run):
 
 
 def grpcurl(run):
-    command = [counterparts.go("grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl"),
-               "-plaintext", "-authority", f"peer:{PORT}"]
+    command = [
+        counterparts.go("grpcurl", "github.com/fullstorydev/grpcurl/cmd/grpcurl"),
+        "-plaintext",
+        "-authority",
+        f"peer:{PORT}",
+    ]
 
     def calls(address):
         assert "grpc.health.v1.Health" in output(*command, address, "list")

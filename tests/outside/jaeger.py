@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Three Python services call each other through the mesh, and one attempt fails. Jaeger must return one trace."""
+
 import http.server
 import json
 import subprocess
@@ -49,14 +50,27 @@ class Service(http.server.BaseHTTPRequestHandler):
 
 
 def start_jaeger(program, host, folder):
-    (folder / "jaeger.yaml").write_text(json.dumps({
-        "service": {"extensions": ["jaeger_storage", "jaeger_query"], "telemetry": {"metrics": {"level": "none"}},
-                    "pipelines": {"traces": {"receivers": ["otlp"], "exporters": ["jaeger_storage_exporter"]}}},
-        "extensions": {"jaeger_storage": {"backends": {"m": {"memory": {"max_traces": 1000}}}},
-                       "jaeger_query": {"storage": {"traces": "m"}, "http": {"endpoint": f"{host}:16686"},
-                                        "grpc": {"endpoint": f"{host}:16685"}}},
-        "receivers": {"otlp": {"protocols": {"http": {"endpoint": f"{host}:4318"}}}},
-        "exporters": {"jaeger_storage_exporter": {"trace_storage": "m"}}}))
+    (folder / "jaeger.yaml").write_text(
+        json.dumps(
+            {
+                "service": {
+                    "extensions": ["jaeger_storage", "jaeger_query"],
+                    "telemetry": {"metrics": {"level": "none"}},
+                    "pipelines": {"traces": {"receivers": ["otlp"], "exporters": ["jaeger_storage_exporter"]}},
+                },
+                "extensions": {
+                    "jaeger_storage": {"backends": {"m": {"memory": {"max_traces": 1000}}}},
+                    "jaeger_query": {
+                        "storage": {"traces": "m"},
+                        "http": {"endpoint": f"{host}:16686"},
+                        "grpc": {"endpoint": f"{host}:16685"},
+                    },
+                },
+                "receivers": {"otlp": {"protocols": {"http": {"endpoint": f"{host}:4318"}}}},
+                "exporters": {"jaeger_storage_exporter": {"trace_storage": "m"}},
+            }
+        )
+    )
     return subprocess.Popen([program, "--config", folder / "jaeger.yaml"], stderr=subprocess.DEVNULL)
 
 
@@ -66,8 +80,10 @@ def tree(trace, parent=None, depth=0):
             tags = {t["key"]: t["value"] for t in s["tags"]}
             resend = f" resend {tags['http.request.resend_count']}" if "http.request.resend_count" in tags else ""
             assert tags.get("error", False) == (tags["http.response.status_code"] >= 500), s
-            yield (f"{'  ' * depth}{trace['processes'][s['processID']]['serviceName']} {tags.get('span.kind', 'internal')} "
-                   f"{tags['http.response.status_code']}{resend}\n")
+            yield (
+                f"{'  ' * depth}{trace['processes'][s['processID']]['serviceName']} {tags.get('span.kind', 'internal')} "
+                f"{tags['http.response.status_code']}{resend}\n"
+            )
             yield from tree(trace, s["spanID"], depth + 1)
 
 
@@ -95,8 +111,12 @@ def main():
             s.address, s.calls, s.statuses = "%s:%d" % s.server_address, calls, statuses
             threading.Thread(target=s.serve_forever, daemon=True).start()
             s.node = mesh.node([gossamer.service(name, health={"interval": "100ms"}, v1=s)], tracing=tracing)
-        mesh.apply(client, gossamer.routes("stock", {"retries": {"attempts": 1, "retryOn": "5xx"},
-                                                     "route": [{"destination": {"host": "stock"}}]}))
+        mesh.apply(
+            client,
+            gossamer.routes(
+                "stock", {"retries": {"attempts": 1, "retryOn": "5xx"}, "route": [{"destination": {"host": "stock"}}]}
+            ),
+        )
         trace_id = get("http://shop/", client.outbound).decode().split("-")[1]
         got = "".join(tree(wait_for("the trace", lambda: complete(f"http://{host}:16686/api/traces/{trace_id}"), 0.2)))
     finally:

@@ -3,6 +3,7 @@
 
 Without a PART, it runs all parts in all modes. If a cluster is already running in $KUBE_HOME, it uses and keeps that one.
 """
+
 import argparse
 import contextlib
 import pathlib
@@ -17,13 +18,43 @@ from kube import changes, conformance, lab, meanings, operating, releases, sites
 
 SKIPPED = 77
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
-PARTS = {part.__name__.replace("_", "-"): part for part in [
-    traffic.smoke, *BASIC, traffic.ipv6, meanings.capture, meanings.services, meanings.empty, meanings.models, meanings.policies,
-    meanings.schemas, meanings.tenants, meanings.egress, tokens.tokens,
-    operating.commands, operating.vm, operating.permissions, operating.ingress, releases.rollouts,
-    changes.update_mesh, changes.update_app, changes.labels, changes.api_server, changes.mesh_down, conformance.conformance,
-    conformance.backends, changes.power, operating.uninstall, operating.preflight, operating.helm, stolen.stolen,
-    *sites.PARTS, size.descriptors, size.memory]}  # deleting 2,000 Services takes minutes
+PARTS = {
+    part.__name__.replace("_", "-"): part
+    for part in [
+        traffic.smoke,
+        *BASIC,
+        traffic.ipv6,
+        meanings.capture,
+        meanings.services,
+        meanings.empty,
+        meanings.models,
+        meanings.policies,
+        meanings.schemas,
+        meanings.tenants,
+        meanings.egress,
+        tokens.tokens,
+        operating.commands,
+        operating.vm,
+        operating.permissions,
+        operating.ingress,
+        releases.rollouts,
+        changes.update_mesh,
+        changes.update_app,
+        changes.labels,
+        changes.api_server,
+        changes.mesh_down,
+        conformance.conformance,
+        conformance.backends,
+        changes.power,
+        operating.uninstall,
+        operating.preflight,
+        operating.helm,
+        stolen.stolen,
+        *sites.PARTS,
+        size.descriptors,
+        size.memory,
+    ]
+}  # deleting 2,000 Services takes minutes
 
 
 def parts_in(mode, parts):
@@ -32,14 +63,25 @@ def parts_in(mode, parts):
 
 def parse_arguments():
     listing = "".join(f"  {name:16}{part.__doc__.splitlines()[0]}\n" for name, part in PARTS.items())
-    parser = argparse.ArgumentParser(prog="./run outside kubernetes", description=__doc__, epilog=f"parts:\n{listing}",
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("parts", nargs="*", metavar="PART", help="`basic` stands for the parts from article to network-policy")
-    parser.add_argument("--mode", choices=lab.MODES,
-                        help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes; dual-stack: ptp with IPv4 and IPv6; "
-                             "sites: two clusters and a VM, for the parts from failover to at-home")
+    parser = argparse.ArgumentParser(
+        prog="./run outside kubernetes",
+        description=__doc__,
+        epilog=f"parts:\n{listing}",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "parts", nargs="*", metavar="PART", help="`basic` stands for the parts from article to network-policy"
+    )
+    parser.add_argument(
+        "--mode",
+        choices=lab.MODES,
+        help="ptp: with nftables and 2 nodes; bridge: with iptables and 3 nodes; dual-stack: ptp with IPv4 and IPv6; "
+        "sites: two clusters and a VM, for the parts from failover to at-home",
+    )
     parser.add_argument("--image", type=pathlib.Path, help="the result of ./run image; by default, the build is packed")
-    parser.add_argument("--keep", action="store_true", help="keep the cluster of the first mode, and the pods of the last part")
+    parser.add_argument(
+        "--keep", action="store_true", help="keep the cluster of the first mode, and the pods of the last part"
+    )
     parser.add_argument("--no-mesh", action="store_true", help="do not install gossamer, to see the parts fail")
     args = parser.parse_args()
     if unknown := set(args.parts) - {"basic", *PARTS}:
@@ -90,12 +132,16 @@ def main():
     if status := subprocess.run([lab.HERE / "cluster", "install"]).returncode:
         return status
     try:
-        for mode in args.modes[:1 if args.keep or lab.HOME.exists() else None]:
+        for mode in args.modes[: 1 if args.keep or lab.HOME.exists() else None]:
             with lab.running(mode, args.keep):
                 run_parts(args, parts_in(mode, args.parts), skipped)
     except counterparts.Missing as e:
         skipped.append(e)
-    print(f"{lab.results.count(True)} passed, {lab.results.count(False)} failed", *(f"SKIPPED {why}" for why in skipped), sep="\n")
+    print(
+        f"{lab.results.count(True)} passed, {lab.results.count(False)} failed",
+        *(f"SKIPPED {why}" for why in skipped),
+        sep="\n",
+    )
     return 1 if False in lab.results else SKIPPED if skipped else 0
 
 

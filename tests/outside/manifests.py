@@ -4,6 +4,7 @@
 Exit: 0 if at least 49 of the 50 drawn documents get the same verdict, and no valid one is refused
 for its use of tokens. 1 if not, 77 if it cannot run.
 """
+
 import argparse
 import collections
 import json
@@ -17,13 +18,19 @@ import tempfile
 import textwrap
 
 SEED, VALID, INVALID, NEEDED = 16, 35, 15, 49
-ROUTING = ("VirtualService|DestinationRule|ServiceEntry|HTTPRoute|GRPCRoute",
-           r"^apiVersion: *[\"']?(networking\.istio\.io|gateway\.networking\.k8s\.io)/")
-TOKENS = ("RequestAuthentication|AuthorizationPolicy",
-          r"^kind: *[\"']?RequestAuthentication|[rR]equestPrincipals:|request\.auth\.")
-CRDS = ("manifests/charts/base/files/crd-all.gen.yaml",
-        "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml",
-        "config/crd/standard/gateway.networking.k8s.io_grpcroutes.yaml")
+ROUTING = (
+    "VirtualService|DestinationRule|ServiceEntry|HTTPRoute|GRPCRoute",
+    r"^apiVersion: *[\"']?(networking\.istio\.io|gateway\.networking\.k8s\.io)/",
+)
+TOKENS = (
+    "RequestAuthentication|AuthorizationPolicy",
+    r"^kind: *[\"']?RequestAuthentication|[rR]equestPrincipals:|request\.auth\.",
+)
+CRDS = (
+    "manifests/charts/base/files/crd-all.gen.yaml",
+    "config/crd/standard/gateway.networking.k8s.io_httproutes.yaml",
+    "config/crd/standard/gateway.networking.k8s.io_grpcroutes.yaml",
+)
 SAME, UNSUPPORTED = "same verdict", "valid; unsupported"
 STRICTER, LAXER, ELSEWHERE = "valid; refused", "invalid; accepted", "invalid; refused for another field"
 
@@ -34,21 +41,22 @@ def skip(why):
 
 
 def git(checkout, *args):
-    return subprocess.run(["git", "-C", checkout, *args], capture_output=True, text=True,
-                          errors="replace").stdout
+    return subprocess.run(["git", "-C", checkout, *args], capture_output=True, text=True, errors="replace").stdout
 
 
 def find_documents(checkouts, kinds, needed):
     """Distinct documents of YAML files, Markdown and Go strings, without templates: {text: file}."""
     found, kind = {}, f"kind: *[\"']?({kinds})"
     for checkout in checkouts:
-        for name in git(checkout, "grep", "-lE", kind, "HEAD", "--", "*.yaml", "*.yml", "*.md",
-                        "*.go").splitlines():
+        for name in git(checkout, "grep", "-lE", kind, "HEAD", "--", "*.yaml", "*.yml", "*.md", "*.go").splitlines():
             borders = r"^ *---.*$|^ *```.*$" + ("|`" if name.endswith(".go") else "")
             for part in re.split(borders, git(checkout, "show", name), flags=re.M):
                 text = textwrap.dedent(part).strip() + "\n"
-                if re.search(f"^{kind}\\b", text, re.M) and re.search(needed, text, re.M) \
-                        and not re.search(r"\{\{|%[sdvq]\b", text):
+                if (
+                    re.search(f"^{kind}\\b", text, re.M)
+                    and re.search(needed, text, re.M)
+                    and not re.search(r"\{\{|%[sdvq]\b", text)
+                ):
                     found.setdefault(text, name.removeprefix("HEAD:"))
     return dict(sorted(found.items()))
 
@@ -78,7 +86,8 @@ def is_same_place(reference, errors):
     named = re.findall(r"\b(?:spec|metadata)(?:\.[\w-]+|\[\d+\])+", reference)
     fields = [e["field"] for e in errors if "." in e.get("field", "")]
     return all(e.get("line") for e in errors) and (
-        not named or any(f.startswith(n) or n.startswith(f) for f in fields for n in named))
+        not named or any(f.startswith(n) or n.startswith(f) for f in fields for n in named)
+    )
 
 
 def compare(reference, errors):
@@ -93,9 +102,15 @@ def compare(reference, errors):
 
 def is_refused_for_tokens(row):
     """Some documents also use what gossamer lacks, such as a Gateway as the target."""
-    return row.errors and not row.reference and not any(
-        e["code"] == "GS0103" and not re.search(r"jwtRules|Principals|request\.auth", e.get("field", "") + e["message"])
-        for e in row.errors)
+    return (
+        row.errors
+        and not row.reference
+        and not any(
+            e["code"] == "GS0103"
+            and not re.search(r"jwtRules|Principals|request\.auth", e.get("field", "") + e["message"])
+            for e in row.errors
+        )
+    )
 
 
 def report(title, rows, is_shown):
@@ -128,8 +143,9 @@ def main():
         rows.append(Row(file, reference, errors, compare(reference, errors)))
     rows, tokens = rows[:routing], rows[routing:]
     draw = random.Random(SEED)
-    drawn = draw.sample([r for r in rows if not r.reference], VALID) + \
-        draw.sample([r for r in rows if r.reference], INVALID)
+    drawn = draw.sample([r for r in rows if not r.reference], VALID) + draw.sample(
+        [r for r in rows if r.reference], INVALID
+    )
     report("all", rows, lambda r: args.verbose and r.result != SAME)
     good = report("drawn", drawn, lambda r: r.result != SAME or (args.verbose and r.reference))
     report("tokens", tokens, lambda r: is_refused_for_tokens(r) or (args.verbose and r.result != SAME))

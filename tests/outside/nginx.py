@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """examples/ingress/nginx.conf with a real nginx, in front of the canary example on another node."""
+
 import collections
 import contextlib
 import http.client
@@ -23,16 +24,26 @@ def start(stack, nginx, host):
     for versions in services.values():
         for version, address in versions.items():
             spawn(stack, BIN, "demo", "serve", "--version", version, "--listen", address)
-    mesh.node(services=[{"name": name, "port": 80, "instances": [{"address": a, "labels": {"version": v}} for v, a in versions.items()]}
-                        for name, versions in services.items()])
+    mesh.node(
+        services=[
+            {
+                "name": name,
+                "port": 80,
+                "instances": [{"address": a, "labels": {"version": v}} for v, a in versions.items()],
+            }
+            for name, versions in services.items()
+        ]
+    )
     front = mesh.node()
     for name, versions in services.items():
         mesh.wait_endpoints(name, dict.fromkeys(versions.values(), "healthy"))
     front.cli("apply", "-f", str(ROOT / "examples/canary/canary.yaml"))
     site = (ROOT / "examples/ingress/nginx.conf").read_text().replace("127.0.0.1:4140", "%s:%d" % front.outbound)
     folders = "".join(f"{kind}_temp_path tmp;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    (mesh.folder / "nginx.conf").write_text("daemon off; pid nginx.pid; events {} http { access_log off; %s\n%s }" % (
-        folders, site.replace("listen ", f"listen {host}:")))
+    (mesh.folder / "nginx.conf").write_text(
+        "daemon off; pid nginx.pid; events {} http { access_log off; %s\n%s }"
+        % (folders, site.replace("listen ", f"listen {host}:"))
+    )
     spawn(stack, nginx, "-p", mesh.folder, "-c", "nginx.conf", "-e", "stderr")
     wait_for("nginx", (mesh.folder / "nginx.pid").exists)
 
@@ -54,7 +65,11 @@ def main():
         counts = collections.Counter(version() for _ in range(200))
         assert counts.keys() == {"v1", "v2"} and 10 <= counts["v2"] <= 30, counts
         print(f"ok     requests follow the split: {dict(counts)}")
-        assert "secret" not in (version(Host="private"), version("http://private/"), version(**{"gossamer-service": "private.default:80"}))
+        assert "secret" not in (
+            version(Host="private"),
+            version("http://private/"),
+            version(**{"gossamer-service": "private.default:80"}),
+        )
         print("ok     a client cannot choose another service")
 
 

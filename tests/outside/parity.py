@@ -4,6 +4,7 @@ The scenarios pod_* run on a real dual-stack cluster instead, outside and inside
 
 The results must be equal, unless examples/joining/README.md lists the scenario with its result in the mesh.
 """
+
 import argparse
 import concurrent.futures
 import contextlib
@@ -31,11 +32,22 @@ def directly(stack, servers):
 def two_nodes(stack, servers):
     mesh = stack.enter_context(contextlib.closing(gossamer.Mesh()))
     usual = dict.fromkeys(gossamer.PATIENT)  # the default timeouts
-    mesh.node(timeouts=usual, services=[
-        {"name": f"s{s.port}", "port": s.port, "protocol": s.protocol,
-         "instances": [{"address": "%s:%d" % s.address, "health": {"enabled": False}}]} for s in servers])
-    mesh.node(timeouts=usual, proxy={"forward": [
-        {"listen": f"127.0.0.3:{s.port + 1000}", "to": f"s{s.port}:{s.port}"} for s in servers]})
+    mesh.node(
+        timeouts=usual,
+        services=[
+            {
+                "name": f"s{s.port}",
+                "port": s.port,
+                "protocol": s.protocol,
+                "instances": [{"address": "%s:%d" % s.address, "health": {"enabled": False}}],
+            }
+            for s in servers
+        ],
+    )
+    mesh.node(
+        timeouts=usual,
+        proxy={"forward": [{"listen": f"127.0.0.3:{s.port + 1000}", "to": f"s{s.port}:{s.port}"} for s in servers]},
+    )
     for s in servers:
         mesh.wait_endpoints(f"s{s.port}", {"%s:%d" % s.address: "healthy"})
     stack.callback(lambda: [s.stack.close() for s in servers])  # the nodes would wait for their connections
@@ -117,7 +129,12 @@ def main():
         if chosen := [s for s in scenarios if re.search(pattern, s.name)]:
             try:
                 got = run(prepare, chosen)
-                problems.update({s.name: problem(s.expected, got[s.name, False], got[s.name, True], listed.get(s.name)) for s in chosen})
+                problems.update(
+                    {
+                        s.name: problem(s.expected, got[s.name, False], got[s.name, True], listed.get(s.name))
+                        for s in chosen
+                    }
+                )
             except counterparts.Missing as why:
                 print(f"skipped {len(chosen)} scenarios: {why}")
                 status = 77

@@ -1,11 +1,16 @@
 """parity_grpc.py serve|hold ADDRESS: a gRPC server that sends keep-alive pings, or a client with one open stream."""
+
 import asyncio
 import sys
 
 import grpc
 
-KEEP_ALIVE = [("grpc.keepalive_time_ms", 10000), ("grpc.keepalive_timeout_ms", 10000),
-              ("grpc.http2.ping_timeout_ms", 10000), ("grpc.http2.max_pings_without_data", 0)]
+KEEP_ALIVE = [
+    ("grpc.keepalive_time_ms", 10000),
+    ("grpc.keepalive_timeout_ms", 10000),
+    ("grpc.http2.ping_timeout_ms", 10000),
+    ("grpc.http2.max_pings_without_data", 0),
+]
 
 
 async def serve(address):
@@ -27,8 +32,13 @@ async def serve(address):
         await context.abort(grpc.StatusCode.INVALID_ARGUMENT, request.decode())
 
     server = grpc.aio.server(options=[*KEEP_ALIVE, ("grpc.http2.min_ping_interval_without_data_ms", 5000)])
-    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(
-        "test", {f.__name__: grpc.unary_stream_rpc_method_handler(f) for f in (hold, count, fail)})])
+    server.add_generic_rpc_handlers(
+        [
+            grpc.method_handlers_generic_handler(
+                "test", {f.__name__: grpc.unary_stream_rpc_method_handler(f) for f in (hold, count, fail)}
+            )
+        ]
+    )
     server.add_insecure_port(address)
     await server.start()
     await server.wait_for_termination()

@@ -2,6 +2,7 @@
 
 A URL names the report about another proxy from which the scenario is derived.
 """
+
 import collections
 import contextlib
 import fcntl
@@ -16,8 +17,22 @@ import time
 import grpc
 from lib.wait import wait_for
 from parity_grpc import KEEP_ALIVE
-from parity_servers import (GO, GRPCIO, PATIENCE_S, GrpcGo, Grpcio, GrpcSocket, Http, HttpSocket, Mariadb, Nghttpd,
-                            Postgres, Redis, SharedGrpcio, Socket)
+from parity_servers import (
+    GO,
+    GRPCIO,
+    PATIENCE_S,
+    GrpcGo,
+    Grpcio,
+    GrpcSocket,
+    Http,
+    HttpSocket,
+    Mariadb,
+    Nghttpd,
+    Postgres,
+    Redis,
+    SharedGrpcio,
+    Socket,
+)
 
 Scenario = collections.namedtuple("Scenario", "name kind expected run")
 SCENARIOS = []
@@ -29,8 +44,9 @@ def scenario(kind, expected, name=None):
 
 
 def output(*command):
-    return subprocess.run(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                          timeout=PATIENCE_S).stdout.strip()
+    return subprocess.run(
+        list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=PATIENCE_S
+    ).stdout.strip()
 
 
 # ---- TCP ----
@@ -165,6 +181,7 @@ def request(name, wanted, *args, path="/", kind=Http, expected="intact"):
 
 def response(name, wanted, text, *args, expected="intact"):
     """The server sends `text` and closes. The client must get `wanted`."""
+
     @scenario(HttpSocket, expected, name)
     def _(server, to):
         client = server.spawn(*curl(to, "-i", "-d", "", *args), stdout=subprocess.PIPE, text=True)
@@ -252,8 +269,11 @@ def http_websocket_closes(server, to):  # https://github.com/istio/istio/issues/
 
 
 def method(server, to, name, options=()):
-    channel = server.stack.enter_context(grpc.insecure_channel("%s:%d" % to, [
-        ("grpc.use_local_subchannel_pool", 1), ("grpc.max_metadata_size", 1 << 16), *options]))
+    channel = server.stack.enter_context(
+        grpc.insecure_channel(
+            "%s:%d" % to, [("grpc.use_local_subchannel_pool", 1), ("grpc.max_metadata_size", 1 << 16), *options]
+        )
+    )
     return lambda data=b"999", **kw: channel.unary_stream("/test/" + name)(data, timeout=PATIENCE_S, **kw)
 
 
@@ -359,8 +379,11 @@ def grpc_long_error(server, to):  # https://github.com/linkerd/linkerd2/issues/1
 
 
 def go(case):
-    scenario(GrpcGo, 0, "grpc_go_" + case)(lambda server, to: server.spawn(
-        GO["client"], "--server_host", to[0], "--server_port", to[1], "--test_case", case).wait(PATIENCE_S))
+    scenario(GrpcGo, 0, "grpc_go_" + case)(
+        lambda server, to: server.spawn(
+            GO["client"], "--server_host", to[0], "--server_port", to[1], "--test_case", case
+        ).wait(PATIENCE_S)
+    )
 
 
 go("large_unary")  # https://github.com/linkerd/linkerd/issues/1728
@@ -401,8 +424,11 @@ def redis_freezes_and_continues(server, to):
 def query(name, kind, sql, wanted):
     @scenario(kind, wanted, name)
     def _(server, to):
-        client = ("psql", "-XAtU", "postgres", "-c", sql, "-p") if kind is Postgres else \
-            ("mariadb", "--no-defaults", "-BNe", sql, "-P")
+        client = (
+            ("psql", "-XAtU", "postgres", "-c", sql, "-p")
+            if kind is Postgres
+            else ("mariadb", "--no-defaults", "-BNe", sql, "-P")
+        )
         text = output(*client, to[1], "-h", to[0])
         return wanted if wanted in text else text[-200:]
 

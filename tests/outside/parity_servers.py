@@ -1,4 +1,5 @@
 """The servers of parity.py. Each run of a scenario gets its own, unless the kind is shared."""
+
 import contextlib
 import glob
 import http.server
@@ -52,8 +53,14 @@ class Server:
         self.process.wait()
 
     def vanish(self):
-        subprocess.run(["nft", f"table ip t{self.port} {{ chain c {{ type filter hook input priority 0; "
-                               f"tcp dport {self.port} drop; }}; }}"], check=True)
+        subprocess.run(
+            [
+                "nft",
+                f"table ip t{self.port} {{ chain c {{ type filter hook input priority 0; "
+                f"tcp dport {self.port} drop; }}; }}",
+            ],
+            check=True,
+        )
 
 
 class Socket(Server):
@@ -82,6 +89,7 @@ class GrpcSocket(Socket):
 
 class Http(Server):
     """Responds with the request."""
+
     protocol, is_shared = "http", True
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -127,7 +135,6 @@ class GrpcGo(Server):
 
 
 class Redis(Server):
-
     def start(self):
         self.serve("redis-server", "--bind", self.host, "--port", self.port, "--protected-mode", "no", "--save", "")
 
@@ -138,8 +145,20 @@ class Postgres(Server):
     def start(self):
         shutil.chown(self.folder, "nobody")
         self.spawn("initdb", "-D", ".", "-U", "postgres", "-A", "trust", "--no-sync", user="nobody").wait()
-        self.serve("postgres", "-D", ".", "-h", self.host, "-p", self.port, "-k", "", "-F", user="nobody",
-                   stop=subprocess.Popen.terminate)
+        self.serve(
+            "postgres",
+            "-D",
+            ".",
+            "-h",
+            self.host,
+            "-p",
+            self.port,
+            "-k",
+            "",
+            "-F",
+            user="nobody",
+            stop=subprocess.Popen.terminate,
+        )
         wait_for("PostgreSQL", lambda: self.spawn("pg_isready", "-h", self.host, "-p", self.port).wait() == 0)
 
 
@@ -147,6 +166,16 @@ class Mariadb(Server):
     protocol, is_shared = "auto", True
 
     def start(self):
-        self.serve("mariadbd", "--no-defaults", "--user=root", f"--basedir={USR}", f"--datadir={self.folder}",
-                   f"--port={self.port}", "--socket=socket", "--skip-grant-tables", "--skip-name-resolve",
-                   "--skip-innodb", "--default-storage-engine=memory")
+        self.serve(
+            "mariadbd",
+            "--no-defaults",
+            "--user=root",
+            f"--basedir={USR}",
+            f"--datadir={self.folder}",
+            f"--port={self.port}",
+            "--socket=socket",
+            "--skip-grant-tables",
+            "--skip-name-resolve",
+            "--skip-innodb",
+            "--default-storage-engine=memory",
+        )

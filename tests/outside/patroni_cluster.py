@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """examples/primary with a real Patroni cluster: two servers with a node each, and a third node for the clients."""
+
 import contextlib
 import json
 import os
@@ -31,12 +32,24 @@ class Programs:
         version = re.search(r"postgresql-(\d+)", subprocess.getoutput("apt-cache depends postgresql"))
         if not version:
             raise counterparts.Missing("apt does not know the package postgresql")
-        unpacked = counterparts.debian("patroni", "python3-etcd", "etcd-server", version[0], f"postgresql-client-{version[1]}")
-        self.stack, self.folder = stack, pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="patroni-")))
+        unpacked = counterparts.debian(
+            "patroni", "python3-etcd", "etcd-server", version[0], f"postgresql-client-{version[1]}"
+        )
+        self.stack, self.folder = (
+            stack,
+            pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="patroni-"))),
+        )
         usr = shutil.copytree(unpacked / "usr", self.folder / "usr", symlinks=True)
-        self.options = {"cwd": self.folder, "text": True, "env": {
-            "PATH": f"{usr}/lib/postgresql/{version[1]}/bin:{usr}/bin:/usr/bin:/bin", "HOME": self.folder,
-            "PYTHONPATH": usr / "lib/python3/dist-packages", "LD_LIBRARY_PATH": ":".join(map(str, usr.glob("lib/*-linux-*")))}}
+        self.options = {
+            "cwd": self.folder,
+            "text": True,
+            "env": {
+                "PATH": f"{usr}/lib/postgresql/{version[1]}/bin:{usr}/bin:/usr/bin:/bin",
+                "HOME": self.folder,
+                "PYTHONPATH": usr / "lib/python3/dist-packages",
+                "LD_LIBRARY_PATH": ":".join(map(str, usr.glob("lib/*-linux-*"))),
+            },
+        }
         if os.getuid() == 0:
             shutil.chown(self.folder, self.options.setdefault("user", "nobody"))
         self.log = stack.enter_context(open(counterparts.FOLDER / "patroni.log", "w"))
@@ -60,19 +73,30 @@ def ask(session, query):
 
 
 class Server:
-
     def __init__(self, programs, mesh, etcd):
         self.host = new_address()
         self.data = programs.folder / self.host
-        (programs.folder / f"{self.host}.yaml").write_text(json.dumps({
-            "scope": "db", "name": self.host, "etcd3": {"host": etcd}, "watchdog": {"mode": "off"},
-            "restapi": {"listen": f"{self.host}:8008", "connect_address": f"{self.host}:8008"},
-            "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 8}, "initdb": ["no-sync"]},
-            "postgresql": {"listen": f"{self.host}:5432", "connect_address": f"{self.host}:5432", "data_dir": str(self.data),
-                           "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "copy"}},
-                           "pg_hba": [f"host {db} all 127.0.0.0/8 trust" for db in ("all", "replication")],
-                           "basebackup": {"checkpoint": "fast"},
-                           "parameters": {"unix_socket_directories": "", "fsync": "off"}}}))
+        (programs.folder / f"{self.host}.yaml").write_text(
+            json.dumps(
+                {
+                    "scope": "db",
+                    "name": self.host,
+                    "etcd3": {"host": etcd},
+                    "watchdog": {"mode": "off"},
+                    "restapi": {"listen": f"{self.host}:8008", "connect_address": f"{self.host}:8008"},
+                    "bootstrap": {"dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 8}, "initdb": ["no-sync"]},
+                    "postgresql": {
+                        "listen": f"{self.host}:5432",
+                        "connect_address": f"{self.host}:5432",
+                        "data_dir": str(self.data),
+                        "authentication": {"superuser": {"username": "postgres"}, "replication": {"username": "copy"}},
+                        "pg_hba": [f"host {db} all 127.0.0.0/8 trust" for db in ("all", "replication")],
+                        "basebackup": {"checkpoint": "fast"},
+                        "parameters": {"unix_socket_directories": "", "fsync": "off"},
+                    },
+                }
+            )
+        )
         programs.stack.callback(self.kill_postgres)
         self.patroni = programs.start("patroni", f"{self.host}.yaml")
         example = (ROOT / "examples/primary/db.yaml").read_text().replace("127.0.0.1", self.host)
@@ -86,20 +110,35 @@ class Server:
     def hands_over(self, to):
         with contextlib.suppress(OSError):
             body = json.dumps({"leader": self.host, "candidate": to.host}).encode()
-            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.host}:8008/switchover", body)
+            return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+                f"http://{self.host}:8008/switchover", body
+            )
 
 
 def run(stack):
     programs, etcd, db, replicas = Programs(stack), new_address(), new_address(), new_address()
-    programs.start("etcd", f"--listen-client-urls=http://{etcd}:2379", f"--advertise-client-urls=http://{etcd}:2379",
-                   f"--listen-peer-urls=http://{etcd}:2380")
+    programs.start(
+        "etcd",
+        f"--listen-client-urls=http://{etcd}:2379",
+        f"--advertise-client-urls=http://{etcd}:2379",
+        f"--listen-peer-urls=http://{etcd}:2380",
+    )
     mesh = stack.enter_context(contextlib.closing(gossamer.Mesh()))
-    mesh.node(proxy={"forward": [{"listen": f"{db}:5432", "to": "db:5432"},
-                                 {"listen": f"{replicas}:5432", "to": "db-replicas:5432"}]})
+    mesh.node(
+        proxy={
+            "forward": [
+                {"listen": f"{db}:5432", "to": "db:5432"},
+                {"listen": f"{replicas}:5432", "to": "db-replicas:5432"},
+            ]
+        }
+    )
 
     def leads_to(host, query, server):
-        wait_for(f"{server.host}; see {programs.log.name}",
-                 lambda: all(programs.once(host, query) == server.host for _ in range(10)), 0.3)
+        wait_for(
+            f"{server.host}; see {programs.log.name}",
+            lambda: all(programs.once(host, query) == server.host for _ in range(10)),
+            0.3,
+        )
 
     a = Server(programs, mesh, f"{etcd}:2379")
     leads_to(db, "CREATE TABLE IF NOT EXISTS t (n int);" + WRITE, a)

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """The cases of kube/releases.py on five nodes of this machine. The deciding node is killed."""
+
 import contextlib
 import os
 import subprocess
@@ -18,13 +19,23 @@ def start_instances(python, stack):
         host = new_address()
         p = subprocess.Popen([python, lab.HERE / "app.py", *releases.app_arguments(name, like, host, 5180)])
         stack.callback(lambda p=p: (p.kill(), p.wait()))
-        yield name, {"address": f"{host}:5180", "labels": {"version": version}, "health": {"tcp": True, "interval": "500ms"}}
+        yield (
+            name,
+            {"address": f"{host}:5180", "labels": {"version": version}, "health": {"tcp": True, "interval": "500ms"}},
+        )
 
 
 def configure(node, instances):
     names = {name for name, _ in instances}
-    node.config["services"] = [{"name": name, "port": 80, "protocol": releases.CASES[name].scheme,
-                                "instances": [i for of, i in instances if of == name]} for name in names]
+    node.config["services"] = [
+        {
+            "name": name,
+            "port": 80,
+            "protocol": releases.CASES[name].scheme,
+            "instances": [i for of, i in instances if of == name],
+        }
+        for name in names
+    ]
     node.take_over()
 
 
@@ -32,17 +43,22 @@ def run(mesh, stack):
     python = counterparts.python()
     nodes = {node.name: node for node in (mesh.node() for _ in range(5))}
     # The member with the lowest id decides. The caller and the instances are on the others, so that they survive.
-    _, caller, *hosts = (nodes[m["name"]] for m in sorted(nodes["n1"].json("members")["members"], key=lambda m: m["id"]))
+    _, caller, *hosts = (
+        nodes[m["name"]] for m in sorted(nodes["n1"].json("members")["members"], key=lambda m: m["id"])
+    )
     instances = list(start_instances(python, stack))
     for i, node in enumerate(hosts):
-        configure(node, instances[i::len(hosts)])
+        configure(node, instances[i :: len(hosts)])
     for name in releases.CASES:
         mesh.wait_endpoints(name, {i["address"]: "healthy" for of, i in instances if of == name})
     mesh.apply(caller, *(o for name in releases.APPLIED for o in releases.routing(name)))
     mesh.apply(caller, *map(releases.rollout, releases.APPLIED))
     caller.cli(*releases.START)
-    releases.check_cases(lambda: [node.json("rollout", "status")["rollouts"] for node in mesh.running()], lambda name: nodes[name].kill(),
-                         lambda: releases.pressure(python, lab.HERE / "app.py", env={**os.environ, "PROXY": "%s:%d" % caller.outbound}))
+    releases.check_cases(
+        lambda: [node.json("rollout", "status")["rollouts"] for node in mesh.running()],
+        lambda name: nodes[name].kill(),
+        lambda: releases.pressure(python, lab.HERE / "app.py", env={**os.environ, "PROXY": "%s:%d" % caller.outbound}),
+    )
 
 
 def main():

@@ -9,6 +9,7 @@
 
 Every 15 s one node restarts and one is taken over if they can, because open connections would hide a bad certificate.
 """
+
 import argparse
 import collections
 import contextlib
@@ -34,6 +35,7 @@ RATE, CLIENTS, DOMAIN = 500, 10, "spiffe://example.org"
 
 class MeshKey:
     """A scenario: identity() configures a node, and step() runs once a second."""
+
     may_restart = True
 
     def __init__(self, mesh, options, stack):
@@ -58,7 +60,6 @@ class MeshKey:
 
 
 class Files(MeshKey):
-
     def prepare(self):
         self.issuer, self.next = Issuer(), Issuer()
         self.roots = [self.issuer, self.next]
@@ -81,7 +82,6 @@ class Files(MeshKey):
 
 
 class Spire(MeshKey):
-
     def build(self):
         def go(*args):
             subprocess.run(["go", *args], cwd=self.mesh.folder, check=True)
@@ -96,28 +96,55 @@ class Spire(MeshKey):
 
     def run(self, role, name, section, plugins, *args):
         folder = self.mesh.folder
-        section |= {"trust_domain": "example.org", "data_dir": f"{folder}/{name}.data",
-                    "socket_path": f"{folder}/{name}.sock"}
+        section |= {
+            "trust_domain": "example.org",
+            "data_dir": f"{folder}/{name}.data",
+            "socket_path": f"{folder}/{name}.sock",
+        }
         plugins = {'NodeAttestor "join_token"': "", **plugins}
-        (folder / f"{name}.conf").write_text("\n".join([
-            role + " {", *(f"{k} = {json.dumps(v)}" for k, v in section.items()), "}", "plugins {",
-            *(f"{k} {{ plugin_data {{\n{v}\n}} }}" for k, v in plugins.items()), "}"]))
-        p = subprocess.Popen([self.options.tools / f"spire-{role}", "run", "-config", folder / f"{name}.conf", *args],
-                             stdout=subprocess.DEVNULL)
+        (folder / f"{name}.conf").write_text(
+            "\n".join(
+                [
+                    role + " {",
+                    *(f"{k} = {json.dumps(v)}" for k, v in section.items()),
+                    "}",
+                    "plugins {",
+                    *(f"{k} {{ plugin_data {{\n{v}\n}} }}" for k, v in plugins.items()),
+                    "}",
+                ]
+            )
+        )
+        p = subprocess.Popen(
+            [self.options.tools / f"spire-{role}", "run", "-config", folder / f"{name}.conf", *args],
+            stdout=subprocess.DEVNULL,
+        )
         self.stack.callback(lambda: (p.kill(), p.wait()))
         return p
 
     def ask(self, *args):
-        return subprocess.run([self.options.tools / "spire-server", *args, "-socketPath",
-                               self.mesh.folder / "server.sock"], capture_output=True, text=True).stdout
+        return subprocess.run(
+            [self.options.tools / "spire-server", *args, "-socketPath", self.mesh.folder / "server.sock"],
+            capture_output=True,
+            text=True,
+        ).stdout
 
     def start_server(self):
         data = self.mesh.folder / "server.data"
         self.server = self.run(
-            "server", "server", {"bind_address": self.host, "bind_port": 8081, "ca_ttl": "90s",
-                                 "default_x509_svid_ttl": "20s", "agent_ttl": "90s"},
-            {'DataStore "sql"': f'database_type = "sqlite3"\nconnection_string = "{data}/db"',
-             'KeyManager "disk"': f'keys_path = "{data}/keys"'})
+            "server",
+            "server",
+            {
+                "bind_address": self.host,
+                "bind_port": 8081,
+                "ca_ttl": "90s",
+                "default_x509_svid_ttl": "20s",
+                "agent_ttl": "90s",
+            },
+            {
+                'DataStore "sql"': f'database_type = "sqlite3"\nconnection_string = "{data}/db"',
+                'KeyManager "disk"': f'keys_path = "{data}/keys"',
+            },
+        )
         wait_for("the SPIRE server", lambda: "healthy" in self.ask("healthcheck"))
 
     def prepare(self):
@@ -129,10 +156,24 @@ class Spire(MeshKey):
         agent = f"{DOMAIN}/agent/{name}"
         token = json.loads(self.ask("token", "generate", "-spiffeID", agent, "-output", "json"))["value"]
         for path in f"node/{name}", "ns/default/sa/tools":
-            self.ask("entry", "create", "-parentID", agent, "-spiffeID", f"{DOMAIN}/{path}",
-                     "-selector", f"unix:uid:{os.getuid()}")
-        self.run("agent", name, {"server_address": self.host, "server_port": 8081, "insecure_bootstrap": True},
-                 {'KeyManager "memory"': "", 'WorkloadAttestor "unix"': ""}, "-joinToken", token)
+            self.ask(
+                "entry",
+                "create",
+                "-parentID",
+                agent,
+                "-spiffeID",
+                f"{DOMAIN}/{path}",
+                "-selector",
+                f"unix:uid:{os.getuid()}",
+            )
+        self.run(
+            "agent",
+            name,
+            {"server_address": self.host, "server_port": 8081, "insecure_bootstrap": True},
+            {'KeyManager "memory"': "", 'WorkloadAttestor "unix"': ""},
+            "-joinToken",
+            token,
+        )
         return {"mode": "spiffe", "socket": f"unix://{self.mesh.folder}/{name}.sock"}
 
     def step(self, second):
@@ -167,9 +208,14 @@ class Upgrade(MeshKey):
         return self.count
 
     def kept(self):
-        return [({m["name"]: m["id"] for m in n.api("GET", "members")["members"] if m["state"] == "alive"},
-                 [k["id"] for k in n.api("POST", "keys/rotate?dry_run=true")["keys"] if k["new_key"] == "banned"],
-                 n.request("GET", "/api/v1/objects/Note/default/kept")) for n in self.full_nodes()]
+        return [
+            (
+                {m["name"]: m["id"] for m in n.api("GET", "members")["members"] if m["state"] == "alive"},
+                [k["id"] for k in n.api("POST", "keys/rotate?dry_run=true")["keys"] if k["new_key"] == "banned"],
+                n.request("GET", "/api/v1/objects/Note/default/kept"),
+            )
+            for n in self.full_nodes()
+        ]
 
     def ban_a_node(self):
         banned = self.mesh.node()
@@ -182,7 +228,9 @@ class Upgrade(MeshKey):
         self.unused_invite = self.mesh.nodes[0].cli("invite", "late", "--runs", "default/agent")[0]
 
     def join_with_the_old_invite(self):
-        late = self.mesh.node(name="late", gossip={"key_file": gossamer.write_key(self.mesh.folder / "late.key", self.unused_invite)})
+        late = self.mesh.node(
+            name="late", gossip={"key_file": gossamer.write_key(self.mesh.folder / "late.key", self.unused_invite)}
+        )
         wait_for("a call of the new machine", lambda: late.ask("POST", body=b"x").status == 200)
         late.stop()
         self.mesh.nodes.remove(late)
@@ -236,8 +284,10 @@ def measure(name, options, stack):
     for node, identity in [(n, scenario.identity(n)) for n in ("n1", "n2", "n3")]:
         scenario.add_node(node, [gossamer.service("tools", v1=mesh.app(node))] if node != "n3" else [], identity)
     scenario.step(0)
-    clients = [threading.Thread(target=send, args=(mesh.nodes[2], offered // CLIENTS, statuses), daemon=True)
-               for _ in range(CLIENTS)]
+    clients = [
+        threading.Thread(target=send, args=(mesh.nodes[2], offered // CLIENTS, statuses), daemon=True)
+        for _ in range(CLIENTS)
+    ]
     for c in clients:
         c.start()
     began = time.monotonic()
@@ -251,9 +301,12 @@ def measure(name, options, stack):
     for c in clients:
         c.join()
     failed, changes = offered - statuses.count(200), scenario.changes(mesh.nodes[2])
-    print(f"{name}: {offered} POSTs offered in {time.monotonic() - began:.0f} s, {failed} failed, "
-          f"statuses {dict(collections.Counter(statuses))}; at the caller's node: {changes} changes, "
-          f"{len(mesh.nodes[2].logged('identity.expired'))} expiries", flush=True)
+    print(
+        f"{name}: {offered} POSTs offered in {time.monotonic() - began:.0f} s, {failed} failed, "
+        f"statuses {dict(collections.Counter(statuses))}; at the caller's node: {changes} changes, "
+        f"{len(mesh.nodes[2].logged('identity.expired'))} expiries",
+        flush=True,
+    )
     return failed == 0 and changes > 0
 
 
@@ -263,8 +316,12 @@ def main():
     p.add_argument("--seconds", type=int, default=180)
     p.add_argument("--previous", help="the binary to upgrade from")
     p.add_argument("--pause", type=int, default=0, help="for upgrade; a part of --seconds")
-    p.add_argument("--tools", type=pathlib.Path, default=pathlib.Path(gossamer.BIN).parent,
-                   help="the folder in which SPIRE is built")
+    p.add_argument(
+        "--tools",
+        type=pathlib.Path,
+        default=pathlib.Path(gossamer.BIN).parent,
+        help="the folder in which SPIRE is built",
+    )
     options = p.parse_args()
     if options.scenario == "upgrade" and not options.previous:
         p.error("upgrade needs --previous")

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Makes the README's picture: the dashboard of the demo, while a provider responds with 429."""
+
 import subprocess
 import time
 

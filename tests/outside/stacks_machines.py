@@ -2,6 +2,7 @@
 
 They run inside ../net/private.py, so their network has no route out, and all their processes end with the script.
 """
+
 import os
 import shutil
 import subprocess
@@ -13,8 +14,14 @@ from lib.wait import BIN, ROOT
 
 RECIPES = ROOT / "examples" / "stacks"
 LOGS = counterparts.FOLDER / "stacks-logs"
-ENVIRONMENT = {"PATH": "/usr/bin:/bin:/usr/sbin:/sbin", "LANG": "C.UTF-8", "PYTHONDONTWRITEBYTECODE": "1",
-               "GRADIO_ANALYTICS_ENABLED": "False", "AWS_ACCESS_KEY_ID": "minioadmin", "AWS_SECRET_ACCESS_KEY": "minioadmin"}
+ENVIRONMENT = {
+    "PATH": "/usr/bin:/bin:/usr/sbin:/sbin",
+    "LANG": "C.UTF-8",
+    "PYTHONDONTWRITEBYTECODE": "1",
+    "GRADIO_ANALYTICS_ENABLED": "False",
+    "AWS_ACCESS_KEY_ID": "minioadmin",
+    "AWS_SECRET_ACCESS_KEY": "minioadmin",
+}
 
 
 def prepare(mesh):
@@ -25,13 +32,18 @@ def prepare(mesh):
 
 
 class Machine:
-
     def __init__(self, mesh, name, **sections):
         self.name, self.number = name, len(mesh.nodes) + 1
         self.address = f"10.0.0.{self.number}"
-        self.node = mesh.node(name=name, start=False, timeouts=dict.fromkeys(gossamer.PATIENT), admin={"listen": None},
-                              gossip={"bind": f"{self.address}:4190", "join": ["10.0.0.1"]},
-                              proxy={"outbound": None, "inbound": None, **sections.pop("proxy", {})}, **sections)
+        self.node = mesh.node(
+            name=name,
+            start=False,
+            timeouts=dict.fromkeys(gossamer.PATIENT),
+            admin={"listen": None},
+            gossip={"bind": f"{self.address}:4190", "join": ["10.0.0.1"]},
+            proxy={"outbound": None, "inbound": None, **sections.pop("proxy", {})},
+            **sections,
+        )
         self.node.log_file = LOGS / f"{name}-node.log"
         (self.node.folder / "services.d").mkdir()
         self.make_namespaces()
@@ -41,12 +53,34 @@ class Machine:
 
     def make_namespaces(self):
         etc = shutil.copytree("/etc", self.node.folder / "etc", symlinks=True)
-        holder = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-c", 'mount --bind "$0" /etc && echo && exec sleep infinity', etc],
-                                  stdout=subprocess.PIPE)
+        holder = subprocess.Popen(
+            ["unshare", "--net", "--mount", "sh", "-c", 'mount --bind "$0" /etc && echo && exec sleep infinity', etc],
+            stdout=subprocess.PIPE,
+        )
         assert holder.stdout.readline(), "no namespaces"
         self.enter = ["nsenter", "--target", str(holder.pid), "--net", "--mount"]
-        lab.run("ip", "link", "add", self.name, "up", "master", "switch", "type", "veth", "peer", "eth0", "netns", holder.pid)
-        lab.run(*self.enter, "ip", "-batch", "-", data=f"link set lo up\naddress add {self.address}/24 dev eth0\nlink set eth0 up\n")
+        lab.run(
+            "ip",
+            "link",
+            "add",
+            self.name,
+            "up",
+            "master",
+            "switch",
+            "type",
+            "veth",
+            "peer",
+            "eth0",
+            "netns",
+            holder.pid,
+        )
+        lab.run(
+            *self.enter,
+            "ip",
+            "-batch",
+            "-",
+            data=f"link set lo up\naddress add {self.address}/24 dev eth0\nlink set eth0 up\n",
+        )
 
     def declare(self, recipe):
         """Installs a file of the page, with this machine's number in the names of members."""
@@ -64,9 +98,25 @@ class Machine:
 
     def command(self, uid, *args):
         """The user keeps the right to read all files, because the checkout may be in a folder that only root can enter."""
-        user = f"--reuid={uid}", f"--regid={uid}", "--clear-groups", "--inh-caps=+dac_read_search", "--ambient-caps=+dac_read_search"
+        user = (
+            f"--reuid={uid}",
+            f"--regid={uid}",
+            "--clear-groups",
+            "--inh-caps=+dac_read_search",
+            "--ambient-caps=+dac_read_search",
+        )
         variables = {**ENVIRONMENT, "USER": f"user{uid}", "HOME": self.home(uid), "TMPDIR": self.home(uid)}
-        return [*self.enter, "setpriv", *user, "env", "-i", "-C", self.home(uid), *(f"{k}={v}" for k, v in variables.items()), *args]
+        return [
+            *self.enter,
+            "setpriv",
+            *user,
+            "env",
+            "-i",
+            "-C",
+            self.home(uid),
+            *(f"{k}={v}" for k, v in variables.items()),
+            *args,
+        ]
 
     def run(self, uid, *args):
         """The exit status and the output of a program."""
@@ -74,4 +124,6 @@ class Machine:
 
     def start(self, name, *args, uid=0, stdout=None):
         with open(LOGS / f"{self.name}-{name}.log", "a") as log:
-            return subprocess.Popen(self.command(uid, *args), stdin=subprocess.DEVNULL, stdout=stdout or log, stderr=log)
+            return subprocess.Popen(
+                self.command(uid, *args), stdin=subprocess.DEVNULL, stdout=stdout or log, stderr=log
+            )

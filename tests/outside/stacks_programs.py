@@ -4,6 +4,7 @@ A load prints "ok" or "failed: REASON" for each call, until SIGTERM. Most client
 so a load also reports such a repetition as a failure, if its client shows it.
 Each program imports only its own client, because the imports take seconds.
 """
+
 import asyncio
 import io
 import itertools
@@ -41,6 +42,7 @@ def call(function, *args, is_right=lambda result: True, **kw):
 
 def etcd():
     import aetcd
+
     run = asyncio.new_event_loop().run_until_complete
     client = aetcd.Client("etcd")
     for n in rounds():
@@ -86,9 +88,16 @@ def mongo(uri):
 def mongo_initiate(*hosts):
     """Creates the replica set, and waits until all members serve."""
     import pymongo
+
     admin = pymongo.MongoClient(directConnection=True).admin
-    admin.command("replSetInitiate", {"_id": "rs", "members": [{"_id": n, "host": host} for n, host in enumerate(hosts)]})
-    while sorted(member["stateStr"] for member in admin.command("replSetGetStatus")["members"]) != ["PRIMARY", "SECONDARY", "SECONDARY"]:
+    admin.command(
+        "replSetInitiate", {"_id": "rs", "members": [{"_id": n, "host": host} for n, host in enumerate(hosts)]}
+    )
+    while sorted(member["stateStr"] for member in admin.command("replSetGetStatus")["members"]) != [
+        "PRIMARY",
+        "SECONDARY",
+        "SECONDARY",
+    ]:
         time.sleep(1)
 
 
@@ -97,6 +106,7 @@ def mongo_initiate(*hosts):
 
 def temporal():
     from temporalio.client import Client
+
     run = asyncio.new_event_loop().run_until_complete
     client = call(run, Client.connect("temporal:7233"))
     for n in rounds():
@@ -112,6 +122,7 @@ def temporal_worker():
     from temporalio.worker import Worker
 
     from stacks_workflow import Archive
+
     store = s3_client("http://s3:9000")
 
     @activity.defn(name="store")
@@ -160,7 +171,10 @@ def s3(url):
         body = b"%d" % n
         call(client.put_object, Body=body, **where)
         call(lambda: client.get_object(**where)["Body"].read(), is_right=body.__eq__)
-        call(lambda: urllib.request.urlopen(client.generate_presigned_url("get_object", where)).read(), is_right=body.__eq__)
+        call(
+            lambda: urllib.request.urlopen(client.generate_presigned_url("get_object", where)).read(),
+            is_right=body.__eq__,
+        )
         if n % 10 == 0:
             call(client.upload_fileobj, io.BytesIO(large), **where)
             call(download, is_right=bool)
@@ -186,10 +200,14 @@ def chat_server(name):
 def chat(servers_file=os.devnull):
     """Holds conversations of three turns, and notes which server has held each."""
     import gradio_client
+
     for _ in rounds():
         if client := call(gradio_client.Client, "http://chat/", verbose=False):
             for turn in range(3):
-                reply = call(lambda: client.submit("hello", api_name="/chat").result(60), is_right=lambda text: text.endswith(f" {turn}"))
+                reply = call(
+                    lambda: client.submit("hello", api_name="/chat").result(60),
+                    is_right=lambda text: text.endswith(f" {turn}"),
+                )
                 time.sleep(2 * PAUSE_S)
             client.close()
             with open(servers_file, "a") as file:

@@ -7,6 +7,7 @@ POSTs a second, a third of them on new connections, and starts a response of 20 
     reload   `systemctl reload`, and again after installing --other. Each service runs on one machine only.
     restart  `systemctl restart`. All machines have the same service.
 """
+
 import argparse
 import asyncio
 import collections
@@ -31,7 +32,7 @@ async def serve(reader, writer):
             writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n" % len(body))
             for at in range(0, len(body), 10):
                 await asyncio.sleep(1 if body is STREAM else 0)
-                writer.write(body[at:at + 10])
+                writer.write(body[at : at + 10])
     except (OSError, EOFError):
         writer.close()
 
@@ -62,6 +63,7 @@ async def post(host, path, pool):
 
 async def work(seconds, hosts):
     """Each line of input starts the next step: the load, and the end."""
+
     async def timed(*args):
         began = time.monotonic()
         outcome = await post(*args)
@@ -72,10 +74,16 @@ async def work(seconds, hosts):
     began, pool, tasks = time.monotonic(), [], []
     for i in range(seconds * RATE):
         await asyncio.sleep(began + i / RATE - time.monotonic())
-        tasks.append(asyncio.create_task(timed(random.choice(hosts), "/" if i % RATE else "/stream",
-                                               None if i % 3 == 1 else pool)))
+        tasks.append(
+            asyncio.create_task(
+                timed(random.choice(hosts), "/" if i % RATE else "/stream", None if i % 3 == 1 else pool)
+            )
+        )
     outcomes, times = zip(*await asyncio.gather(*tasks))
-    print(json.dumps({"offered": len(tasks), **collections.Counter(outcomes), "slowest_s": round(max(times), 3)}), flush=True)
+    print(
+        json.dumps({"offered": len(tasks), **collections.Counter(outcomes), "slowest_s": round(max(times), 3)}),
+        flush=True,
+    )
     await asyncio.to_thread(input)
 
 
@@ -90,7 +98,11 @@ def measure(o):
         subprocess.run([*shell(host), command], input=data, check=True, stdout=subprocess.DEVNULL)
 
     def install(host, binary):
-        run(host, "cd; cat >gossamer && chmod +x gossamer && ./gossamer install --key key", pathlib.Path(binary).read_bytes())
+        run(
+            host,
+            "cd; cat >gossamer && chmod +x gossamer && ./gossamer install --key key",
+            pathlib.Path(binary).read_bytes(),
+        )
 
     def advance():
         for w in workers:
@@ -103,8 +115,10 @@ def measure(o):
     for h in o.hosts:
         run(h, "systemctl stop gossamer; rm -rf /var/lib/gossamer /etc/gossamer; cd; umask 077; cat >key", key)
         install(h, o.binary)
-        config = {"gossip": {"join": o.join.split(",")},
-                  "services": [{"name": names[h], "instances": [{"address": "%s:%d" % APP}]}]}
+        config = {
+            "gossip": {"join": o.join.split(",")},
+            "services": [{"name": names[h], "instances": [{"address": "%s:%d" % APP}]}],
+        }
         run(h, "cat >/etc/gossamer/gossamer.yaml && systemctl enable --now gossamer", json.dumps(config).encode())
         run(h, "cat >/root/load.py", pathlib.Path(__file__).read_bytes())
         command = f"ulimit -n 20000; python3 /root/load.py work {step_s * len(steps) + 5} {' '.join(names.values())}"

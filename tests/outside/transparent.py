@@ -3,6 +3,7 @@
 
 Machine a has the clients. Machines b and c have the services, and c is also the DNS server of all three.
 """
+
 import argparse
 import concurrent.futures
 import contextlib
@@ -37,7 +38,13 @@ SERVICES = {  # name: machines, user, command, port of the instance, options
     "web": ("bc", "www-data", f"{APP} web", 8080, "--port 80 --health /healthz"),
     "greeter": ("b", "nobody", f"{APP} grpc", 9000, "--port 9000 --protocol grpc"),
     "cache": ("b", "redis", "redis-server --bind 127.0.0.1 --dir /tmp", 6379, "--port 6379 --protocol tcp"),
-    "db": ("c", "postgres", f"{POSTGRES}/postgres -D /var/lib/postgresql/test -k /tmp", 5432, "--port 5432 --protocol tcp"),
+    "db": (
+        "c",
+        "postgres",
+        f"{POSTGRES}/postgres -D /var/lib/postgresql/test -k /tmp",
+        5432,
+        "--port 5432 --protocol tcp",
+    ),
 }
 HELLO = "hello from [bc]"
 CLIENTS = {  # name: command, output
@@ -53,7 +60,9 @@ CLIENTS = {  # name: command, output
     "redis-cli": ("redis-cli -h cache ping", "PONG"),
     "WebSocket": (f"{APP} websocket", HELLO),
 }
-STATE = "cat /etc/hosts /etc/resolv.conf; stat -c '%a %U' /etc/hosts; ip -4 route show table all; ip rule; nft list ruleset"
+STATE = (
+    "cat /etc/hosts /etc/resolv.conf; stat -c '%a %U' /etc/hosts; ip -4 route show table all; ip rule; nft list ruleset"
+)
 
 results = []
 
@@ -68,8 +77,16 @@ def vm(*args, **kw):
 
 
 def attempt(machine, command, data=b""):
-    p = vm("sh", machine, command, input=data, check=False, timeout=3 * DEADLINE_S,
-           stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    p = vm(
+        "sh",
+        machine,
+        command,
+        input=data,
+        check=False,
+        timeout=3 * DEADLINE_S,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+    )
     return p.returncode == 0, p.stdout.decode(errors="replace")
 
 
@@ -107,12 +124,19 @@ def prepare_machines():
         boot(m)
         sh(m, "tar x -C /opt; chmod -R a+rX /opt", files)
         sh(m, f"rm -f /etc/resolv.conf; printf 'nameserver {ADDRESSES['c']}\\nsearch example\\n' >/etc/resolv.conf")
-    sh("c", f"""printf '%s\\n' no-resolv no-hosts local=/#/ host-record=files.example,{ADDRESSES['b']} >/etc/dnsmasq.conf
+    sh(
+        "c",
+        f"""printf '%s\\n' no-resolv no-hosts local=/#/ host-record=files.example,{ADDRESSES["b"]} >/etc/dnsmasq.conf
                 systemctl enable --now dnsmasq
-                runuser -u postgres -- {POSTGRES}/initdb -A trust --no-sync /var/lib/postgresql/test""")
+                runuser -u postgres -- {POSTGRES}/initdb -A trust --no-sync /var/lib/postgresql/test""",
+    )
     key = sh("a", "ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; cat .ssh/id_ed25519.pub")
-    sh("b", """mkdir -p .ssh; cat >.ssh/authorized_keys; systemctl start ssh
-               systemd-run -q python3 -m http.server -d /opt 8000""", key.encode())
+    sh(
+        "b",
+        """mkdir -p .ssh; cat >.ssh/authorized_keys; systemctl start ssh
+               systemd-run -q python3 -m http.server -d /opt 8000""",
+        key.encode(),
+    )
 
 
 def join_at_once(addresses, key):
@@ -142,10 +166,13 @@ def install(package):
 def clients():
     for name, (command, pattern) in CLIENTS.items():
         expect(f"{name}, with resolv.conf", "a", command, pattern)
-    sh("a", f"""printf '[Resolve]\\nDNS={ADDRESSES['c']}\\nDomains=example\\n' >/etc/systemd/resolved.conf
+    sh(
+        "a",
+        f"""printf '[Resolve]\\nDNS={ADDRESSES["c"]}\\nDomains=example\\n' >/etc/systemd/resolved.conf
                 systemctl start systemd-resolved; mv /etc/resolv.conf /root
                 ln -s /run/systemd/resolve/stub-resolv.conf /etc/resolv.conf
-                cp /etc/nsswitch.conf /root; sed -i 's/^hosts:.*/hosts: resolve [!UNAVAIL=return] dns/' /etc/nsswitch.conf""")
+                cp /etc/nsswitch.conf /root; sed -i 's/^hosts:.*/hosts: resolve [!UNAVAIL=return] dns/' /etc/nsswitch.conf""",
+    )
     for name, (command, pattern) in CLIENTS.items():
         expect(f"{name}, with systemd-resolved", "a", command, pattern)
     sh("a", "systemctl stop systemd-resolved; mv /root/resolv.conf /root/nsswitch.conf /etc")
@@ -162,8 +189,11 @@ def counts():
     before = [at_service(), *in_stat()]
     outcomes = json.loads(sh("a", f"{APP} load 1000"))
     added = [now - then for now, then in zip([at_service(), *in_stat()], before)]
-    report("1,000 requests at the client, the service, and both sides of stat",
-           outcomes == {"ok": 1000} and added == [1000] * 3, f"{outcomes} {added}")
+    report(
+        "1,000 requests at the client, the service, and both sides of stat",
+        outcomes == {"ok": 1000} and added == [1000] * 3,
+        f"{outcomes} {added}",
+    )
 
 
 def disturbances():
@@ -182,8 +212,10 @@ def disturbances():
         "a reload of firewalld": f"""for p in {ports}; do firewall-offline-cmd --add-port=$p; done
                                      systemctl start firewalld; firewall-cmd --reload; systemctl stop firewalld""",
     }
-    with subprocess.Popen([HERE / "vm", "sh", "a", f"{APP} load"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                          text=True) as load:
+    with subprocess.Popen(
+        [HERE / "vm", "sh", "a", f"{APP} load"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as load:
+
         def judge(what):
             print(file=load.stdin, flush=True)
             outcomes = json.loads(load.stdout.readline())
@@ -201,18 +233,28 @@ def disturbances():
 
 
 def example_unit():
-    sh("a", "sed s/web/shop/g >/etc/systemd/system/shop@.service", (HERE / "../../examples/deploy/web@.service").read_bytes())
+    sh(
+        "a",
+        "sed s/web/shop/g >/etc/systemd/system/shop@.service",
+        (HERE / "../../examples/deploy/web@.service").read_bytes(),
+    )
     sh("a", "systemctl start shop@8081; systemctl start shop@8082; systemctl stop shop@8081")
-    expect("the unit of the how-to replaces an instance", "b", "curl -sS shop; gossamer endpoints shop",
-           r'(?s)\A(?!.*:8081).*"service":"shop".*:8082')
+    expect(
+        "the unit of the how-to replaces an instance",
+        "b",
+        "curl -sS shop; gossamer endpoints shop",
+        r'(?s)\A(?!.*:8081).*"service":"shop".*:8082',
+    )
     sh("a", "systemctl stop shop@8082")
 
 
 def outage():
     others = """set -e; ssh -o StrictHostKeyChecking=no files hostname; getent hosts files.example
                 curl -sSm 10 files:8000/get.go >/dev/null; echo all work"""
-    for what, begin, end in [("frozen", "systemctl kill -s STOP gossamer", "systemctl kill -s CONT gossamer"),
-                             ("killed", "systemctl kill -s KILL gossamer; systemctl stop gossamer", "systemctl start gossamer")]:
+    for what, begin, end in [
+        ("frozen", "systemctl kill -s STOP gossamer", "systemctl kill -s CONT gossamer"),
+        ("killed", "systemctl kill -s KILL gossamer; systemctl stop gossamer", "systemctl start gossamer"),
+    ]:
         for m in "ab":
             sh(m, begin)
         expect(f"ssh, DNS and real addresses while the nodes are {what}", "a", others, "all work")
@@ -226,7 +268,12 @@ def guard():
     expect("without the guard, an instance can be reached past the mesh", "a", direct, HELLO)
     sh("b", "echo 'capture: { guard: true }' >>/etc/gossamer/gossamer.yaml; systemctl reload gossamer")
     until("a", f"! {direct}")
-    expect("with the guard, it is reached through the mesh", "a", "for i in $(seq 30); do curl -sS web; done", "hello from b")
+    expect(
+        "with the guard, it is reached through the mesh",
+        "a",
+        "for i in $(seq 30); do curl -sS web; done",
+        "hello from b",
+    )
     sh("b", "systemctl kill -s KILL gossamer; systemctl stop gossamer")
     expect("the guard holds while the node is dead", "a", direct, "Failed to connect")
     sh("b", "systemctl start gossamer")
@@ -241,12 +288,18 @@ def reboots():
             boot(m)
             until(m, "curl -fsSm 5 web && redis-cli -h cache ping | grep PONG")
             after = sh(m, "grep gossamer /etc/hosts | sort")
-            report(f"names and addresses on {m} are the same after {what}", after == names[m], "" if after == names[m] else after)
+            report(
+                f"names and addresses on {m} are the same after {what}",
+                after == names[m],
+                "" if after == names[m] else after,
+            )
 
 
 def memory():
     pids = "$(systemctl show -P MainPID gossamer gossamer-capture)"
-    kib = sum(map(int, re.findall(r"^Pss: +(\d+)", sh("c", f"for p in {pids}; do cat /proc/$p/smaps_rollup; done"), re.M)))
+    kib = sum(
+        map(int, re.findall(r"^Pss: +(\d+)", sh("c", f"for p in {pids}; do cat /proc/$p/smaps_rollup; done"), re.M))
+    )
     report("the node and the capture process need less than 12 MiB", 0 < kib < 12 * 1024, f"{kib / 1024:.1f} MiB")
 
 
@@ -271,8 +324,11 @@ def main():
             parts[name]()
         for m in [] if o.keep else ADDRESSES:
             after = sh(m, f"apt-get purge -y gossamer >/dev/null 2>&1; {STATE}")
-            report(f"after a purge, {m} has its former hosts file, routes and rules", after == before[m],
-                   "" if after == before[m] else after)
+            report(
+                f"after a purge, {m} has its former hosts file, routes and rules",
+                after == before[m],
+                "" if after == before[m] else after,
+            )
     print(f"{sum(results)} passed, {results.count(False)} failed")
     return 0 if all(results) else 1
 

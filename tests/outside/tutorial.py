@@ -4,6 +4,7 @@
 A user with sudo types each command that has a prompt on that page. The command must succeed, print
 no error, and print what the page shows. The second half makes the mistakes of a newcomer.
 """
+
 import argparse
 import contextlib
 import os
@@ -29,11 +30,15 @@ def prepare(machine, package):
     vm("rm", machine)
     vm("up", machine, f"10.52.0.8{machine[1]}")
     until(machine, "systemctl is-system-running --wait | grep -E 'running|degraded'")
-    sh(machine, f"""ip addr flush dev eth0; ip addr add {ADDRESSES[machine]}/24 dev eth0
+    sh(
+        machine,
+        f"""ip addr flush dev eth0; ip addr add {ADDRESSES[machine]}/24 dev eth0
                     printf '127.0.0.1 localhost\\n127.0.1.1 {machine}\\n' >/etc/hosts
                     useradd -m user; chmod 700 /home/user
                     echo 'user ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/user
-                    cat >/home/user/gossamer-0.deb""", package.read_bytes())
+                    cat >/home/user/gossamer-0.deb""",
+        package.read_bytes(),
+    )
 
 
 def type_command(machine, command, pasted=""):
@@ -45,8 +50,9 @@ def type_command(machine, command, pasted=""):
         command = f"trap '' HUP; exec 2>/dev/null; {command}"
     shell = f"setpriv --reuid user --regid user --init-groups --reset-env bash -c {shlex.quote('cd; ' + command)}"
     shown = ""
-    with subprocess.Popen([HERE / "vm", "sh", machine, shell], stdin=theirs, stdout=theirs, stderr=theirs,
-                          start_new_session=True) as p:
+    with subprocess.Popen(
+        [HERE / "vm", "sh", machine, shell], stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True
+    ) as p:
         os.close(theirs)
         with contextlib.suppress(OSError):  # EIO, when the command has ended
             while select.select([ours], [], [], DEADLINE_S)[0]:
@@ -60,6 +66,7 @@ def type_command(machine, command, pasted=""):
 
 def is_as_printed(output, printed):
     """On the page, "..." stands for any lines. Blanks, rates and durations may differ."""
+
     def words(text):
         return " ".join(re.sub(r"(?<=%) +\S+|[\d.]+ m?s\b", " N", text).split())
 

@@ -4,6 +4,7 @@
 Afterwards, `cost` and each user's budget must equal the provider's bill on both full nodes.
 They must still do so after all nodes have restarted and read their files again.
 """
+
 import argparse
 import collections
 import concurrent.futures
@@ -23,13 +24,25 @@ USERS, PAUSE_S, CALLS_PER_STEP = ("ann", "bob", "eve"), 0.02, 600
 # With these prices and tokens, each call costs 1.
 RESPONSE = json.dumps({"model": "m", "usage": {"prompt_tokens": 900, "completion_tokens": 100}}).encode()
 PRICES = gossamer.manifest("Pricing", "own", {"models": [{"names": ["m"], "input": 1000, "output": 1000}]})
-BUDGETS = gossamer.manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [
-    {"name": "all", "cost": 10**6, "reset": "monthly"},
-    {"name": "each", "cost": 10**6, "reset": "monthly", "per": {"baggage": "user.id"}}]})
+BUDGETS = gossamer.manifest(
+    "RateLimit",
+    "llm",
+    {
+        "host": "llm",
+        "scope": "mesh",
+        "limits": [
+            {"name": "all", "cost": 10**6, "reset": "monthly"},
+            {"name": "each", "cost": 10**6, "reset": "monthly", "per": {"baggage": "user.id"}},
+        ],
+    },
+)
 
 
 def start(mesh, provider):
-    provider.raw = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s" % (len(RESPONSE), RESPONSE)
+    provider.raw = b"HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s" % (
+        len(RESPONSE),
+        RESPONSE,
+    )
     external = [{"name": "llm", "targets": [f"http://{provider.address}"]}]
     first = mesh.node(external=external)
     invite = gossamer.write_key(mesh.folder / "invite", first.cli("invite", "n2", "--runs", "default/agent")[0])
@@ -42,8 +55,13 @@ def send(node, stop):
     users = itertools.cycle(USERS)
     while not stop.wait(PAUSE_S):
         user = next(users)
-        response = node.ask("POST", "/raw/v1/chat/completions", "llm", [("baggage", f"user.id={user}")],
-                            json.dumps({"model": "m", "user": user}).encode())
+        response = node.ask(
+            "POST",
+            "/raw/v1/chat/completions",
+            "llm",
+            [("baggage", f"user.id={user}")],
+            json.dumps({"model": "m", "user": user}).encode(),
+        )
         assert response.status == 200, response
 
 
@@ -69,15 +87,22 @@ def upgrade_under_load(mesh, provider):
 
 def books(node):
     cost = node.json("cost", "--by", "user")
-    return {"cost": {"all": cost["total"]["cost"], **{row["user"]: row["cost"] for row in cost["cost"]}},
-            "budgets": {row.get("value", row["limit"]): row["used"] for row in node.json("budgets")["limits"] if row["used"]},
-            "missing": cost["missing"]}
+    return {
+        "cost": {"all": cost["total"]["cost"], **{row["user"]: row["cost"] for row in cost["cost"]}},
+        "budgets": {
+            row.get("value", row["limit"]): row["used"] for row in node.json("budgets")["limits"] if row["used"]
+        },
+        "missing": cost["missing"],
+    }
 
 
 def compare(mesh, bill, when):
     try:
-        wait_for("the nodes to show the bill",
-                 lambda: all(books(n) == {"cost": bill, "budgets": bill, "missing": []} for n in mesh.nodes[::2]), 1)
+        wait_for(
+            "the nodes to show the bill",
+            lambda: all(books(n) == {"cost": bill, "budgets": bill, "missing": []} for n in mesh.nodes[::2]),
+            1,
+        )
     finally:
         for node in mesh.nodes[::2]:
             print(f"{node.name} {when}: {books(node)}", flush=True)
@@ -92,7 +117,10 @@ def main():
         start(mesh, provider)
         gossamer.BIN = current
         upgrade_under_load(mesh, provider)
-        bill = {"all": len(provider.requests), **collections.Counter(json.loads(r.body)["user"] for r in provider.requests)}
+        bill = {
+            "all": len(provider.requests),
+            **collections.Counter(json.loads(r.body)["user"] for r in provider.requests),
+        }
         print(f"the provider's bill: {bill}")
         compare(mesh, bill, "after the upgrade")
         for node in mesh.nodes:

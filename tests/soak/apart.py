@@ -3,6 +3,7 @@
 The hostile peers can keep their event loop busy for seconds. A checked client in that loop would not read
 meanwhile, so it would not be a well-behaved one. And a limited node would miss its probes, and count as dead.
 """
+
 import asyncio
 import logging
 import multiprocessing
@@ -18,8 +19,17 @@ async def run(start, nodes, stop):
     ledger of this process, until they have ended."""
     context = multiprocessing.get_context("spawn")
     pipe, theirs = context.Pipe()
-    nodes = [types.SimpleNamespace(name=n.name, outbound=n.outbound, inbound=n.inbound, gossip=n.gossip,
-                                   forwards=n.forwards, services=n.config["services"]) for n in nodes]
+    nodes = [
+        types.SimpleNamespace(
+            name=n.name,
+            outbound=n.outbound,
+            inbound=n.inbound,
+            gossip=n.gossip,
+            forwards=n.forwards,
+            services=n.config["services"],
+        )
+        for n in nodes
+    ]
     process = context.Process(target=main, args=(theirs, start, nodes), daemon=True)
     process.start()
     theirs.close()

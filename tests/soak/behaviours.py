@@ -3,6 +3,7 @@
 It gets a Turn, in which `out` is the message (or the connection, for bytes) and `head` the head that
 a well-behaved peer would send. Most kinds are the same for a request and for a response.
 """
+
 import asyncio
 import contextlib
 import dataclasses
@@ -21,6 +22,7 @@ def kind(sides, *protocols):
     def register(function):
         KINDS.update({(side, function.__name__): (function, protocols) for side in sides.split()})
         return function
+
     return register
 
 
@@ -91,6 +93,7 @@ class Turn:
 
 # ---- all protocols ----
 
+
 @kind("client server", *HTTP, *BYTES)
 async def reset(t):
     await t.part()
@@ -147,7 +150,7 @@ async def trickle(t):
     if t.head and not t.session:
         t.head["content-length"] = t.size
         for at in range(0, len(data := t.raw_head()), 7):
-            await t.link.send(data[at:at + 7])
+            await t.link.send(data[at : at + 7])
             await asyncio.sleep(0.01)
     else:
         t.begin()
@@ -174,6 +177,7 @@ async def garbage(t):
 
 # ---- all versions of HTTP ----
 
+
 @kind("client server", *HTTP)
 async def large_head(t):
     await t.whole(t.large_fields())
@@ -198,14 +202,29 @@ async def wrong_length(t):
 @kind("client server", *HTTP)
 async def odd_fields(t):
     t.unchecked()
-    await t.whole(t.pick(
-        {"Upper": "x"}, {"a b": "x"}, {"x": "a\0b"}, {"x": "a\r\n b"}, {"x": "\xff\x7f"}, {":late": "x"},
-        {"connection": "close"}, {"connection": "content-length, host"}, {"host": "other"}, {"te": "gzip"},
-        {"transfer-encoding": "chunked", "content-length": 5}, {"content-encoding": "gzip"},
-        {"grpc-timeout": t.pick("1n", "20m", "99999999H", "x")}, {"grpc-status": t.pick(-1, 14, 99, "x")},
-        {"mcp-session-id": "~" * t.pick(1, 40, 2000)}, {"traceparent": "00-" + "f" * 40},
-        {"gossamer-outcome": "not-processed"}, {"x-forwarded-client-cert": "By=x"},
-    ), trailers=t.pick({":status": "200"}, {"content-length": 1}, {"host": "x"}, None, None, None))
+    await t.whole(
+        t.pick(
+            {"Upper": "x"},
+            {"a b": "x"},
+            {"x": "a\0b"},
+            {"x": "a\r\n b"},
+            {"x": "\xff\x7f"},
+            {":late": "x"},
+            {"connection": "close"},
+            {"connection": "content-length, host"},
+            {"host": "other"},
+            {"te": "gzip"},
+            {"transfer-encoding": "chunked", "content-length": 5},
+            {"content-encoding": "gzip"},
+            {"grpc-timeout": t.pick("1n", "20m", "99999999H", "x")},
+            {"grpc-status": t.pick(-1, 14, 99, "x")},
+            {"mcp-session-id": "~" * t.pick(1, 40, 2000)},
+            {"traceparent": "00-" + "f" * 40},
+            {"gossamer-outcome": "not-processed"},
+            {"x-forwarded-client-cert": "By=x"},
+        ),
+        trailers=t.pick({":status": "200"}, {"content-length": 1}, {"host": "x"}, None, None, None),
+    )
 
 
 @kind("client", *HTTP)
@@ -215,17 +234,30 @@ async def login(t):
 
 @kind("client", *HTTP)
 async def odd_request(t):
-    await t.whole(t.pick(
-        {":method": t.pick("HEAD", "OPTIONS", "TRACE", "PRI", "get", "X" * 300)}, {"expect": "100-continue"},
-        {":path": t.pick("*", "", "//", "/%", "/a/%2e%2e/secret", "/" + "~" * t.pick(9000, 17000), "http://x/")},
-        {":authority": t.pick("", "none.mesh", "[::1", "a:99999", "x" * 300)}))
+    await t.whole(
+        t.pick(
+            {":method": t.pick("HEAD", "OPTIONS", "TRACE", "PRI", "get", "X" * 300)},
+            {"expect": "100-continue"},
+            {":path": t.pick("*", "", "//", "/%", "/a/%2e%2e/secret", "/" + "~" * t.pick(9000, 17000), "http://x/")},
+            {":authority": t.pick("", "none.mesh", "[::1", "a:99999", "x" * 300)},
+        )
+    )
 
 
 @kind("client", *HTTP)
 async def upgrade(t):
-    t.out.send_head({**t.head, ":method": "GET", **t.pick(
-        {"connection": "upgrade", "upgrade": t.pick("websocket", "x, y", "")}, {":protocol": "websocket"},
-        {"connection": "upgrade, http2-settings", "upgrade": "h2c", "http2-settings": "AAMAAABk"})}, end=True)
+    t.out.send_head(
+        {
+            **t.head,
+            ":method": "GET",
+            **t.pick(
+                {"connection": "upgrade", "upgrade": t.pick("websocket", "x, y", "")},
+                {":protocol": "websocket"},
+                {"connection": "upgrade, http2-settings", "upgrade": "h2c", "http2-settings": "AAMAAABk"},
+            ),
+        },
+        end=True,
+    )
     await t.link.send(t.pick(b"", PREFACE, b"early bytes"))
 
 
@@ -245,13 +277,28 @@ async def odd_json(t):
     """A node reads the model of a request, and the tokens and errors of a response."""
     t.unchecked()
     streams = not t.is_client and t.pick(True, False)
-    t.begin({"content-type": "text/event-stream" if streams else "application/" + t.pick("json", "json", "x-ndjson", "vnd.amazon.eventstream")})
+    t.begin(
+        {
+            "content-type": "text/event-stream"
+            if streams
+            else "application/" + t.pick("json", "json", "x-ndjson", "vnd.amazon.eventstream")
+        }
+    )
     for _ in range(t.pick(1, 20)):
-        await t.out.send(b"data: " * streams + t.pick(
-            b"[" * 5000, b'{"model":"' + b"\\u0065" * 900, b'{"model":"big","model":"x"}', b'{"error":{"code":500}}',
-            b'{"usage":{"prompt_tokens":1e99,"completion_tokens":-1}}', b"\nevent: endpoint\ndata: /" + b"x" * 9000,
-            b'{"error":{"code":-32001}}', b'{"result":{"id":"%s","status":{"state":"failed"}}}' % (b"t" * t.pick(1, 9000)),
-        ) + t.pick(b"", b"\n\n", b"\r"))
+        await t.out.send(
+            b"data: " * streams
+            + t.pick(
+                b"[" * 5000,
+                b'{"model":"' + b"\\u0065" * 900,
+                b'{"model":"big","model":"x"}',
+                b'{"error":{"code":500}}',
+                b'{"usage":{"prompt_tokens":1e99,"completion_tokens":-1}}',
+                b"\nevent: endpoint\ndata: /" + b"x" * 9000,
+                b'{"error":{"code":-32001}}',
+                b'{"result":{"id":"%s","status":{"state":"failed"}}}' % (b"t" * t.pick(1, 9000)),
+            )
+            + t.pick(b"", b"\n\n", b"\r")
+        )
     await t.out.finish(t.trailers)
 
 
@@ -261,7 +308,7 @@ async def unfinished_prompt(t):
     data = model_call(t.pick("m", "old"), t.pick(0, 70000, 1 << 20))
     t.head.pop("content-length", None)
     t.begin({":method": "POST", ":path": "/v1/chat/completions", "x-soak-model": 1})
-    await t.out.send(data[:t.pick(len(data), len(data) - 1, 9)])
+    await t.out.send(data[: t.pick(len(data), len(data) - 1, 9)])
     if t.pick(True, False):
         await t.out.finish()
     await t.pause()
@@ -296,11 +343,26 @@ async def hidden_tool(t):
     """Calls a denied tool in a way that some server would accept."""
     plain, harmless = (tool_call(t.id, t.size, b'"name":"%s"' % name) for name in (b"delete_all", b"search"))
     data, more = t.pick(
-        (plain, {"mcp-name": "search"}), (plain, {"expect": "100-continue"}), (b"[%s]" % plain, {}), (harmless + plain, {}),
-        (gzip.compress(plain, 1), {"content-encoding": "gzip"}), (plain.decode().encode("utf-16"), {}),
+        (plain, {"mcp-name": "search"}),
+        (plain, {"expect": "100-continue"}),
+        (b"[%s]" % plain, {}),
+        (harmless + plain, {}),
+        (gzip.compress(plain, 1), {"content-encoding": "gzip"}),
+        (plain.decode().encode("utf-16"), {}),
         (tool_call(t.id, 2**22, b'"name":"delete_all"'), {}),
-        (tool_call(t.id, t.size, t.pick(b'"name":"search","name":"delete_all"', b'"name":"search","Name":"delete_all"',
-                                        b'"name":"\\u0064elete_all"')), {}))
+        (
+            tool_call(
+                t.id,
+                t.size,
+                t.pick(
+                    b'"name":"search","name":"delete_all"',
+                    b'"name":"search","Name":"delete_all"',
+                    b'"name":"\\u0064elete_all"',
+                ),
+            ),
+            {},
+        ),
+    )
     t.begin({"x-soak-denied": 1, "accept": "text/event-stream", **more, **t.pick({}, {"content-length": len(data)})})
     await t.out.send(data[:-20])
     await asyncio.sleep(t.pick(0, 0.1, 1.2))
@@ -311,6 +373,7 @@ async def hidden_tool(t):
 @kind("client", "http2")
 async def endless_calls(t):
     """A node holds each of these bodies, and together they can exceed its memory limit."""
+
     async def send(stream):
         with contextlib.suppress(*ENDED):
             stream.send_head({**t.head, "x-soak-denied": 1})
@@ -341,12 +404,23 @@ async def early_response(t):
 async def odd_status(t):
     t.unchecked()
     status = t.pick("101", "204", "304", "307", "401", "421", "429", "500", "503", "099", "999", "2000")
-    t.out.send_head({**t.head, ":status": status, "retry-after": t.pick(0, 1, "x"), "location": "//",
-                     "www-authenticate": "Negotiate", "upgrade": "x"} if t.pick(True, False) else
-                    {**t.head, ":status": status}, end=True)
+    t.out.send_head(
+        {
+            **t.head,
+            ":status": status,
+            "retry-after": t.pick(0, 1, "x"),
+            "location": "//",
+            "www-authenticate": "Negotiate",
+            "upgrade": "x",
+        }
+        if t.pick(True, False)
+        else {**t.head, ":status": status},
+        end=True,
+    )
 
 
 # ---- HTTP/1.1 ----
+
 
 @kind("client", "http1")
 async def pipeline(t):
@@ -365,11 +439,21 @@ async def second_response(t):
 async def odd_chunks(t):
     t.unchecked()
     t.begin()
-    await t.link.send(t.pick(b"1\r\nx\r\n" * 20000, b"1;" + b"e" * 9000 + b"\r\nx\r\n", b"f" * 17 + b"\r\n",
-                             b"1\nx\n", b"-1\r\n", b"1\r\nxx\r\n") + b"0\r\n\r\n")
+    await t.link.send(
+        t.pick(
+            b"1\r\nx\r\n" * 20000,
+            b"1;" + b"e" * 9000 + b"\r\nx\r\n",
+            b"f" * 17 + b"\r\n",
+            b"1\nx\n",
+            b"-1\r\n",
+            b"1\r\nxx\r\n",
+        )
+        + b"0\r\n\r\n"
+    )
 
 
 # ---- HTTP/2 ----
+
 
 @kind("client server", *H2)
 async def max_streams(t):
@@ -380,17 +464,30 @@ async def max_streams(t):
 
 @kind("client server", *H2)
 async def other_settings(t):
-    await t.around(settings(t.pick(
-        {TABLE_SIZE: t.pick(0, 1, 2**20, 2**32 - 1)}, {MAX_HEADER_LIST: t.pick(0, 100, 1000, 2**32 - 1)},
-        {MAX_FRAME: t.pick(16384, 2**24 - 1, 1)}, {ENABLE_PUSH: t.pick(0, 1, 2)}, {8: 1, 9: 1},
-        dict.fromkeys(range(100, t.pick(110, 200)), 1))))
+    await t.around(
+        settings(
+            t.pick(
+                {TABLE_SIZE: t.pick(0, 1, 2**20, 2**32 - 1)},
+                {MAX_HEADER_LIST: t.pick(0, 100, 1000, 2**32 - 1)},
+                {MAX_FRAME: t.pick(16384, 2**24 - 1, 1)},
+                {ENABLE_PUSH: t.pick(0, 1, 2)},
+                {8: 1, 9: 1},
+                dict.fromkeys(range(100, t.pick(110, 200)), 1),
+            )
+        )
+    )
 
 
 @kind("client server", *H2)
 async def windows(t):
     t.link.write(settings({INITIAL_WINDOW: t.pick(0, 1, 100, LAST_ID, 2**31)}))
-    await t.around(t.pick(b"", frame(WINDOW, 0, t.out.id, words(1)) * 300,
-                          frame(WINDOW, 0, t.pick(0, t.out.id), words(t.pick(0, LAST_ID)))))
+    await t.around(
+        t.pick(
+            b"",
+            frame(WINDOW, 0, t.out.id, words(1)) * 300,
+            frame(WINDOW, 0, t.pick(0, t.out.id), words(t.pick(0, LAST_ID))),
+        )
+    )
     await t.pause()
     t.link.write(settings({INITIAL_WINDOW: 65535}))
 
@@ -407,8 +504,11 @@ async def ignore_window(t):
 @kind("client server", *H2)
 async def goaway(t):
     lasts = [t.pick(0, max(t.out.id - 2, 0), t.out.id, t.out.id + 1, LAST_ID) for _ in range(t.pick(1, 2))]
-    await t.around(b"".join(frame(GOAWAY, 0, 0, words(last, t.pick(0, 0, 2, 11, 999)) + t.pick(b"", b"~" * 9000))
-                            for last in lasts))
+    await t.around(
+        b"".join(
+            frame(GOAWAY, 0, 0, words(last, t.pick(0, 0, 2, 11, 999)) + t.pick(b"", b"~" * 9000)) for last in lasts
+        )
+    )
     await t.pause()
     t.link.close()
 
@@ -428,9 +528,18 @@ async def refused_stream(t):
 
 @kind("client server", *H2)
 async def flood(t):
-    await t.around(t.pick(frame(PING, 0, 0, bytes(8)), frame(PING, ACK, 0, bytes(8)), settings({}),
-                          frame(SETTINGS, ACK, 0), frame(DATA, 0, t.out.id), frame(99, 0, 0, b"x"),
-                          frame(PRIORITY, 0, t.out.id + 2, words(t.out.id) + b"\1")) * t.pick(1, 100, 3000))
+    await t.around(
+        t.pick(
+            frame(PING, 0, 0, bytes(8)),
+            frame(PING, ACK, 0, bytes(8)),
+            settings({}),
+            frame(SETTINGS, ACK, 0),
+            frame(DATA, 0, t.out.id),
+            frame(99, 0, 0, b"x"),
+            frame(PRIORITY, 0, t.out.id + 2, words(t.out.id) + b"\1"),
+        )
+        * t.pick(1, 100, 3000)
+    )
 
 
 @kind("client server", *H2)
@@ -449,8 +558,11 @@ async def continuation(t):
 @kind("client server", *H2)
 async def padding(t):
     t.unchecked()
-    t.out.frame(HEADERS, END_HEADERS | PADDED | HAS_PRIORITY,
-                b"\xff" + words(t.pick(0, 0, t.out.id)) + b"\1" + block(t.head) + bytes(255))
+    t.out.frame(
+        HEADERS,
+        END_HEADERS | PADDED | HAS_PRIORITY,
+        b"\xff" + words(t.pick(0, 0, t.out.id)) + b"\1" + block(t.head) + bytes(255),
+    )
     await t.link.send(frame(DATA, PADDED, t.out.id, t.pick(b"\xffx" + bytes(255), b"\0", b"\x09x")) * t.pick(1, 200))
     await t.out.finish(t.trailers)
 
@@ -467,10 +579,18 @@ async def table_bomb(t):
 async def wrong_frame(t):
     t.unchecked()
     number = t.pick(0, t.out.id, t.out.id, t.out.id + 1, LAST_ID)
-    await t.around(t.pick(
-        frame(PUSH, END_HEADERS, t.out.id, words(2) + block({":method": "GET", ":path": "/", ":authority": "x"})),
-        frame(t.pick(DATA, HEADERS, RST, PING, WINDOW, CONTINUATION), t.rng.randrange(256), number,
-              t.rng.randbytes(t.pick(0, 4, 8, PIECE + 1))), head_frames(number, block(t.head), True)))
+    await t.around(
+        t.pick(
+            frame(PUSH, END_HEADERS, t.out.id, words(2) + block({":method": "GET", ":path": "/", ":authority": "x"})),
+            frame(
+                t.pick(DATA, HEADERS, RST, PING, WINDOW, CONTINUATION),
+                t.rng.randrange(256),
+                number,
+                t.rng.randbytes(t.pick(0, 4, 8, PIECE + 1)),
+            ),
+            head_frames(number, block(t.head), True),
+        )
+    )
 
 
 @kind("client", *H2)
@@ -506,12 +626,23 @@ async def unread_heads(t):
 
 # ---- the start of a connection ----
 
+
 @kind("client", "mesh")
 @kind("server", "tls", "preface")
 async def handshake(t):
     """At a node's inbound port, or in place of a server's TLS handshake or first SETTINGS."""
-    await t.link.send(t.pick(b"", b"\x16\3\3\x40\0\2" + t.rng.randbytes(99), b"\x15\3\3\0\2\2\x28", PREFACE + settings({}),
-                             b"HTTP/1.1 200 S\r\n\r\n", settings({MAX_STREAMS: 0}), frame(GOAWAY, 0, 0, words(0, 0)),
-                             settings({}) + frame(GOAWAY, 0, 0, words(0, 0)), t.rng.randbytes(20000)))
+    await t.link.send(
+        t.pick(
+            b"",
+            b"\x16\3\3\x40\0\2" + t.rng.randbytes(99),
+            b"\x15\3\3\0\2\2\x28",
+            PREFACE + settings({}),
+            b"HTTP/1.1 200 S\r\n\r\n",
+            settings({MAX_STREAMS: 0}),
+            frame(GOAWAY, 0, 0, words(0, 0)),
+            settings({}) + frame(GOAWAY, 0, 0, words(0, 0)),
+            t.rng.randbytes(20000),
+        )
+    )
     await t.pause()
     t.pick(t.link.reset, t.link.close)()

@@ -1,9 +1,10 @@
 """Three sorts of clients, each in a loop:
 
-    checked   behaves well, and calls well-behaved servers. Every call must succeed.
-    witness   behaves well, and calls hostile servers. A call may fail, but must not get wrong bytes.
-    hostile   calls both.
+checked   behaves well, and calls well-behaved servers. Every call must succeed.
+witness   behaves well, and calls hostile servers. A call may fail, but must not get wrong bytes.
+hostile   calls both.
 """
+
 import asyncio
 import contextlib
 import itertools
@@ -13,14 +14,35 @@ import struct
 import zlib
 
 from behaviours import BYTES, H2, HTTP, KINDS, Turn
-from ledger import AGENT, MODEL_DONE, MODEL_TEXT, SERVED, TOOLS, body, deck, fault, list_call, model_call, offered, send_body, spawn, task_call, tool_call
+from ledger import (
+    AGENT,
+    MODEL_DONE,
+    MODEL_TEXT,
+    SERVED,
+    TOOLS,
+    body,
+    deck,
+    fault,
+    list_call,
+    model_call,
+    offered,
+    send_body,
+    spawn,
+    task_call,
+    tool_call,
+)
 from wire import *  # noqa: F403
 
 CALL_S = 90  # only ends a checked call that hangs; a stream gets it for each message
 CROWDS = (10, 10, 10, 30, 150)  # connections
 # The services that take each protocol. Their names begin with good- or bad-.
-SERVICES = {"http1": ("http", "http2", "auto", "llm", "own-llm"), "http2": ("http2", "http", "auto", "llm", "llm1", "own-llm"),
-            "grpc": ("grpc", "auto", "llm", "own-llm"), "websocket": ("http", "auto", "own-llm"), "tcp": ("tcp", "auto")}
+SERVICES = {
+    "http1": ("http", "http2", "auto", "llm", "own-llm"),
+    "http2": ("http2", "http", "auto", "llm", "llm1", "own-llm"),
+    "grpc": ("grpc", "auto", "llm", "own-llm"),
+    "websocket": ("http", "auto", "own-llm"),
+    "tcp": ("tcp", "auto"),
+}
 CHECKED = [(f"good-{s}", p) for p, services in SERVICES.items() for s in services] + [("failover", "http1")]
 CHECKED += [(service, protocol) for service in (TOOLS, AGENT, SERVED) for protocol in ("http1", "http2")]
 WITNESSED = [(f"bad-{s}", p) for p, services in SERVICES.items() for s in services] + [("bad-tls", "http1")]
@@ -58,7 +80,9 @@ class Caller:
             self.link.reset() if self.sort == "hostile" else self.link.close()
 
     async def connect(self):
-        self.link = await Link.connect(self.node.forwards[self.service] if self.entry == "forward" else self.node.outbound)
+        self.link = await Link.connect(
+            self.node.forwards[self.service] if self.entry == "forward" else self.node.outbound
+        )
         if self.entry == "connect":
             to, message = f"{self.service}:80", Http1(self.link)
             message.send_head({":method": "CONNECT", ":path": to, ":authority": to}, end=True)
@@ -72,8 +96,11 @@ class Caller:
             pass
         self.reusable &= head.get("connection") != "close"
         message.response = head
-        demand(head.get(":status") == status and head.get("grpc-status", "0") == "0",
-               f"status {head.get(':status')} {head.get('proxy-status', head.get('grpc-message', '')):.150}", Broken)
+        demand(
+            head.get(":status") == status and head.get("grpc-status", "0") == "0",
+            f"status {head.get(':status')} {head.get('proxy-status', head.get('grpc-message', '')):.150}",
+            Broken,
+        )
         return head
 
     def new_id(self):
@@ -89,16 +116,33 @@ class Caller:
         path = "/v1/chat/completions" if "llm" in self.service else self.rng.choice(("/", "/a?b=c", "/mcp"))
         if "llm" in self.service and method == "GET" and self.sort != "checked" and self.rng.random() < 0.3:
             path = "/v1/models"
-        return {":method": method, ":path": path, ":authority": self.service, "x-soak-id": call,
-                "x-request-id": call, "x-soak-size": size, "te": "trailers", "baggage": f"user.id={self.rng.randrange(200)}",
-                "content-type": "application/grpc" if self.protocol == "grpc" else "application/json"}
+        return {
+            ":method": method,
+            ":path": path,
+            ":authority": self.service,
+            "x-soak-id": call,
+            "x-request-id": call,
+            "x-soak-size": size,
+            "te": "trailers",
+            "baggage": f"user.id={self.rng.randrange(200)}",
+            "content-type": "application/grpc" if self.protocol == "grpc" else "application/json",
+        }
 
     async def open_bytes(self, call, size):
         """Both protocols carry the same bytes. On a model's path, a node reads them as frames, and must pass them unchanged."""
         if self.protocol == "websocket":
             message = Http1(self.link)
-            message.send_head({**self.request(call, size, "GET"), "connection": "upgrade", "upgrade": "websocket",
-                               ":path": self.rng.choice(("/", "/v1/responses")), "sec-websocket-version": 13, "sec-websocket-key": "c29hayBzb2FrIHNvYWsgcw=="}, end=True)
+            message.send_head(
+                {
+                    **self.request(call, size, "GET"),
+                    "connection": "upgrade",
+                    "upgrade": "websocket",
+                    ":path": self.rng.choice(("/", "/v1/responses")),
+                    "sec-websocket-version": 13,
+                    "sec-websocket-key": "c29hayBzb2FrIHNvYWsgcw==",
+                },
+                end=True,
+            )
             await self.expect(message, "101")
         self.link.write(f"\0{call} {size}\n".encode())
 
@@ -145,8 +189,14 @@ class Caller:
         """A denied call gets a JSON-RPC error, and its connection stays usable."""
         message, size, denied = self.message(), self.size(), self.rng.random() < 0.5
         sent = tool_call(call, self.size(), b'"name":"delete_all"' if denied else b'"name":"search"')
-        message.send_head({**self.request(call, size), "accept": "application/json, text/event-stream",
-                           **self.rng.choice(({}, {"content-length": len(sent)})), **({"x-soak-denied": 1} if denied else {})})
+        message.send_head(
+            {
+                **self.request(call, size),
+                "accept": "application/json, text/event-stream",
+                **self.rng.choice(({}, {"content-length": len(sent)})),
+                **({"x-soak-denied": 1} if denied else {}),
+            }
+        )
         await message.send(sent)
         await message.finish()
         if not denied:
@@ -163,7 +213,9 @@ class Caller:
     async def call_model(self, call):
         """The node asks for the usage, and hides that event. Some models reject the question."""
         message, got, sent = self.message(), b"", model_call(self.rng.choice(("m", f"old-{call}")), self.size())
-        message.send_head({**self.request(call, 0), "x-soak-model": 1, **self.rng.choice(({}, {"content-length": len(sent)}))})
+        message.send_head(
+            {**self.request(call, 0), "x-soak-model": 1, **self.rng.choice(({}, {"content-length": len(sent)}))}
+        )
         await message.send(sent)
         await message.finish()
         head = await self.expect(message, "200")
@@ -200,8 +252,11 @@ class Caller:
         await self.expect(message, "200")
         while data := await message.read():
             got += data
-        demand(json.loads(got.removeprefix(b"data: ")) == {"id": call, "result": {"tools": [{"name": "search", "title": "x" * size}]}},
-               "the list is wrong")
+        demand(
+            json.loads(got.removeprefix(b"data: "))
+            == {"id": call, "result": {"tools": [{"name": "search", "title": "x" * size}]}},
+            "the list is wrong",
+        )
         offered["checked", "tool_list", self.protocol] += 1
 
     async def upload(self, message, call, size):
@@ -235,15 +290,20 @@ class Caller:
             await stream.send(sent := struct.pack(">BI", 0, size) + body(call, size, start))
             head, start = head or await self.expect(stream, "200"), start + size
             while len(got) < len(sent):
-                demand(data := await stream.read(), f"the stream ends early: {stream.trailers.get('grpc-message')}", Broken)
+                demand(
+                    data := await stream.read(), f"the stream ends early: {stream.trailers.get('grpc-message')}", Broken
+                )
                 got += data
             demand(got == sent and head.get("x-soak-id") == call, "the stream has wrong bytes")
             self.progress(call)
             await asyncio.sleep(self.rng.choice((0, 0, 0.02, 0.3)))
         await stream.finish()
         demand(not await stream.read(), "the stream has too many bytes")
-        demand(stream.trailers.get("x-soak-end") == call and stream.trailers.get("grpc-status", "0") == "0",
-               f"the stream has wrong trailers: {stream.trailers.get('grpc-message')}", Broken)
+        demand(
+            stream.trailers.get("x-soak-end") == call and stream.trailers.get("grpc-status", "0") == "0",
+            f"the stream has wrong trailers: {stream.trailers.get('grpc-message')}",
+            Broken,
+        )
         self.count(head["x-soak-from"])
 
     async def call_bytes(self, call):
@@ -291,7 +351,10 @@ async def behave(sort, rng, nodes, cards, stop):
             for _ in range(rng.choice((1, 2, 6))):
                 if not c.reusable or stop.is_set() or c.session and c.session.going_away:
                     break
-                calls = [c.new_id() for _ in range(rng.choice((1, 3, 6) if sort == "checked" else (3, 12)) if c.session else 1)]
+                calls = [
+                    c.new_id()
+                    for _ in range(rng.choice((1, 3, 6) if sort == "checked" else (3, 12)) if c.session else 1)
+                ]
                 await asyncio.gather(*(c.judged(c.call(call), call) for call in calls))
                 offered["witness", "calls", c.protocol] += len(calls) * (sort == "witness")
                 await asyncio.sleep(rng.choice((0, 0.01, 0.1)))
@@ -318,8 +381,12 @@ async def misbehave(rng, nodes, cards):
         service = TOOLS if name in ("hidden_tool", "large_list", "endless_calls") else service
         service = rng.choice((AGENT, service, service)) if name == "unknown_task" else service
         node, seed = rng.choice(nodes), rng.random()
-        await asyncio.gather(*(connection(Caller("hostile", random.Random(seed), node, service, protocol), name)
-                               for _ in range(rng.choice(CROWDS) if name == "crowd" else 1)))
+        await asyncio.gather(
+            *(
+                connection(Caller("hostile", random.Random(seed), node, service, protocol), name)
+                for _ in range(rng.choice(CROWDS) if name == "crowd" else 1)
+            )
+        )
         await asyncio.sleep(rng.random() * 0.3)
 
 

@@ -2,6 +2,7 @@
 
 These commands make a node ask all members, so they are what brings it to read hostile responses.
 """
+
 import asyncio
 import contextlib
 import json
@@ -18,12 +19,22 @@ from nodes import prefer_free
 PAUSE_S = 1
 BEFORE_BAN_S = 1.5  # for the attacks on the banning node to begin
 AFTER_BAN_S = 5  # the attacks and the checked calls go on for at least this long
-LISTS = {"why": (["why"], ), "events": (["events", "--all-nodes"], ), "authz": (["authz"], ),
-         "stat": (["stat"], ["stat", "--since", "10m", "--by", "caller"], ["edges"], ["cost", "--by", "user,model"])}
+LISTS = {
+    "why": (["why"],),
+    "events": (["events", "--all-nodes"],),
+    "authz": (["authz"],),
+    "stat": (["stat"], ["stat", "--since", "10m", "--by", "caller"], ["edges"], ["cost", "--by", "user,model"]),
+}
 PLANNED = [("operator", name, "mesh") for name in COMMANDS]
 BAN = ("operator", "ban", "mesh")
-FORGED_ITEM = ("operator", "forged_item", "mesh")  # a command has shown an item of the limited node, so responses are read
-FORGED_USAGE, FORGED_COST = (("operator", name, "mesh") for name in ("forged_usage", "forged_cost"))  # see find_reports()
+FORGED_ITEM = (
+    "operator",
+    "forged_item",
+    "mesh",
+)  # a command has shown an item of the limited node, so responses are read
+FORGED_USAGE, FORGED_COST = (
+    ("operator", name, "mesh") for name in ("forged_usage", "forged_cost")
+)  # see find_reports()
 FAILURES = (AssertionError, OSError, ValueError, subprocess.TimeoutExpired)
 
 
@@ -31,10 +42,11 @@ def invite(node):
     return node.cli("invite", INVITE, "--runs", SERVICE, "--nodes", str(NODES))[0]
 
 
-def run(node, *args, codes=(0, ), stdin=b""):
+def run(node, *args, codes=(0,), stdin=b""):
     """Returns the standard output as bytes, because it can contain whatever the limited node has sent."""
-    p = subprocess.run([BIN, *args, "--socket", node.socket], input=stdin, capture_output=True, timeout=DEADLINE_S,
-                       env=environment())
+    p = subprocess.run(
+        [BIN, *args, "--socket", node.socket], input=stdin, capture_output=True, timeout=DEADLINE_S, env=environment()
+    )
     assert p.returncode in codes, f"{' '.join(args)} has exited with {p.returncode}: {p.stderr[-400:]}"
     return p.stdout
 
@@ -49,7 +61,10 @@ def show(rng, node, name):
 
 def find_reports(node):
     """A node also responds with 200 to a report whose entries it skips. So only its lists prove that it has stored some."""
-    if any(row.get("value") == reports.USER and row["used"] for row in node.api("GET", f"limits?value={reports.USER}")["limits"]):
+    if any(
+        row.get("value") == reports.USER and row["used"]
+        for row in node.api("GET", f"limits?value={reports.USER}")["limits"]
+    ):
         offered[FORGED_USAGE] += 1
     if any(row["model"] == reports.MODEL for row in node.api("GET", "cost?stored=true&by=model")["cost"]):
         offered[FORGED_COST] += 1
@@ -64,8 +79,9 @@ def check(node):
 def apply(rng, node, nodes):
     """It exits with 4 if a member has not confirmed. Only a limited node, or one that is being replaced, may do that."""
     before = {n.name: n.process for n in nodes if not n.starting}
-    result = json.loads(run(node, "apply", "-f", "-", "-o", "json", codes=(0, 4),
-                            stdin=documents(note("soak", str(rng.random())))))
+    result = json.loads(
+        run(node, "apply", "-f", "-", "-o", "json", codes=(0, 4), stdin=documents(note("soak", str(rng.random()))))
+    )
     steady = {n.name for n in nodes if before.get(n.name) is n.process and not n.starting}
     assert not (late := [row for row in result["unconfirmed"] if row["node"] in steady]), late
 
@@ -98,8 +114,10 @@ async def operate(rng, names, nodes, stop):
 
 def ban_now(node, nodes, banning):
     def is_out(n):
-        return not any(m["name"].startswith(INVITE) and m["state"] in ("alive", "suspect")
-                       for m in n.api("GET", "members")["members"])
+        return not any(
+            m["name"].startswith(INVITE) and m["state"] in ("alive", "suspect")
+            for m in n.api("GET", "members")["members"]
+        )
 
     with contextlib.ExitStack() as stack:
         for n in nodes:

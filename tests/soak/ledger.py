@@ -1,4 +1,5 @@
 """What a run has offered and what went wrong, and the bodies that every party can check."""
+
 import asyncio
 import collections
 import random
@@ -37,22 +38,30 @@ def model_call(model, size):
 
 def list_call(call, kind):
     """Further fields, and the body. The server responds in that type of content."""
-    return {"accept": "application/json, text/event-stream", "x-soak-list": kind}, b'{"id":"%s","method":"tools/list"}' % call.encode()
+    return {
+        "accept": "application/json, text/event-stream",
+        "x-soak-list": kind,
+    }, b'{"id":"%s","method":"tools/list"}' % call.encode()
 
 
 def task_call(rng, task, size):
     """Further fields, and the body, of an A2A call in one of its bindings. Without a task, it starts one."""
     message = b'{"message":{"taskId":"%s","parts":[{"text":"%s"}]}}' % (task.encode(), b"x" * size)
-    path, data = rng.choice([("/", b'{"method":"SendMessage","params":%s}' % message), ("/message:stream", message),
-                             *[("/", b'{"method":"GetTask","params":{"id":"%s"}}' % task.encode()),
-                               (f"/tasks/{task}:cancel", b"{}")] * bool(task)])
+    path, data = rng.choice(
+        [
+            ("/", b'{"method":"SendMessage","params":%s}' % message),
+            ("/message:stream", message),
+            *[("/", b'{"method":"GetTask","params":{"id":"%s"}}' % task.encode()), (f"/tasks/{task}:cancel", b"{}")]
+            * bool(task),
+        ]
+    )
     return {":path": path, "a2a-version": "1.0", "x-soak-task": task or "new"}, data
 
 
 def body(call, size, start=0):
     """Bytes start to start + size of the body that belongs to this call's id."""
     at = (zlib.crc32(call.encode()) % EVENTS * (len(TEXT) // EVENTS) + start) % len(TEXT)
-    part = TEXT[at:at + size]
+    part = TEXT[at : at + size]
     return part if len(part) == size else part + body(call, size - len(part), start + len(part))
 
 

@@ -6,6 +6,7 @@ Each function with @kind is one kind of attack, as in behaviours.py. There are t
     gossip              and only then it is counted.
     responses           gets a Question of a full node, and returns the body of the response.
 """
+
 import asyncio
 import base64
 import contextlib
@@ -31,27 +32,89 @@ MARK = "forged"  # is in each valid item, so that the operator can see that such
 KIND_ENDPOINTS, ENDPOINTS_PORT, ENDPOINTS_MORE = 32, 3, 5
 ENDPOINTS_INSTANCES, INSTANCE_ADDRESS, INSTANCE_SLOTS = 2, 1, 8
 # The routes of mesh/api/routes.def that a limited node may use, and some that it may not.
-ALLOWED = ("digest", "usage", "ports?node={id}", "issuer-keys?source=1",
-           "confirm?wait=0&owner={id}&list={versions}")
-FORBIDDEN = ("requests", "open-requests", "journal", "traffic/stat", "decisions", "tapped?id=1", "failed-checks", "members",
-             "load", "own-load", "lost?list={versions}", "confirm?wait=0&list={versions}", "keys/export", "check", "why",
-             "user-sums", "cost-totals", "cost-days")
+ALLOWED = ("digest", "usage", "ports?node={id}", "issuer-keys?source=1", "confirm?wait=0&owner={id}&list={versions}")
+FORBIDDEN = (
+    "requests",
+    "open-requests",
+    "journal",
+    "traffic/stat",
+    "decisions",
+    "tapped?id=1",
+    "failed-checks",
+    "members",
+    "load",
+    "own-load",
+    "lost?list={versions}",
+    "confirm?wait=0&list={versions}",
+    "keys/export",
+    "check",
+    "why",
+    "user-sums",
+    "cost-totals",
+    "cost-days",
+)
 
-REQUEST = {"time": "2099-01-01T00:00:00.000Z", "at": "n1", "direction": "outbound", "id": "#", "caller": "node/n1",
-           "method": "GET", "host": MARK, "path": "/#", "status": 503, "flag": "UF", "why": f"{MARK} #", "attempts": 1,
-           "endpoint": "127.0.0.1:9", "node": "n2", "service": f"default/{MARK}-#:80", "ms": 1, "tool": {"misshapen": 1},
-           "tries": [{"endpoint": "127.0.0.1:9", "node": "n2", "status": 0, "flag": "UF"}]}
-TRAFFIC = {"service": f"{MARK}-#", "namespace": "default", "subset": "", "direction": "outbound", "node": "n1",
-           "port": 80, "requests": 2, "recent": 2, "micro_rps": 1000, "latency": "93:1,95:1,", "total": "93:1,95:1,",
-           "codes": {"200": 1, "503": 1}, "flags": {"UF": 1}, "callers": {"node/#": 2}}
-EVENT = {"time": 4e9, "event": "member.up", "name": f"{MARK}-#", "address": "127.0.0.1:9", "incarnation": 1, "at": "n1", "was": {"misshapen": 1}}
-DECISION = {"namespace": "default", "service": f"{MARK}-#", "port": 80, "policy": "default/#", "rule": "rules[0]",
-            "result": "denied", "client": None, "requests": 1}
+REQUEST = {
+    "time": "2099-01-01T00:00:00.000Z",
+    "at": "n1",
+    "direction": "outbound",
+    "id": "#",
+    "caller": "node/n1",
+    "method": "GET",
+    "host": MARK,
+    "path": "/#",
+    "status": 503,
+    "flag": "UF",
+    "why": f"{MARK} #",
+    "attempts": 1,
+    "endpoint": "127.0.0.1:9",
+    "node": "n2",
+    "service": f"default/{MARK}-#:80",
+    "ms": 1,
+    "tool": {"misshapen": 1},
+    "tries": [{"endpoint": "127.0.0.1:9", "node": "n2", "status": 0, "flag": "UF"}],
+}
+TRAFFIC = {
+    "service": f"{MARK}-#",
+    "namespace": "default",
+    "subset": "",
+    "direction": "outbound",
+    "node": "n1",
+    "port": 80,
+    "requests": 2,
+    "recent": 2,
+    "micro_rps": 1000,
+    "latency": "93:1,95:1,",
+    "total": "93:1,95:1,",
+    "codes": {"200": 1, "503": 1},
+    "flags": {"UF": 1},
+    "callers": {"node/#": 2},
+}
+EVENT = {
+    "time": 4e9,
+    "event": "member.up",
+    "name": f"{MARK}-#",
+    "address": "127.0.0.1:9",
+    "incarnation": 1,
+    "at": "n1",
+    "was": {"misshapen": 1},
+}
+DECISION = {
+    "namespace": "default",
+    "service": f"{MARK}-#",
+    "port": 80,
+    "policy": "default/#",
+    "rule": "rules[0]",
+    "result": "denied",
+    "client": None,
+    "requests": 1,
+}
 # By route: the command that makes a full node ask, the name of the list in the response, and a valid item.
 # A response without a list is one such item. Each # stands for the number of the item.
 ROUTES = {
     "requests": ("why", "why", REQUEST),
-    "traffic/stat": ("stat", "stat", TRAFFIC), "traffic/period": ("stat", "period", TRAFFIC),
+    "traffic/stat": ("stat", "stat", TRAFFIC),
+    "traffic/period": ("stat", "period", TRAFFIC),
     "traffic/edges": ("stat", "edges", TRAFFIC),
     "journal": ("events", "events", EVENT),
     "decisions": ("authz", "authz", DECISION),
@@ -60,19 +123,46 @@ ROUTES = {
 }
 OTHER_ROUTE = ("other", None, {"time_ms": 2**62, "why": MARK})
 COMMANDS = ("why", "stat", "events", "authz", "check", "apply")
-ODD_VALUES = (None, True, -1, 2**63, 2**64 - 1, 10**40, 1e308, "", "\x1b[2J\n%s%n\0", "\ud800", "x" * 3000, [], [[0]], {},
-              "4294967295:18446744073709551615," * 50, {str(i): 2**63 for i in range(600)})
+ODD_VALUES = (
+    None,
+    True,
+    -1,
+    2**63,
+    2**64 - 1,
+    10**40,
+    1e308,
+    "",
+    "\x1b[2J\n%s%n\0",
+    "\ud800",
+    "x" * 3000,
+    [],
+    [[0]],
+    {},
+    "4294967295:18446744073709551615," * 50,
+    {str(i): 2**63 for i in range(600)},
+)
 
 MOST = 2**32 - 1
 # A bid is "IN_FLIGHT SLOTS POSITION SEEN UNREAD CALL IDLE". The first is honest, four are false, and the rest are malformed.
-BIDS = ("0 1 0 0 0 0 5", f"0 65535 0 0 0 0 {MOST}", "0 0 0 2 0 1 0", f"{MOST} 1 {MOST} 0 {MOST} {MOST} 0", "9 1 0 0 0 0 0 8 9",
-        "", "0 1 0", "0 0 1 0 0 0 0", "0 1 0 129 0 0 0", f"{MOST + 1} 1 0 0 0 0 0", "-1 nan 1e9 0 0 0 0", "1 " * 3000)
+BIDS = (
+    "0 1 0 0 0 0 5",
+    f"0 65535 0 0 0 0 {MOST}",
+    "0 0 0 2 0 1 0",
+    f"{MOST} 1 {MOST} 0 {MOST} {MOST} 0",
+    "9 1 0 0 0 0 0 8 9",
+    "",
+    "0 1 0",
+    "0 0 1 0 0 0 0",
+    "0 1 0 129 0 0 0",
+    f"{MOST + 1} 1 0 0 0 0 0",
+    "-1 nan 1e9 0 0 0 0",
+    "1 " * 3000,
+)
 HASHES = ("", "0" * 8, "0123abcd" * 128, "0123abcd" * 129, "abc", "x" * 8, "f" * 7000)
 SLOT_REFUSALS = ("UO no slot is free", "UO all slots of the instance are taken")  # reasons.def
 
 
 class Attacker:
-
     def __init__(self, seed, kinds, invite, host, banning, nodes):
         """banning: a shared number. It is the index of the node that is about to ban the invite, or -1."""
         self.rng, self.credentials = random.Random(f"{seed} limited"), gossip.Credentials.of_invite(invite)
@@ -82,7 +172,9 @@ class Attacker:
         self.first, self.tls = self.members[0], self.members[0].tls()
         responses = [name for name in kinds if KINDS["node", name][1] == COMMANDS]
         self.attacks = [name for name in kinds if name not in responses]
-        self.responses = {command: deck(random.Random(f"{seed} {command}"), responses) for command in (*COMMANDS, "other")}
+        self.responses = {
+            command: deck(random.Random(f"{seed} {command}"), responses) for command in (*COMMANDS, "other")
+        }
 
     def new_id(self):
         return Member(self.credentials, self.host)
@@ -111,7 +203,7 @@ class Attacker:
             await self.join()
 
     async def attack(self, name, node):
-        function, (protocol, ) = KINDS["node", name]
+        function, (protocol,) = KINDS["node", name]
         with contextlib.suppress(*ENDED):  # which includes the timeout
             if await asyncio.wait_for(function(self, node), ATTACK_S):
                 offered["node", name, protocol] += 1
@@ -145,7 +237,7 @@ class Attacker:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(CONNECT_S):
                     for at in range(0, len(contexts), 20):
-                        await asyncio.gather(*map(connect, contexts[at:at + 20]))
+                        await asyncio.gather(*map(connect, contexts[at : at + 20]))
             yield sessions
         finally:
             for session in sessions:
@@ -162,7 +254,9 @@ class Attacker:
     async def offer(self, node, ports):
         """Publishes its service with this many ports."""
         value = pack({ENDPOINTS_PORT: 1, ENDPOINTS_MORE: [{ENDPOINTS_PORT: port} for port in range(2, ports + 1)]})
-        return await self.first.deliver(node.gossip, {RECORDS: [self.first.owned(KIND_ENDPOINTS, SERVICE.encode(), value)]})
+        return await self.first.deliver(
+            node.gossip, {RECORDS: [self.first.owned(KIND_ENDPOINTS, SERVICE.encode(), value)]}
+        )
 
     async def serve(self, reader, writer):
         link = Link(reader, writer)
@@ -196,7 +290,12 @@ class Attacker:
         self.bids += 1
         await asyncio.sleep(self.pick(0, 0, 0, 0.03, 0.4))
         for _ in range(self.pick(0, 1, 1, 1, 1, 2)):
-            stream.send_head({":status": self.pick(*["200"] * 6, "100", "501"), "gossamer-bid": self.pick(*BIDS[:5], self.pick(*BIDS))})
+            stream.send_head(
+                {
+                    ":status": self.pick(*["200"] * 6, "100", "501"),
+                    "gossamer-bid": self.pick(*BIDS[:5], self.pick(*BIDS)),
+                }
+            )
         if self.rng.random() < 0.2:
             await stream.send(bytes(self.pick(1, 100000)))
             await asyncio.sleep(0.4)
@@ -208,10 +307,16 @@ class Attacker:
         await stream.read()
         self.calls += 1
         for _ in range(self.pick(0, 1, 2, 2, 50)):
-            await stream.send(http1_head({":status": "100", "gossamer-held": self.pick("slot", "slot", "over", "keys", "")}))
+            await stream.send(
+                http1_head({":status": "100", "gossamer-held": self.pick("slot", "slot", "over", "keys", "")})
+            )
             await asyncio.sleep(self.pick(0, 0, 0.02))
-        refusal = {":status": "503", "gossamer-outcome": "not-processed", "retry-after": self.pick(1, MOST, "x"),
-                   "proxy-status": f'gossamer; error=connection_limit_reached; details="{self.pick(*SLOT_REFUSALS)}"'}
+        refusal = {
+            ":status": "503",
+            "gossamer-outcome": "not-processed",
+            "retry-after": self.pick(1, MOST, "x"),
+            "proxy-status": f'gossamer; error=connection_limit_reached; details="{self.pick(*SLOT_REFUSALS)}"',
+        }
         if head := self.pick({":status": "200"}, refusal, refusal, None):
             await stream.send(http1_head({**head, "content-length": 0, "connection": "close"}))
         await asyncio.sleep(self.pick(0, 1.5))
@@ -224,6 +329,7 @@ def start(seed, kinds, invite, host, banning, nodes, stop, tasks):
 
 async def statuses(streams):
     """The status of each response, or None if the node has refused the question."""
+
     async def status(stream):
         with contextlib.suppress(*ENDED):
             return (await stream.head())[":status"]
@@ -233,7 +339,11 @@ async def statuses(streams):
 
 def naming(service):
     """The fields that name the first instance of a service."""
-    return {":authority": service["instances"][0]["address"], "gossamer-service": f"default/{service['name']}:80", "gossamer-stream": "1"}
+    return {
+        ":authority": service["instances"][0]["address"],
+        "gossamer-service": f"default/{service['name']}:80",
+        "gossamer-stream": "1",
+    }
 
 
 def connect_block(fields):
@@ -273,13 +383,27 @@ async def forbidden_routes(a, node):
 @kind("node", "questions")
 async def false_reports(a, node):
     """It reports users and cost as to a keeper. The bodies have false shares or random bytes, are too large, or never end."""
+
     def share():
-        key = a.rng.randbytes(8) + int(time.time() // 3600).to_bytes(4, "big") + b"\0\1" + f"{a.pick(SERVICE, '', 'a/b')}={MARK}".encode()
-        return len(key).to_bytes(2, "big") + key + a.pick(bytes(8), a.rng.randbytes(8)) + (2**46 - 1).to_bytes(6, "big") + bytes(24)
+        key = (
+            a.rng.randbytes(8)
+            + int(time.time() // 3600).to_bytes(4, "big")
+            + b"\0\1"
+            + f"{a.pick(SERVICE, '', 'a/b')}={MARK}".encode()
+        )
+        return (
+            len(key).to_bytes(2, "big")
+            + key
+            + a.pick(bytes(8), a.rng.randbytes(8))
+            + (2**46 - 1).to_bytes(6, "big")
+            + bytes(24)
+        )
 
     async def report(session):
         stream = session.open()
-        stream.send_head({":method": "POST", ":authority": "0.0.0.0", ":path": f"/api/v1/{a.pick('user', 'cost')}-report"})
+        stream.send_head(
+            {":method": "POST", ":authority": "0.0.0.0", ":path": f"/api/v1/{a.pick('user', 'cost')}-report"}
+        )
         body = a.pick(b"", bytes(8) + share() * a.pick(1, 1500, 3000), a.rng.randbytes(a.pick(5, 5000)))
         with contextlib.suppress(*ENDED):
             await stream.send(a.pick(*a.members, a.first, a.first).id + a.rng.randbytes(16) + body)
@@ -296,6 +420,7 @@ async def false_reports(a, node):
 @kind("node", "questions")
 async def hostile_reports(a, node):
     """Its reports are well-formed, so the node stores them and passes them on. Their names and numbers are hostile."""
+
     async def report(session, route, body):
         stream = session.open()
         stream.send_head({":method": "POST", ":authority": "0.0.0.0", ":path": f"/api/v1/{route}"})
@@ -363,16 +488,32 @@ async def bid_flood(a, _):
     async with a.sessions(node, [a.tls, a.first.tls(SERVICE)] * 2) as sessions:
         streams = [session.open() for session in sessions for _ in range(64)]
         for stream in streams:
-            wrong = a.pick({}, {}, {}, {":authority": "127.0.0.1:9"}, {"gossamer-service": "default/good-http:80"}, {"gossamer-client": "?"},
-                           {"gossamer-withdraw": a.pick(1, MOST, MOST + 1)})
-            stream.send_head({":method": "POST", ":path": "/bid", **fields, **wrong,
-                              "gossamer-prefix": a.pick(a.pick(*HASHES), a.rng.randbytes(512).hex())}, end=a.rng.random() < 0.9)
+            wrong = a.pick(
+                {},
+                {},
+                {},
+                {":authority": "127.0.0.1:9"},
+                {"gossamer-service": "default/good-http:80"},
+                {"gossamer-client": "?"},
+                {"gossamer-withdraw": a.pick(1, MOST, MOST + 1)},
+            )
+            stream.send_head(
+                {
+                    ":method": "POST",
+                    ":path": "/bid",
+                    **fields,
+                    **wrong,
+                    "gossamer-prefix": a.pick(a.pick(*HASHES), a.rng.randbytes(512).hex()),
+                },
+                end=a.rng.random() < 0.9,
+            )
         return "200" in await statuses(streams)
 
 
 @kind("node", "bids")
 async def false_claims(a, _):
     """Its calls compete with the checked ones for the slots. Each claims a position and a prompt, and many leave while they wait."""
+
     async def call(session):
         stream = session.open()
         stream.link.write(head_frames(stream.id, connect_block(fields), end=False))
@@ -381,8 +522,18 @@ async def false_claims(a, _):
         body = a.pick(b"{}", b"x" * 5000)
         with contextlib.suppress(*ENDED):
             async with asyncio.timeout(a.pick(0.05, 2)):
-                await stream.send(http1_head({":method": "POST", ":path": "/v1/chat/completions", ":authority": SERVED,
-                                              "gossamer-placement": claim, "content-length": len(body)}) + body)
+                await stream.send(
+                    http1_head(
+                        {
+                            ":method": "POST",
+                            ":path": "/v1/chat/completions",
+                            ":authority": SERVED,
+                            "gossamer-placement": claim,
+                            "content-length": len(body),
+                        }
+                    )
+                    + body
+                )
                 await stream.head()
                 return b"HTTP/1.1 " in await stream.read()
         stream.reset()
@@ -395,19 +546,33 @@ async def false_claims(a, _):
 @kind("node", "bids")
 async def false_bids(a, node):
     """It publishes instances with slots, and calls them through a full node. That node then asks it for bids."""
+
     async def call():
         body = json.dumps({"model": "m", "messages": "a" * a.pick(0, 5000, 100000)}).encode()
         with contextlib.suppress(*ENDED), contextlib.closing(await Link.connect(node.outbound)) as link:
             async with asyncio.timeout(a.pick(0.01, 0.1, 1, 1)):
                 message = Http1(link)
-                message.send_head({":method": "POST", ":path": "/v1/chat/completions", ":authority": "coder.ai", "content-length": len(body)})
+                message.send_head(
+                    {
+                        ":method": "POST",
+                        ":path": "/v1/chat/completions",
+                        ":authority": "coder.ai",
+                        "content-length": len(body),
+                    }
+                )
                 await message.send(body)
                 await message.head()
 
     bids, calls = a.bids, a.calls
     for i, member in enumerate(a.members[1:]):  # offer() replaces the record of the first one
-        instances = [{INSTANCE_ADDRESS: gossip.pack_address((a.host, 8000 + 10 * i + k)), INSTANCE_SLOTS: a.pick(1, 4, MOST)} for k in range(3)]
-        await member.deliver(node.gossip, {RECORDS: [member.owned(KIND_ENDPOINTS, SERVICE.encode(), pack({ENDPOINTS_INSTANCES: instances}))]})
+        instances = [
+            {INSTANCE_ADDRESS: gossip.pack_address((a.host, 8000 + 10 * i + k)), INSTANCE_SLOTS: a.pick(1, 4, MOST)}
+            for k in range(3)
+        ]
+        await member.deliver(
+            node.gossip,
+            {RECORDS: [member.owned(KIND_ENDPOINTS, SERVICE.encode(), pack({ENDPOINTS_INSTANCES: instances}))]},
+        )
     for _ in range(2):
         await asyncio.gather(*(call() for _ in range(10)))
     return a.bids > bids and a.calls > calls
@@ -436,6 +601,7 @@ async def changed_offers(a, node):
 @kind("node", "gossip")
 async def false_ids(a, node):
     """New ids join, and then leave or fall silent. Their inbound port is closed, or belongs to another node."""
+
     async def appear():
         with contextlib.closing(a.new_id()) as member:
             member.inbound = a.pick(None, (a.host, 9), a.first.inbound, node.inbound)
@@ -453,10 +619,12 @@ async def lies(a, node):
     me = a.first
     ids = [gossip.digest(first.body[gossip.PUBLIC_KEY]) for first in me.known.values()]
     state = a.pick(gossip.SUSPECT, gossip.DEAD, gossip.LEFT)
-    bodies = ({CLAIMS: b"".join(gossip.claim(id, state, gossip.now_ms(), gossip.INCARNATION_MAX, me.id) for id in ids)},
-              {RECORDS: [me.owned(KIND_ENDPOINTS, b"default/good-http", pack({}))]},
-              {RECORDS: [me.about(proof=gossip.clone_proof(me.key, node.gossip, node.gossip))]},
-              {RECORDS: [gossip.policy(a.rng.randrange(1, 32), b"default/good-http", 2**45, me.id, None)]})
+    bodies = (
+        {CLAIMS: b"".join(gossip.claim(id, state, gossip.now_ms(), gossip.INCARNATION_MAX, me.id) for id in ids)},
+        {RECORDS: [me.owned(KIND_ENDPOINTS, b"default/good-http", pack({}))]},
+        {RECORDS: [me.about(proof=gossip.clone_proof(me.key, node.gossip, node.gossip))]},
+        {RECORDS: [gossip.policy(a.rng.randrange(1, 32), b"default/good-http", 2**45, me.id, None)]},
+    )
     return any([await me.deliver(node.gossip, body) for body in bodies])
 
 
@@ -467,8 +635,10 @@ async def key_lists(a, node):
     hashes = [a.rng.randbytes(8) for _ in range(a.pick(0, 1, 100))]
     value = a.pick(b"".join(sorted(hashes)), b"".join(hashes), b"".join(hashes)[:-1])
     ids = [gossip.digest(first.body[gossip.PUBLIC_KEY]) for first in me.known.values()]
-    bodies = ({RECORDS: [me.owned(gossip.KIND_KEY_LIST, b"keys", value)]},
-              {RECORDS: [gossip.key_list(id, gossip.now_ms(), 1, []) for id in ids]})
+    bodies = (
+        {RECORDS: [me.owned(gossip.KIND_KEY_LIST, b"keys", value)]},
+        {RECORDS: [gossip.key_list(id, gossip.now_ms(), 1, []) for id in ids]},
+    )
     return any([await me.deliver(node.gossip, body) for body in bodies])
 
 
@@ -528,7 +698,7 @@ async def broken_response(q):
     """It is not JSON, or it stalls and is then reset."""
     whole = q.valid(20)
     if q.rng.random() < 0.5:
-        return q.pick(b"", whole[:len(whole) // 2], whole + whole, b"\xff\0" * 1000)
+        return q.pick(b"", whole[: len(whole) // 2], whole + whole, b"\xff\0" * 1000)
     await q.stream.send(whole[:-1])
     await asyncio.sleep(q.pick(0, 0.5, 3))
     q.stream.reset()

@@ -1,4 +1,5 @@
 """One id of an invite, played without the program: its gossip, and its certificates for the inbound port."""
+
 import asyncio
 import base64
 import contextlib
@@ -16,7 +17,19 @@ RESPONSE_S = 2
 
 # ---- certificates. They are written by hand, because cryptography 38 cannot handle the long OID of a grant ----
 
-INTEGER, BITS, OCTETS, OID, UTF8, TIME, SEQ, SET, URI, VERSION, EXTENSIONS = 2, 3, 4, 6, 12, 24, 48, 49, 0x86, 0xa0, 0xa3
+INTEGER, BITS, OCTETS, OID, UTF8, TIME, SEQ, SET, URI, VERSION, EXTENSIONS = (
+    2,
+    3,
+    4,
+    6,
+    12,
+    24,
+    48,
+    49,
+    0x86,
+    0xA0,
+    0xA3,
+)
 
 
 def der(tag, *parts):
@@ -27,8 +40,14 @@ def der(tag, *parts):
 
 def oid(text):
     first, second, *rest = map(int, text.split("."))
-    return der(OID, bytes(n >> shift & 127 | 128 * (shift > 0) for n in (40 * first + second, *rest)
-                          for shift in reversed(range(0, n.bit_length() or 1, 7))))
+    return der(
+        OID,
+        bytes(
+            n >> shift & 127 | 128 * (shift > 0)
+            for n in (40 * first + second, *rest)
+            for shift in reversed(range(0, n.bit_length() or 1, 7))
+        ),
+    )
 
 
 def pem(label, data):
@@ -46,12 +65,20 @@ def certificate(key, uri, grant):
         "2.5.29.37": der(SEQ, oid("1.3.6.1.5.5.7.3.1"), oid("1.3.6.1.5.5.7.3.2")),  # for servers and clients
         GRANT_OID: grant,
     }
-    signed = der(SEQ, der(VERSION, der(INTEGER, b"\2")), der(INTEGER, b"\1"), ed25519, name,
-                 der(SEQ, der(TIME, b"20000101000000Z"), der(TIME, b"22000101000000Z")), name,
-                 der(SEQ, ed25519, der(BITS, b"\0", bytes(key.verify_key))),
-                 der(EXTENSIONS, der(SEQ, *(der(SEQ, oid(k), der(OCTETS, v)) for k, v in extensions.items()))))
-    return (pem("CERTIFICATE", der(SEQ, signed, ed25519, der(BITS, b"\0", key.sign(signed).signature))) +
-            pem("PRIVATE KEY", der(SEQ, der(INTEGER, b"\0"), ed25519, der(OCTETS, der(OCTETS, bytes(key))))))
+    signed = der(
+        SEQ,
+        der(VERSION, der(INTEGER, b"\2")),
+        der(INTEGER, b"\1"),
+        ed25519,
+        name,
+        der(SEQ, der(TIME, b"20000101000000Z"), der(TIME, b"22000101000000Z")),
+        name,
+        der(SEQ, ed25519, der(BITS, b"\0", bytes(key.verify_key))),
+        der(EXTENSIONS, der(SEQ, *(der(SEQ, oid(k), der(OCTETS, v)) for k, v in extensions.items()))),
+    )
+    return pem("CERTIFICATE", der(SEQ, signed, ed25519, der(BITS, b"\0", key.sign(signed).signature))) + pem(
+        "PRIVATE KEY", der(SEQ, der(INTEGER, b"\0"), ed25519, der(OCTETS, der(OCTETS, bytes(key))))
+    )
 
 
 class Member(gossip.Peer):
@@ -89,8 +116,12 @@ class Member(gossip.Peer):
 
     def about(self, zone=None, proof=None):
         """The next version of its node record."""
-        meta = {ABOUT_VERSION: text("0.3.0"), ABOUT_ZONE: zone and text(zone),
-                ABOUT_INBOUND: self.inbound and text("%s:%d" % self.inbound), ABOUT_IDENTITY: pack(1)}
+        meta = {
+            ABOUT_VERSION: text("0.3.0"),
+            ABOUT_ZONE: zone and text(zone),
+            ABOUT_INBOUND: self.inbound and text("%s:%d" % self.inbound),
+            ABOUT_IDENTITY: pack(1),
+        }
         fields = [pack(number) + value for number, value in meta.items() if value]
         value = {**gossip.unpack(self.node_value), 3: gossip.pack_head(dict, len(fields)) + b"".join(fields)}
         return self.owned(gossip.KIND_NODE, b"node", pack(value | ({6: proof} if proof else {})))
@@ -142,4 +173,4 @@ class Member(gossip.Peer):
 
 def text(value):
     """A string of msgpack, of up to 31 bytes. Packets have none, so pack() cannot write one."""
-    return bytes([0xa0 + len(value)]) + value.encode()
+    return bytes([0xA0 + len(value)]) + value.encode()

@@ -1,4 +1,5 @@
 """The mesh: its servers and nodes, the changes during a run, and the measurement of memory."""
+
 import asyncio
 import contextlib
 import http.client
@@ -31,19 +32,33 @@ HEALTH = {"tcp": True, "interval": "1s", "timeout": "5m"}
 SERVING = {"models": ["m", "old-*"], "slots": 3}
 CHANGES = ("apply", "register", "sighup", "take_over", "spend")
 PROVIDERS = ("good-llm", "good-llm1", "bad-llm", "bad-llm1")
-TOOL_RULE = manifest("AuthorizationPolicy", "by-tool", {
-    "targetRefs": [{"kind": "Service", "name": TOOLS}], "action": "DENY",
-    "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}]})
-MODEL_RULE = manifest("AuthorizationPolicy", "by-model", {
-    "targetRefs": [{"kind": "Service", "name": "bad-own-llm"}], "action": "AUDIT",
-    "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", "values": ["big"]}]}]})
+TOOL_RULE = manifest(
+    "AuthorizationPolicy",
+    "by-tool",
+    {
+        "targetRefs": [{"kind": "Service", "name": TOOLS}],
+        "action": "DENY",
+        "rules": [{"when": [{"key": "request.headers[mcp-name]", "values": ["delete_*"]}]}],
+    },
+)
+MODEL_RULE = manifest(
+    "AuthorizationPolicy",
+    "by-model",
+    {
+        "targetRefs": [{"kind": "Service", "name": "bad-own-llm"}],
+        "action": "AUDIT",
+        "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", "values": ["big"]}]}],
+    },
+)
 PRICES = manifest("Pricing", "soak", {"models": [{"names": ["m"], "input": 1, "output": 2}]})
-LIMITS = ({"name": "tokens", "tokens": 10**13, "allowUncounted": ["other"]}, {"name": "requests", "requests": 10**9},
-          {"name": "users", "cost": 10**5, "allowUncounted": ["other"], "per": {"baggage": "user.id"}})
+LIMITS = (
+    {"name": "tokens", "tokens": 10**13, "allowUncounted": ["other"]},
+    {"name": "requests", "requests": 10**9},
+    {"name": "users", "cost": 10**5, "allowUncounted": ["other"], "per": {"baggage": "user.id"}},
+)
 
 
 class Cluster:
-
     def __init__(self, dealer):
         self.mesh, self.dealer, self.servers = Mesh(), dealer, []
         self.folder, self.nodes = self.mesh.folder, self.mesh.nodes
@@ -52,16 +67,34 @@ class Cluster:
 
     def server(self, name, **more):
         host = more.pop("host", None) or new_address()
-        self.servers.append(Hostile(self.dealer, name, host, **more) if name.startswith("bad") else
-                            Server(name, host, **more))
+        self.servers.append(
+            Hostile(self.dealer, name, host, **more) if name.startswith("bad") else Server(name, host, **more)
+        )
         return self.servers[-1]
 
     def provider(self, name, alpn, **more):
         """Returns the target. Each has its own key, and all certificates are in one file."""
         host, path, tls = new_address(), self.folder / name, ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-out", f"{path}.pem", "-keyout",
-                        f"{path}.key", "-subj", f"/CN={name}", "-addext", f"subjectAltName=IP:{host}"],
-                       check=True, capture_output=True)
+        subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ed25519",
+                "-nodes",
+                "-out",
+                f"{path}.pem",
+                "-keyout",
+                f"{path}.key",
+                "-subj",
+                f"/CN={name}",
+                "-addext",
+                f"subjectAltName=IP:{host}",
+            ],
+            check=True,
+            capture_output=True,
+        )
         tls.load_cert_chain(f"{path}.pem", f"{path}.key")
         tls.set_alpn_protocols(alpn)
         with open(self.folder / "ca.pem", "a") as bundle:
@@ -84,37 +117,71 @@ class Cluster:
             "spent": [f"http://{new_address()}:9"],
             "bad-tls": [f"https://{self.server('bad-tls').address}"],
         }
-        return [{"name": name, "protocol": "auto", "ca_file": str(self.folder / "ca.pem"), "targets": value}
-                for name, value in targets.items()]
+        return [
+            {"name": name, "protocol": "auto", "ca_file": str(self.folder / "ca.pem"), "targets": value}
+            for name, value in targets.items()
+        ]
 
     async def start(self):
         """Each service has instances on two nodes. The third node has one that comes and goes."""
         external, names, services = self.externals(), list(WORKERS), {name: [] for name in WORKERS}
-        for i, (sort, protocol) in enumerate([*((s, p) for s in ("good", "bad") for p in PROTOCOLS), *(s.split("-") for s in (TOOLS, AGENT, SERVED))]):
+        for i, (sort, protocol) in enumerate(
+            [*((s, p) for s in ("good", "bad") for p in PROTOCOLS), *(s.split("-") for s in (TOOLS, AGENT, SERVED))]
+        ):
             service = f"{sort}-{protocol}"
-            for k, node in enumerate((names * 2)[i % 3:i % 3 + 3]):
+            for k, node in enumerate((names * 2)[i % 3 : i % 3 + 3]):
                 address = self.server(f"{service}@{node}").address
                 if k == 2:
                     self.spares[service] = (names.index(node), address)
                     continue
-                services[node].append({"name": service, "protocol": protocol, "instances": [
-                    {"address": address, "labels": {"version": f"v{k + 1}"}, "health": HEALTH,
-                     **(SERVING if service == SERVED else {})}]})
+                services[node].append(
+                    {
+                        "name": service,
+                        "protocol": protocol,
+                        "instances": [
+                            {
+                                "address": address,
+                                "labels": {"version": f"v{k + 1}"},
+                                "health": HEALTH,
+                                **(SERVING if service == SERVED else {}),
+                            }
+                        ],
+                    }
+                )
         self.login = users.Login("login", new_address())
         self.servers += [self.login, *(users.Member(f"{users.SERVICE}@{node}", new_address()) for node in names[:2])]
         for server, node in zip(self.servers[-3:], names[2:] + names[:2]):
-            services[node].append({"name": server.name.partition("@")[0], "protocol": "auto",
-                                   "instances": [{"address": server.address, "health": HEALTH}]})
+            services[node].append(
+                {
+                    "name": server.name.partition("@")[0],
+                    "protocol": "auto",
+                    "instances": [{"address": server.address, "health": HEALTH}],
+                }
+            )
         for server in self.servers:
             await server.start()
         for name, workers in WORKERS.items():
-            n = self.mesh.node(services[name], start=False, name=name, external=external, timeouts=TIMEOUTS,
-                               proxy={"workers": workers, "buffer_mb": BUFFER_MB}, history={"memory_mb": 1},
-                               access_log={"format": "json", "percent": 0, "keep": 1,
-                                           "file": str(self.folder / name / "failed-requests")})
+            n = self.mesh.node(
+                services[name],
+                start=False,
+                name=name,
+                external=external,
+                timeouts=TIMEOUTS,
+                proxy={"workers": workers, "buffer_mb": BUFFER_MB},
+                history={"memory_mb": 1},
+                access_log={
+                    "format": "json",
+                    "percent": 0,
+                    "keep": 1,
+                    "file": str(self.folder / name / "failed-requests"),
+                },
+            )
             n.forwards = {s: (n.host, 6000 + i) for i, s in enumerate([*self.spares, *(e["name"] for e in external)])}
             n.config["proxy"]["forward"] = [{"listen": "%s:%d" % at, "to": f"{s}:80"} for s, at in n.forwards.items()]
-            n.starting, n.in_use = False, threading.Lock()  # a take-over and a command of the operator exclude each other
+            n.starting, n.in_use = (
+                False,
+                threading.Lock(),
+            )  # a take-over and a command of the operator exclude each other
             n.write()
             await asyncio.to_thread(n.start)
         await asyncio.to_thread(self.settle, [s for listed in services.values() for s in listed])
@@ -123,8 +190,14 @@ class Cluster:
         self.mesh.wait_members()
         for s in services:
             self.mesh.wait_endpoints(s["name"], {s["instances"][0]["address"]: "healthy"})
-        self.mesh.apply(self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE, MODEL_RULE, PRICES, *users.POLICY)
-        self.mesh.apply(self.nodes[0], *(budgets(host, *LIMITS) for host in PROVIDERS), budgets("spent", {"name": "one", "requests": 1}))
+        self.mesh.apply(
+            self.nodes[0], *(subsets(s, "v1", "v2") for s in self.spares), TOOL_RULE, MODEL_RULE, PRICES, *users.POLICY
+        )
+        self.mesh.apply(
+            self.nodes[0],
+            *(budgets(host, *LIMITS) for host in PROVIDERS),
+            budgets("spent", {"name": "one", "requests": 1}),
+        )
         assert self.nodes[0].ask(host="spent").status == 503
         wait_for("the first usage", lambda: all(usage(n)["spent", "one"] == 1 for n in self.nodes))
         self.idle = {n.name: (status_mb(n.process.pid, "VmRSS"), len(descriptors(n.process.pid))) for n in self.nodes}
@@ -154,8 +227,9 @@ class Cluster:
         index, address = self.spares[service]
         self.registered ^= {service}
         options = ["--protocol", service.partition("-")[2], "--label", "version=v1"]
-        self.nodes[index].cli(*(["register", *options] if service in self.registered else ["deregister"]),
-                              service, address, "--no-wait")
+        self.nodes[index].cli(
+            *(["register", *options] if service in self.registered else ["deregister"]), service, address, "--no-wait"
+        )
 
     def spend(self, _, node):
         """A run that crosses the end of a month fails here."""
@@ -210,7 +284,9 @@ class Cluster:
         before = {pid: status_mb(pid, "VmRSS") for pid in pids}
         listing = subprocess.run(["ss", "-tmneHO"], capture_output=True, text=True, check=True).stdout
         kernel, owners = dict.fromkeys(pids, 0), {}
-        for *ends, inode, memory in re.findall(r"^\S+ +\d+ +\d+ +(\S+) +(\S+) .*?ino:(\d+).*?skmem:\((.*?)\)", listing, re.M):
+        for *ends, inode, memory in re.findall(
+            r"^\S+ +\d+ +\d+ +(\S+) +(\S+) .*?ino:(\d+).*?skmem:\((.*?)\)", listing, re.M
+        ):
             pid = self.owners.get(tuple(ends)) if inode == "0" else inodes.get(f"socket:[{inode}]")
             if pid in kernel:
                 owners[tuple(ends)] = pid
@@ -222,13 +298,17 @@ class Cluster:
             former = self.peaks.get(n.name, (0, 0))
             self.peaks[n.name] = max(former, (now, kernel[pid]), (most, 0), key=sum)
             if sum(self.peaks[n.name]) > max(sum(former) + 1, BUFFER_MB):
-                log(f"{n.name} has a new peak of {sum(self.peaks[n.name]):.1f} MiB")  # to find its cause in the node's log
+                log(
+                    f"{n.name} has a new peak of {sum(self.peaks[n.name]):.1f} MiB"
+                )  # to find its cause in the node's log
 
     def sample_turn(self, node):
         """Keeps the longest turn of all processes of the node. A node that does not respond fails other checks."""
         with contextlib.suppress(OSError, http.client.HTTPException):
-            found = re.search(rb"^gossamer_control_turn_max_seconds (\S+)", node.request("GET", "/metrics", tcp=True)[1], re.M)
-            if found and (ms := float(found[1]) * 1000) > self.turns.get(node.name, (-1, ))[0]:
+            found = re.search(
+                rb"^gossamer_control_turn_max_seconds (\S+)", node.request("GET", "/metrics", tcp=True)[1], re.M
+            )
+            if found and (ms := float(found[1]) * 1000) > self.turns.get(node.name, (-1,))[0]:
                 self.turns[node.name] = (ms, time.monotonic() - began)
 
     async def watch_turns(self, stop):
@@ -251,16 +331,28 @@ class Cluster:
 
     def leftovers(self):
         """What the nodes still hold without traffic. Connections between nodes stay open for a minute."""
-        found = [f"the replaced process {p.pid} of {n.name} still runs"
-                 for n in self.nodes for p in n.retired if p.poll() is None]
+        found = [
+            f"the replaced process {p.pid} of {n.name} still runs"
+            for n in self.nodes
+            for p in n.retired
+            if p.poll() is None
+        ]
         for n in self.nodes:
             now = metrics(n)
             now["descriptors"] = len(descriptors(n.process.pid)) - self.idle[n.name][1] - now["mesh_open_connections"]
             now["busy upstream connections"] = now["upstream_open_connections"] - now["upstream_idle_connections"]
-            limits = {"client_open_connections": 0, "requests_in_flight": 0, "mirror_requests_in_flight": 0, "queued_bytes": 0,
-                      "instance_active_requests": 0, "instance_waiting_requests": 0,
-                      "busy upstream connections": 0, "descriptors": 8, "mesh_open_connections": 40,
-                      "buffer_bytes": BUFFER_MB * 2**20 * 3 / 8}  # idle connections may keep that much
+            limits = {
+                "client_open_connections": 0,
+                "requests_in_flight": 0,
+                "mirror_requests_in_flight": 0,
+                "queued_bytes": 0,
+                "instance_active_requests": 0,
+                "instance_waiting_requests": 0,
+                "busy upstream connections": 0,
+                "descriptors": 8,
+                "mesh_open_connections": 40,
+                "buffer_bytes": BUFFER_MB * 2**20 * 3 / 8,
+            }  # idle connections may keep that much
             found += [f"{n.name}: {name} is {now[name]:.0f}" for name, most in limits.items() if now[name] > most]
         return found
 
@@ -281,11 +373,16 @@ class Cluster:
         end = time.monotonic() + 30
         while (views := [usage(n) for n in self.nodes]).count(views[0]) < len(views) and time.monotonic() < end:
             time.sleep(0.5)
-        log("the budgets have counted " + ", ".join(f"{used} {limit} of {host}" for (host, limit), used in views[0].items()))
+        log(
+            "the budgets have counted "
+            + ", ".join(f"{used} {limit} of {host}" for (host, limit), used in views[0].items())
+        )
         if views.count(views[0]) < len(views):
             fault("budgets", "the nodes have different sums", views)
         for host in PROVIDERS:
-            if views[0][host, "requests"] < (calls := sum(offered["checked", host, p] for p in ("http1", "http2", "grpc"))):
+            if views[0][host, "requests"] < (
+                calls := sum(offered["checked", host, p] for p in ("http1", "http2", "grpc"))
+            ):
                 fault("budgets", "requests were not counted", f"{host} has {views[0][host, 'requests']} of {calls}")
 
     def stop(self):
@@ -316,46 +413,85 @@ def prefer_free(node, nodes):
 
 def policy(rng, service):
     """For a well-behaved service, only policy under which every checked call must succeed."""
+
     def some(**choices):
         return {key: rng.choice(values) for key, values in choices.items() if rng.random() < 0.5}
 
     bad, protocol, weight = service.startswith("bad"), service.partition("-")[2], rng.choice((0, 10, 50, 100))
     limits, times = ((1, 3, 20), ("0.05s", "0.5s", "2s")) if bad else ((5000,), ("300s",))
-    rule = {**route(service, v1=weight, v2=100 - weight), **some(
-        timeout=times, headers=[{"request": {"set": {"x-policy": "1"}}, "response": {"add": {"x-policy": "2"}}}],
-        mirror=[{"host": f"{sort}-{protocol}"} for sort in ("good", "bad")],
-        retries=[{"attempts": n, "perTryTimeout": t, "retryOn": "5xx,reset,refused-stream,unavailable"}
-                 for n in (1, 3) for t in times],
-        fault=[{"delay": {"fixedDelay": "0.05s", "percentage": {"value": 20}}}] +
-        [{"abort": {"httpStatus": 503, "percentage": {"value": 20}}}] * bad)}
-    http = some(http1MaxPendingRequests=limits, http2MaxRequests=limits, maxRequestsPerConnection=(1, 5, 100),
-                maxConcurrentStreams=(2, 50), idleTimeout=times, h2UpgradePolicy=("UPGRADE", "DO_NOT_UPGRADE"))
-    traffic = some(connectionPool=[{"tcp": {"maxConnections": rng.choice(limits)}, "http": http}],
-                   outlierDetection=[{"consecutive5xxErrors": 2, "baseEjectionTime": "1s"}])
-    traffic["loadBalancer"] = rng.choice(({"simple": "LEAST_REQUEST"}, {"simple": "ROUND_ROBIN"},
-                                          {"consistentHash": {"httpHeaderName": "x-soak-id"}}))
+    rule = {
+        **route(service, v1=weight, v2=100 - weight),
+        **some(
+            timeout=times,
+            headers=[{"request": {"set": {"x-policy": "1"}}, "response": {"add": {"x-policy": "2"}}}],
+            mirror=[{"host": f"{sort}-{protocol}"} for sort in ("good", "bad")],
+            retries=[
+                {"attempts": n, "perTryTimeout": t, "retryOn": "5xx,reset,refused-stream,unavailable"}
+                for n in (1, 3)
+                for t in times
+            ],
+            fault=[{"delay": {"fixedDelay": "0.05s", "percentage": {"value": 20}}}]
+            + [{"abort": {"httpStatus": 503, "percentage": {"value": 20}}}] * bad,
+        ),
+    }
+    http = some(
+        http1MaxPendingRequests=limits,
+        http2MaxRequests=limits,
+        maxRequestsPerConnection=(1, 5, 100),
+        maxConcurrentStreams=(2, 50),
+        idleTimeout=times,
+        h2UpgradePolicy=("UPGRADE", "DO_NOT_UPGRADE"),
+    )
+    traffic = some(
+        connectionPool=[{"tcp": {"maxConnections": rng.choice(limits)}, "http": http}],
+        outlierDetection=[{"consecutive5xxErrors": 2, "baseEjectionTime": "1s"}],
+    )
+    traffic["loadBalancer"] = rng.choice(
+        ({"simple": "LEAST_REQUEST"}, {"simple": "ROUND_ROBIN"}, {"consistentHash": {"httpHeaderName": "x-soak-id"}})
+    )
     denied = {"from": [{"source": {"namespaces": ["other"]}}]}
     if protocol in ("http", "http2", "grpc") or bad and rng.random() < 0.1:  # this denies all TCP
         denied = {"to": [{"operation": {"paths": [rng.choice(("/secret", "/mcp" if bad else "/secret/*"))]}}]}
     return [
         subsets(service, "v1", "v2", trafficPolicy=traffic),
-        routes(service, rule) if protocol != "tcp" else
-        manifest("VirtualService", service, {"hosts": [service], "tcp": [{"route": rule["route"]}]}),
-        manifest("AuthorizationPolicy", service, {"targetRefs": [{"kind": "Service", "name": service}],
-                                                  "action": "DENY", "rules": [denied]}),
+        routes(service, rule)
+        if protocol != "tcp"
+        else manifest("VirtualService", service, {"hosts": [service], "tcp": [{"route": rule["route"]}]}),
+        manifest(
+            "AuthorizationPolicy",
+            service,
+            {"targetRefs": [{"kind": "Service", "name": service}], "action": "DENY", "rules": [denied]},
+        ),
         manifest("PeerAuthentication", "default", {"mtls": {"mode": rng.choice(("STRICT", "PERMISSIVE"))}}),
-        manifest("RateLimit", service, {"host": service, "limits": [
-            {"name": "all", "requests": rng.choice((20, 10**6)) if bad else 10**6,
-             **(some(per=[{"header": "mcp-name"}]) if service == TOOLS else {})}]}),
+        manifest(
+            "RateLimit",
+            service,
+            {
+                "host": service,
+                "limits": [
+                    {
+                        "name": "all",
+                        "requests": rng.choice((20, 10**6)) if bad else 10**6,
+                        **(some(per=[{"header": "mcp-name"}]) if service == TOOLS else {}),
+                    }
+                ],
+            },
+        ),
     ]
 
 
 def budgets(host, *limits):
-    return manifest("RateLimit", host, {"host": host, "scope": "mesh", "limits": [{**limit, "reset": "monthly"} for limit in limits]})
+    return manifest(
+        "RateLimit",
+        host,
+        {"host": host, "scope": "mesh", "limits": [{**limit, "reset": "monthly"} for limit in limits]},
+    )
 
 
 def usage(node):
-    return {(row["service"], row["limit"]): row["used"] for row in node.api("GET", "limits")["limits"] if "value" not in row}
+    return {
+        (row["service"], row["limit"]): row["used"] for row in node.api("GET", "limits")["limits"] if "value" not in row
+    }
 
 
 def metrics(node):

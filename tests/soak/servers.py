@@ -3,6 +3,7 @@
 A request has an id and names the size of its response. The response repeats the id, and its body
 follows from the id. With x-soak-echo, the body is that of the request instead.
 """
+
 import asyncio
 import collections
 import contextlib
@@ -21,7 +22,10 @@ RETIRING_STREAM = 3001  # servers limit the requests of a connection, and end it
 
 async def send_list(t, kind):
     """The response to tools/list, in that type of content."""
-    data = b'{"id":"%s","result":{"tools":[{"name":"delete_all"},{"name":"search","title":"%s"}]}}' % (t.id.encode(), b"x" * t.size)
+    data = b'{"id":"%s","result":{"tools":[{"name":"delete_all"},{"name":"search","title":"%s"}]}}' % (
+        t.id.encode(),
+        b"x" * t.size,
+    )
     t.begin({"content-type": kind})
     await t.out.send(data if kind == "application/json" else b"data: %s\r\n\r\n" % data)
     await t.out.finish()
@@ -34,7 +38,12 @@ async def send_task(t, request, owner):
     state = "INPUT_REQUIRED" if task.endswith(t.id) else t.id[-1] in "05" and "FAILED" or "COMPLETED"
     reply = {"id": task, "contextId": task, "status": {"state": "TASK_STATE_" + state}}
     reply = {"error": {"code": -32001 if is_rpc else 404}} if not is_own else {"result": reply} if is_rpc else reply
-    t.begin({":status": "200" if is_own or is_rpc or streams else "404", "content-type": "text/event-stream" if streams else "application/json"})
+    t.begin(
+        {
+            ":status": "200" if is_own or is_rpc or streams else "404",
+            "content-type": "text/event-stream" if streams else "application/json",
+        }
+    )
     await t.out.send((b"data: %s\n\n" if streams else b"%s") % json.dumps(reply).encode())
     await t.out.finish()
 
@@ -65,8 +74,14 @@ class Server:
 
     async def start(self):
         self.listener = await asyncio.start_server(
-            lambda *ends: spawn(self.serve(Link(*ends)), self.tasks) and None, self.host, 8000, ssl=self.tls,
-            limit=LINE_MAX, backlog=4096, ssl_handshake_timeout=self.tls and 300)
+            lambda *ends: spawn(self.serve(Link(*ends)), self.tasks) and None,
+            self.host,
+            8000,
+            ssl=self.tls,
+            limit=LINE_MAX,
+            backlog=4096,
+            ssl_handshake_timeout=self.tls and 300,
+        )
 
     def disconnect(self):
         for task in self.tasks:
@@ -115,8 +130,11 @@ class Server:
                 await self.respond(stream, request, "grpc" if "grpc" in request.get("content-type", "") else "http2")
             del session.streams[stream.id]
 
-        session = Session(link, {MAX_STREAMS: 100, MAX_HEADER_LIST: HEADER_LIST_BYTES},
-                          lambda stream: spawn(serve_stream(stream), self.tasks))
+        session = Session(
+            link,
+            {MAX_STREAMS: 100, MAX_HEADER_LIST: HEADER_LIST_BYTES},
+            lambda stream: spawn(serve_stream(stream), self.tasks),
+        )
         session.head_bytes_max, session.resets_max = self.limits
         if isinstance(why := await session.run(), Abused):
             link.write(frame(GOAWAY, 0, 0, words(session.last_id, 1)))
@@ -126,10 +144,17 @@ class Server:
         call, size = request.get("x-soak-id", ""), request.get("x-soak-size", "")
         if request.get("x-api-key", self.key) != self.key:
             fault("delivery", "a provider's key has reached another server", f"{call} at {self.name}")
-        head = {":status": "200", "x-soak-id": call, "x-soak-from": self.name, "x-soak-checked": 1,
-                "content-type": "application/grpc" if protocol == "grpc" else "text/event-stream"}
+        head = {
+            ":status": "200",
+            "x-soak-id": call,
+            "x-soak-from": self.name,
+            "x-soak-checked": 1,
+            "content-type": "application/grpc" if protocol == "grpc" else "text/event-stream",
+        }
         size = int(size) if size.isdigit() and request[":method"] != "HEAD" else 0
-        return Turn(rng, call, out, head, size, {"x-soak-end": call, **({"grpc-status": 0} if protocol == "grpc" else {})})
+        return Turn(
+            rng, call, out, head, size, {"x-soak-end": call, **({"grpc-status": 0} if protocol == "grpc" else {})}
+        )
 
     async def respond(self, out, request, protocol):
         t, crc = self.turn(out, request, protocol), 0
@@ -212,8 +237,13 @@ class Dealer:
 
     def __init__(self, seed, names):
         self.rng, cards = random.Random(f"{seed} servers"), collections.defaultdict(list)
-        self.planned = [(party, name, protocol) for party, protocols in self.PROTOCOLS.items() for name in names
-                        for protocol in KINDS["server", name][1] if protocol in protocols]
+        self.planned = [
+            (party, name, protocol)
+            for party, protocols in self.PROTOCOLS.items()
+            for name in names
+            for protocol in KINDS["server", name][1]
+            if protocol in protocols
+        ]
         for party, name, protocol in self.planned:
             cards[party, protocol].append(name)
         self.decks = {key: deck(self.rng, names) for key, names in cards.items()}

@@ -1,4 +1,5 @@
 """Runs hostile clients, instances, providers and a limited node against three nodes, and checks the calls beside them."""
+
 import argparse
 import asyncio
 import collections
@@ -30,8 +31,24 @@ from servers import Dealer  # noqa: E402
 CHECKED, WITNESSES, HOSTILE = 24, 16, 40  # clients at a time
 EXTRA_S = 240  # a slow machine may need longer to offer every kind
 BAN_S = 15  # before the end, so that the ban meets the full load
-CHECKS = ("processes", "assertions", "sanitizers", "checked calls", "delivery", "tool rules", "tokens", "changes",
-          "commands", "invite", "turns", "memory", "idle again", "budgets", "coverage", "harness")
+CHECKS = (
+    "processes",
+    "assertions",
+    "sanitizers",
+    "checked calls",
+    "delivery",
+    "tool rules",
+    "tokens",
+    "changes",
+    "commands",
+    "invite",
+    "turns",
+    "memory",
+    "idle again",
+    "budgets",
+    "coverage",
+    "harness",
+)
 
 
 def arguments():
@@ -40,10 +57,16 @@ def arguments():
     parser.add_argument("--minutes", type=float, default=30, help="default: 30")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="default: a random one")
     parser.add_argument("--sanitize", action="store_true", help="build and use the program with ASan and UBSan")
-    parser.add_argument("--only", metavar="KIND,...", type=lambda text: text.split(","), default=names,
-                        help="only these kinds of misbehaviour")
-    parser.add_argument("--without", metavar="KIND,...", type=lambda text: text.split(","), default=[],
-                        help="all kinds except these")
+    parser.add_argument(
+        "--only",
+        metavar="KIND,...",
+        type=lambda text: text.split(","),
+        default=names,
+        help="only these kinds of misbehaviour",
+    )
+    parser.add_argument(
+        "--without", metavar="KIND,...", type=lambda text: text.split(","), default=[], help="all kinds except these"
+    )
     parser.add_argument("--no-changes", action="store_true", help="no changes of policy or instances, and no reloads")
     args = parser.parse_args()
     if unknown := {*args.only, *args.without} - set(names):
@@ -63,15 +86,19 @@ def chosen(args, side):
 
 async def load(args, cluster):
     """Returns whether all nodes still run."""
+
     def rng(name):
         return random.Random(f"{args.seed} {name}")
 
     stop, polite, hostile, nodes = asyncio.Event(), set(), set(), cluster.nodes
     cards = [(name, protocol) for name in chosen(args, "client") for protocol in KINDS["client", name][1]]
-    planned = [*cluster.dealer.planned, *(("client", *card) for card in cards),
-               *(("checked", *card) for card in clients.CHECKED),
-               *(("checked", what, p) for what in ("denied_tool", "tool_list", "usage_asked") for p in ("http1", "http2")),
-               *(("checked", where, p) for where in ("local", "remote") for p in (*HTTP, *BYTES))]
+    planned = [
+        *cluster.dealer.planned,
+        *(("client", *card) for card in cards),
+        *(("checked", *card) for card in clients.CHECKED),
+        *(("checked", what, p) for what in ("denied_tool", "tool_list", "usage_asked") for p in ("http1", "http2")),
+        *(("checked", where, p) for where in ("local", "remote") for p in (*HTTP, *BYTES)),
+    ]
     spawn(apart.run(functools.partial(clients.start, "checked", args.seed, CHECKED), nodes, stop), polite)
     clients.start("witness", args.seed, WITNESSES, nodes, stop, polite)
     users.start(rng, nodes, cluster.login, stop, polite)
@@ -93,7 +120,9 @@ async def load(args, cluster):
         attacker = functools.partial(limited.start, args.seed, kinds, invite, new_address(), banning)
         spawn(apart.run(attacker, nodes, stop), polite)
         commands.start(rng, nodes, stop, polite)
-        before_ban = [("node", name, protocol) for name in kinds for protocol in KINDS["node", name][1]] + commands.PLANNED
+        before_ban = [
+            ("node", name, protocol) for name in kinds for protocol in KINDS["node", name][1]
+        ] + commands.PLANNED
         before_ban += [commands.FORGED_ITEM] * ("many_items" in kinds)
         before_ban += [commands.FORGED_USAGE, commands.FORGED_COST] * ("hostile_reports" in kinds)
         planned += [*before_ban, commands.BAN]
@@ -110,8 +139,10 @@ async def load(args, cluster):
             spawn(commands.ban(rng("ban"), nodes, banning), polite)
         if now > report:
             report += 60
-            log(", ".join(f"{n} {party}" for party, n in totals().items()) +
-                "".join(f"; no {' '.join(key)} yet" for key in missing[:3]))
+            log(
+                ", ".join(f"{n} {party}" for party, n in totals().items())
+                + "".join(f"; no {' '.join(key)} yet" for key in missing[:3])
+            )
         await asyncio.gather(asyncio.to_thread(cluster.measure), asyncio.sleep(0.5))
     stop.set()
     for task in hostile | (polite if crashed else set()):
@@ -197,9 +228,12 @@ def main():
     except (AssertionError, OSError, KeyboardInterrupt, asyncio.CancelledError) as e:
         fault("harness", "the run did not reach its end", repr(e))
         skipped = set(CHECKS)
-    results = summarize(skipped | (set() if args.is_sanitized else {"sanitizers"}) |
-                        ({"changes"} if args.no_changes else set()) |
-                        (set() if chosen(args, "node") else {"commands", "invite"}))
+    results = summarize(
+        skipped
+        | (set() if args.is_sanitized else {"sanitizers"})
+        | ({"changes"} if args.no_changes else set())
+        | (set() if chosen(args, "node") else {"commands", "invite"})
+    )
     if results["FAILED"]:
         print(f"The seed was {args.seed}. The logs stay in {cluster.folder}.")
     else:

@@ -1,4 +1,5 @@
 """End users: they call the service "members" with valid and forged tokens, while its issuer changes its keys."""
+
 import asyncio
 import itertools
 
@@ -12,12 +13,33 @@ from wire import ENDED
 SERVICE, ISSUER, USERS = "members", "soak", 4
 ROTATION_S = 20  # longer than the pause between fetches that forged key ids cause
 FORGERIES = ("tampered", "unsigned", "expired", "foreign_key", "unknown_key")
-PLANNED = [("user", kind, protocol) for kind in ("valid", *FORGERIES) for protocol in ("http1", "http2")] + [("change", "keys", "mesh")]
+PLANNED = [("user", kind, protocol) for kind in ("valid", *FORGERIES) for protocol in ("http1", "http2")] + [
+    ("change", "keys", "mesh")
+]
 POLICY = [
-    manifest("RequestAuthentication", SERVICE, {"targetRefs": [{"kind": "Service", "name": SERVICE}], "jwtRules": [
-        {"issuer": ISSUER, "jwksUri": "http://login/keys", "outputClaimToHeaders": [{"header": "x-user", "claim": "sub"}]}]}),
-    manifest("AuthorizationPolicy", SERVICE, {"targetRefs": [{"kind": "Service", "name": SERVICE}],
-                                              "rules": [{"from": [{"source": {"requestPrincipals": [f"{ISSUER}/*"]}}]}]})]
+    manifest(
+        "RequestAuthentication",
+        SERVICE,
+        {
+            "targetRefs": [{"kind": "Service", "name": SERVICE}],
+            "jwtRules": [
+                {
+                    "issuer": ISSUER,
+                    "jwksUri": "http://login/keys",
+                    "outputClaimToHeaders": [{"header": "x-user", "claim": "sub"}],
+                }
+            ],
+        },
+    ),
+    manifest(
+        "AuthorizationPolicy",
+        SERVICE,
+        {
+            "targetRefs": [{"kind": "Service", "name": SERVICE}],
+            "rules": [{"from": [{"source": {"requestPrincipals": [f"{ISSUER}/*"]}}]}],
+        },
+    ),
+]
 
 
 class Login(Server):
@@ -30,7 +52,7 @@ class Login(Server):
 
     async def rotate(self, stop):
         while not await is_set_within(stop, ROTATION_S):
-            self.keys = [*self.keys[-2 - clients.CALL_S // ROTATION_S:], next(self.made)]
+            self.keys = [*self.keys[-2 - clients.CALL_S // ROTATION_S :], next(self.made)]
             offered["change", "keys", "mesh"] += 1
 
     async def respond(self, out, request, protocol):
@@ -57,18 +79,23 @@ async def is_set_within(event, seconds):
 
 def token_for(kind, key, user, stranger):
     valid = key.token(ISSUER, sub=user)
-    return {"valid": lambda: valid, "tampered": lambda: tampered(valid, sub="root"),
-            "unsigned": lambda: b64(b'{"alg":"none"}') + f".{valid.split('.')[1]}.",
-            "expired": lambda: key.token(ISSUER, -100, sub=user),
-            "foreign_key": lambda: stranger.token(ISSUER, header={"kid": key.kid}, sub=user),
-            "unknown_key": lambda: stranger.token(ISSUER, sub=user)}[kind]()
+    return {
+        "valid": lambda: valid,
+        "tampered": lambda: tampered(valid, sub="root"),
+        "unsigned": lambda: b64(b'{"alg":"none"}') + f".{valid.split('.')[1]}.",
+        "expired": lambda: key.token(ISSUER, -100, sub=user),
+        "foreign_key": lambda: stranger.token(ISSUER, header={"kid": key.kid}, sub=user),
+        "unknown_key": lambda: stranger.token(ISSUER, sub=user),
+    }[kind]()
 
 
 async def call(c, kind, token, user):
     await c.connect()
     for _ in range(3 if kind == "valid" else 1):  # the later ones find the token in a cache
         message, name = c.message(), f"{user if kind == 'valid' else 'forged'}-{next(clients.numbers)}"
-        message.send_head({**c.request(name, 100, "GET"), "authorization": f"Bearer {token}", "x-user": "root"}, end=True)
+        message.send_head(
+            {**c.request(name, 100, "GET"), "authorization": f"Bearer {token}", "x-user": "root"}, end=True
+        )
         await c.expect(message, "200" if kind == "valid" else "401")
         while await message.read():
             pass
@@ -85,7 +112,9 @@ async def use(rng, user, nodes, login, stop):
         with clients.Caller("user", rng, rng.choice(nodes), SERVICE, protocol) as c:
             c.entry = "proxy"
             try:
-                await asyncio.wait_for(call(c, kind, token_for(kind, login.keys[-2], user, stranger), user), clients.CALL_S)
+                await asyncio.wait_for(
+                    call(c, kind, token_for(kind, login.keys[-2], user, stranger), user), clients.CALL_S
+                )
             except clients.Unprocessed:
                 pass
             except (*ENDED, TimeoutError) as e:

@@ -2,6 +2,7 @@
 
 Http1 and Stream have the same methods, so most behaviours are written once for all versions of HTTP.
 """
+
 import asyncio
 import collections
 import contextlib
@@ -71,8 +72,9 @@ class Link:
     def reset(self):
         if not self.lost():
             with contextlib.suppress(OSError):
-                self.writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER,
-                                                                struct.pack("ii", 1, 0))
+                self.writer.get_extra_info("socket").setsockopt(
+                    socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+                )
         with contextlib.suppress(AttributeError):  # Python 3.11, if a close has just written its last bytes
             self.writer.transport.abort()
 
@@ -184,8 +186,15 @@ def block(fields):
 
 def head_frames(stream, data, end, size=PIECE):
     starts = range(0, len(data) or 1, size)
-    return b"".join(frame(CONTINUATION if at else HEADERS, END_HEADERS * (at == starts[-1]) | (end and not at),
-                          stream, data[at:at + size]) for at in starts)
+    return b"".join(
+        frame(
+            CONTINUATION if at else HEADERS,
+            END_HEADERS * (at == starts[-1]) | (end and not at),
+            stream,
+            data[at : at + size],
+        )
+        for at in starts
+    )
 
 
 class Stream:
@@ -243,7 +252,7 @@ class Stream:
     async def send(self, data):
         while data:
             await self.until(lambda: self.room() > 0)
-            part, data = data[:self.room()], data[self.room():]
+            part, data = data[: self.room()], data[self.room() :]
             self.credit -= len(part)
             self.session.window -= len(part)
             await self.link.send(frame(DATA, 0, self.id, part))

@@ -3,6 +3,7 @@
 Loopback has 16 million addresses. A test process claims 127.X.*.* for itself, so that several can
 run beside each other. Outgoing connections leave from 127.0.0.1 and never take a port away.
 """
+
 import itertools
 import socket
 

@@ -1,14 +1,15 @@
 """An application behind a node. It runs in threads of the test and notes every request.
 
-    /            its name                 /echo        the request as JSON
-    /bytes/N     N bytes                  /chunked/N   the same in chunks, with a trailer
-    /status/N    that status              /interim     a 103 first
-    /hold        waits for release()      /half        waits in the middle of the body
-    /cut         half of a body           /reset       no response, a reset
-    /switch      an echo, after a 101
-    /reset-once/ID  a reset for the first request with this ID, whichever application gets it
-    /raw         what .raw holds          /healthz     200 or 503 by .healthy
+/            its name                 /echo        the request as JSON
+/bytes/N     N bytes                  /chunked/N   the same in chunks, with a trailer
+/status/N    that status              /interim     a 103 first
+/hold        waits for release()      /half        waits in the middle of the body
+/cut         half of a body           /reset       no response, a reset
+/switch      an echo, after a 101
+/reset-once/ID  a reset for the first request with this ID, whichever application gets it
+/raw         what .raw holds          /healthz     200 or 503 by .healthy
 """
+
 import json
 import socket
 import struct
@@ -43,7 +44,7 @@ class App:
 
     def start(self):
         self.listener = socket.create_server((self.host, self.port), backlog=1024)
-        threading.Thread(target=self._accept, args=(self.listener, ), daemon=True).start()
+        threading.Thread(target=self._accept, args=(self.listener,), daemon=True).start()
 
     def stop(self):
         """Refuse connections from now on, and end those that are open."""
@@ -71,7 +72,7 @@ class App:
             except OSError:
                 return
             self.connections.add(s)
-            threading.Thread(target=self._serve, args=(s, ), daemon=True).start()
+            threading.Thread(target=self._serve, args=(s,), daemon=True).start()
 
     def _serve(self, s):
         try:
@@ -123,16 +124,17 @@ class App:
         stream.body(m)
         seen = {k: getattr(m, k) for k in ("method", "target", "fields", "framing", "trailers")}
         seen["body"] = m.body.decode("latin-1")
-        self._send(stream, m, 200, json.dumps(seen).encode(), [("Connection", "X-Private"),
-                                                               ("X-Private", "1")])
+        self._send(stream, m, 200, json.dumps(seen).encode(), [("Connection", "X-Private"), ("X-Private", "1")])
 
     def _do_bytes(self, stream, m, argument):
         self._send(stream, stream.body(m), 200, pattern(int(argument)))
 
     def _do_chunked(self, stream, m, argument):
         stream.body(m)
-        stream.sock.sendall(http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")]) +
-                            http1.chunked(pattern(int(argument)), [("X-Trailer", "1")]))
+        stream.sock.sendall(
+            http1.head("HTTP/1.1 200 S", [("Transfer-Encoding", "chunked")])
+            + http1.chunked(pattern(int(argument)), [("X-Trailer", "1")])
+        )
 
     def _do_status(self, stream, m, argument):
         self._send(stream, stream.body(m), int(argument), b"status")
@@ -177,8 +179,7 @@ class App:
 
     def _do_switch(self, stream, m, argument):
         """Another protocol: sends back what it gets."""
-        stream.sock.sendall(http1.head("HTTP/1.1 101 S", [("Connection", "Upgrade"),
-                                                          ("Upgrade", m.get("Upgrade"))]))
+        stream.sock.sendall(http1.head("HTTP/1.1 101 S", [("Connection", "Upgrade"), ("Upgrade", m.get("Upgrade"))]))
         while stream.buffer or stream.more():
             stream.sock.sendall(stream.buffer)
             stream.buffer = b""

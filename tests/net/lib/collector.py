@@ -1,4 +1,5 @@
 """An OTLP/HTTP collector. It decodes by the protocol's field numbers, without gossamer's schema."""
+
 import collections
 import types
 
@@ -18,7 +19,7 @@ def _fields(data):
         key, at = _varint(data, at)
         value, at = (8, at) if key & 7 == 1 else _varint(data, at)
         if key & 7:
-            value, at = data[at:at + value], at + value
+            value, at = data[at : at + value], at + value
         found[key >> 3].append(value)
     return found
 
@@ -44,10 +45,19 @@ class Collector(App):
         for group in map(_fields, _fields(body)[1] if status == 200 else ()):
             resource = _attributes(_fields(group[1][0])[1])
             for s in map(_fields, _fields(group[2][0])[2]):
-                self.spans.append(types.SimpleNamespace(
-                    trace=s[1][0].hex(), id=s[2][0].hex(), parent=b"".join(s[4]).hex(), name=s[5][0].decode(),
-                    kind={1: "internal", 2: "server", 3: "client"}[s[6][0]], failed=15 in s, resource=resource,
-                    service=resource["service.name"], attributes=_attributes(s[9])))
+                self.spans.append(
+                    types.SimpleNamespace(
+                        trace=s[1][0].hex(),
+                        id=s[2][0].hex(),
+                        parent=b"".join(s[4]).hex(),
+                        name=s[5][0].decode(),
+                        kind={1: "internal", 2: "server", 3: "client"}[s[6][0]],
+                        failed=15 in s,
+                        resource=resource,
+                        service=resource["service.name"],
+                        attributes=_attributes(s[9]),
+                    )
+                )
         self._send(stream, m, status, b"")
 
     def of(self, trace):

@@ -1,4 +1,5 @@
 """The command `gossamer dashboard`, and requests to its server."""
+
 import http.client
 import os
 import pty
@@ -10,11 +11,15 @@ from .wait import BIN, DEADLINE_S, environment
 
 
 class Dashboard:
-
     def __init__(self, node, *args, terminal=False, **env):
         ours, theirs = pty.openpty() if terminal else os.pipe()
-        self.process = subprocess.Popen([BIN, "dashboard", "--socket", node.socket, *args], stdout=theirs,
-                                        stderr=subprocess.PIPE, text=True, env=environment(**env))
+        self.process = subprocess.Popen(
+            [BIN, "dashboard", "--socket", node.socket, *args],
+            stdout=theirs,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environment(**env),
+        )
         os.close(theirs)
         self.output = open(ours)
         self.url = self.output.readline().strip()

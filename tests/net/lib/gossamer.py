@@ -1,10 +1,11 @@
 """Gossamer processes: the command line, one node, and a mesh of nodes with applications.
 
-    mesh.node(services=[service("tools", v1=app)])   a node that runs, knows the others, and is healthy
-    node.json("members")                             a command with -o json
-    node.api("GET", "services")                      the admin API on the unix socket
-    node.ask(target="/x", host="tools")              a request of a local application
+mesh.node(services=[service("tools", v1=app)])   a node that runs, knows the others, and is healthy
+node.json("members")                             a command with -o json
+node.api("GET", "services")                      the admin API on the unix socket
+node.ask(target="/x", host="tools")              a request of a local application
 """
+
 import base64
 import contextlib
 import fcntl
@@ -34,17 +35,14 @@ PORTS = (5140, 5143, 5190, 5191)  # not the defaults: a node may run here, and h
 COMPLAINT = re.compile(r"\w+Sanitizer|runtime error:|assertion")
 CHECK = {"http": "/healthz", "interval": "100ms", "timeout": "5m", "fall": 1}
 
-resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1], ) * 2)
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 
 
 def cli(*args, code=0, env=None, stdin=""):
     """Run a command and demand its exit status. Returns standard output and standard error."""
-    p = subprocess.run([BIN, *args],
-                       input=stdin,
-                       capture_output=True,
-                       text=True,
-                       timeout=DEADLINE_S,
-                       env=env or environment())
+    p = subprocess.run(
+        [BIN, *args], input=stdin, capture_output=True, text=True, timeout=DEADLINE_S, env=env or environment()
+    )
     assert p.returncode == code, f"{args} exited with {p.returncode}:\n{p.stdout}{p.stderr}"
     return p.stdout, p.stderr
 
@@ -65,9 +63,11 @@ def on_terminal(*args, columns=100):
 
 def service(name, health=CHECK, port=80, namespace="default", **instances):
     """instances: label version = an App or a list of them."""
-    rows = [{"address": app.address, "labels": {"version": version}, "health": health}
-            for version, apps in instances.items()
-            for app in (apps if isinstance(apps, list) else [apps])]
+    rows = [
+        {"address": app.address, "labels": {"version": version}, "health": health}
+        for version, apps in instances.items()
+        for app in (apps if isinstance(apps, list) else [apps])
+    ]
     return {"name": name, "namespace": namespace, "port": port, "instances": rows}
 
 
@@ -78,7 +78,6 @@ def write_key(path, *keys, mode=0o600):
 
 
 class UnixConnection(http.client.HTTPConnection):
-
     def connect(self):
         self.sock = socket.socket(socket.AF_UNIX)
         self.sock.settimeout(self.timeout)
@@ -96,14 +95,12 @@ def sockets_of(process):
 
 
 class Node:
-
     def __init__(self, folder, name, services=(), args=(), env=None, **sections):
         """sections: of the configuration file, added to those that every node has."""
         self.folder, self.name, self.args, self.env = folder / name, name, list(args), env or {}
         self.folder.mkdir()
         self.host, self.process, self.retired = new_address(), None, []
-        self.outbound, self.inbound, self.gossip, self.admin = ((self.host, p)
-                                                                for p in PORTS)
+        self.outbound, self.inbound, self.gossip, self.admin = ((self.host, p) for p in PORTS)
         self.socket, self.state = str(self.folder / "run" / "admin.sock"), self.folder / "state"
         self.file, self.log_file = self.folder / "gossamer.yaml", self.folder / "log"
         self.config = {
@@ -131,12 +128,14 @@ class Node:
     def spawn(self, *args, wrapper=(), stderr=None, **popen):
         self.exit_code = 0
         with open(self.log_file, "ab") as log:
-            self.process = subprocess.Popen([*wrapper, BIN, "run", "-c", str(self.file), *self.args, *args],
-                                            stdin=subprocess.DEVNULL,
-                                            stdout=popen.pop("stdout", log),
-                                            stderr=stderr or log,
-                                            env=environment(**self.env),
-                                            **popen)
+            self.process = subprocess.Popen(
+                [*wrapper, BIN, "run", "-c", str(self.file), *self.args, *args],
+                stdin=subprocess.DEVNULL,
+                stdout=popen.pop("stdout", log),
+                stderr=stderr or log,
+                env=environment(**self.env),
+                **popen,
+            )
         return self
 
     def take_over(self):
@@ -147,8 +146,10 @@ class Node:
         self.spawn("--take-over")
         wait_for("the take-over", lambda: len(self.logged("takeover.done")) > before or not self.runs())
         assert self.is_ready()
-        wait_for("the old process to close its listeners",
-                 lambda: not sockets_of(self.retired[-1]) & sockets_of(self.process))
+        wait_for(
+            "the old process to close its listeners",
+            lambda: not sockets_of(self.retired[-1]) & sockets_of(self.process),
+        )
 
     def start(self):
         self.spawn()
@@ -184,8 +185,10 @@ class Node:
         """SIGSTOP, until every thread has stopped."""
         self.signal("STOP")
         tasks = pathlib.Path(f"/proc/{self.process.pid}/task")
-        wait_for(f"{self.name} to stop", lambda: all(
-            (t / "stat").read_text().rpartition(")")[2].split()[0] == "T" for t in tasks.iterdir()))
+        wait_for(
+            f"{self.name} to stop",
+            lambda: all((t / "stat").read_text().rpartition(")")[2].split()[0] == "T" for t in tasks.iterdir()),
+        )
 
     # ---- log ----
     def tail(self, lines=40):
@@ -209,8 +212,11 @@ class Node:
 
     def request(self, method, path, body=None, headers=None, tcp=False):
         """(status, body) of a request to the admin server."""
-        connection = (http.client.HTTPConnection(*self.admin, timeout=DEADLINE_S) if tcp else
-                      UnixConnection(self.socket, timeout=DEADLINE_S))
+        connection = (
+            http.client.HTTPConnection(*self.admin, timeout=DEADLINE_S)
+            if tcp
+            else UnixConnection(self.socket, timeout=DEADLINE_S)
+        )
         with contextlib.closing(connection) as c:
             c.request(method, path, body, {"Host": "localhost", **(headers or {})})
             r = c.getresponse()
@@ -255,8 +261,12 @@ class Node:
     def call_tool(self, name, arguments=None, fields=()):
         """A call as in MCP. An App responds to it with its .raw."""
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"arguments": arguments, "name": name}}
-        return self.ask("POST", "/raw", fields=[("Accept", "application/json, text/event-stream"), *fields],
-                        body=json.dumps(call).encode())
+        return self.ask(
+            "POST",
+            "/raw",
+            fields=[("Accept", "application/json, text/event-stream"), *fields],
+            body=json.dumps(call).encode(),
+        )
 
 
 class Mesh:
@@ -304,8 +314,7 @@ class Mesh:
 
     def wait_endpoints(self, name, states):
         """Until all running nodes list these addresses in these states."""
-        wait_for(f"{name} {states}",
-                 lambda: all(states.items() <= n.states(name).items() for n in self.running()))
+        wait_for(f"{name} {states}", lambda: all(states.items() <= n.states(name).items() for n in self.running()))
         self.apply(self.running()[0], note("settled", str(states)))  # and route by it
 
     def apply(self, node, *objects):
@@ -350,11 +359,12 @@ def documents(*objects):
 
 
 def manifest(kind, name, spec, namespace="default"):
-    group = "gossamer.dev" if kind in ("Note", "Maintenance", "Pricing", "RateLimit", "Rollout") else "networking.istio.io"
+    group = (
+        "gossamer.dev" if kind in ("Note", "Maintenance", "Pricing", "RateLimit", "Rollout") else "networking.istio.io"
+    )
     if kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication"):
         group = "security.istio.io"
-    return {"apiVersion": f"{group}/v1", "kind": kind,
-            "metadata": {"name": name, "namespace": namespace}, "spec": spec}
+    return {"apiVersion": f"{group}/v1", "kind": kind, "metadata": {"name": name, "namespace": namespace}, "spec": spec}
 
 
 def note(name, text):
@@ -368,11 +378,9 @@ def subsets(name, *versions, **policy):
 
 
 def route(name, **weights):
-    return {"route": [{"destination": {"host": name, "subset": k}, "weight": w}
-                      for k, w in weights.items()]}
+    return {"route": [{"destination": {"host": name, "subset": k}, "weight": w} for k, w in weights.items()]}
 
 
 def routes(name, *rules, **weights):
     """A VirtualService with these rules, or with one by weights."""
-    return manifest("VirtualService", name, {"hosts": [name],
-                                             "http": list(rules) or [route(name, **weights)]})
+    return manifest("VirtualService", name, {"hosts": [name], "http": list(rules) or [route(name, **weights)]})

@@ -3,6 +3,7 @@
 The reader accepts less than RFC 9112 allows. What a proxy has no reason to write is an error here:
 bare line feeds, folded lines, chunk extensions, two lengths, a body where none may be.
 """
+
 import re
 import socket
 import struct
@@ -42,8 +43,7 @@ class Message:
     def keeps(self):
         """Does the connection stay open after this message?"""
         option = (self.get("Connection") or "").lower()
-        return self.framing != "close" and "close" not in option and (self.minor == 1 or
-                                                                      "keep-alive" in option)
+        return self.framing != "close" and "close" not in option and (self.minor == 1 or "keep-alive" in option)
 
     def __repr__(self):
         first = self.status or f"{self.method} {self.target}"
@@ -72,7 +72,7 @@ class Stream:
             if not self.buffer and not self.more():
                 raise Cut(f"{missing} bytes are missing")
             parts.append(self.buffer[:missing])
-            self.buffer = self.buffer[len(parts[-1]):]
+            self.buffer = self.buffer[len(parts[-1]) :]
             missing -= len(parts[-1])
         return b"".join(parts)
 
@@ -127,11 +127,11 @@ class Stream:
         coding, length = m.get("Transfer-Encoding"), m.get("Content-Length")
         if coding and (length or coding.lower() != "chunked" or m.minor == 0):
             raise Invalid(f"framing {coding} {length} in HTTP/1.{m.minor}")
-        if length and not length.isdigit() or m.status in (204, *range(100, 200)) and (coding or
-                                                                                      length):
+        if length and not length.isdigit() or m.status in (204, *range(100, 200)) and (coding or length):
             raise Invalid(f"framing {coding} {length} of a {m.status}")
-        m.framing = ("none" if empty else "chunked" if coding else "length" if length else
-                     "close" if m.status else "none")
+        m.framing = (
+            "none" if empty else "chunked" if coding else "length" if length else "close" if m.status else "none"
+        )
 
     def body(self, m):
         """Read the rest of a message. What a cut body has is in m.body."""

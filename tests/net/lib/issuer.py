@@ -1,4 +1,5 @@
 """Certificates made without gossamer's code, and a Workload API that hands them out."""
+
 import base64
 import contextlib
 import datetime
@@ -31,7 +32,6 @@ def field(number, data):
 
 
 class Issuer:
-
     def __init__(self, key=None, root=None):
         self.key, self.subject = key or ec.generate_private_key(ec.SECP256R1()), name("root")
         self.root = root or self.sign(self.subject, self.key, 86400, x509.BasicConstraints(True, None))
@@ -42,8 +42,7 @@ class Issuer:
         """The CA of identity.mode: mesh, as any holder of the key can derive it."""
         secret = base64.b64decode(pathlib.Path(key_file).read_text())
         seed = HKDF(hashes.SHA256(), 32, None, b"gossamer ca 1").derive(secret)
-        return cls(ed25519.Ed25519PrivateKey.from_private_bytes(seed),
-                   x509.load_pem_x509_certificate(bundle.encode()))
+        return cls(ed25519.Ed25519PrivateKey.from_private_bytes(seed), x509.load_pem_x509_certificate(bundle.encode()))
 
     def sign(self, subject, key, life_s, *extensions):
         now = datetime.datetime.now(datetime.timezone.utc)
@@ -57,8 +56,15 @@ class Issuer:
     def svid(self, *uris, life_s=3600, usages=BOTH, encoding=PEM, key=None, more=()):
         """(certificate, key, bundle)"""
         key = key or ec.generate_private_key(ec.SECP256R1())
-        leaf = self.sign(name("leaf"), key, life_s, x509.KeyUsage(True, *[False] * 8), x509.ExtendedKeyUsage(usages),
-                         x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris)), *more)
+        leaf = self.sign(
+            name("leaf"),
+            key,
+            life_s,
+            x509.KeyUsage(True, *[False] * 8),
+            x509.ExtendedKeyUsage(usages),
+            x509.SubjectAlternativeName(map(x509.UniformResourceIdentifier, uris)),
+            *more,
+        )
         secret = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
         return leaf.public_bytes(encoding), secret, self.root.public_bytes(encoding)
 
@@ -78,8 +84,9 @@ class Issuer:
         key_id = hashlib.sha256(base64.b64decode(pathlib.Path(key_file).read_text())).digest()[:4]
         grant = b"\3" + key_id + signature + terms.encode()
         # The library cannot encode so large an arc. Nobody checks the signature of this certificate.
-        files = self.write(folder, uri, key=key,
-                           more=[x509.UnrecognizedExtension(x509.ObjectIdentifier("2.25" + ".1" * 18), grant)])
+        files = self.write(
+            folder, uri, key=key, more=[x509.UnrecognizedExtension(x509.ObjectIdentifier("2.25" + ".1" * 18), grant)]
+        )
         arc = bytes(GRANT_ARC >> 7 * i & 127 | 128 * (i > 0) for i in reversed(range(18)))
         leaf = pathlib.Path(files["certificate"])
         leaf.write_text(ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(leaf.read_text()).replace(b"\1" * 18, arc)))
@@ -87,14 +94,17 @@ class Issuer:
 
     def response(self, *uris):
         """An X509SVIDResponse."""
-        return b"".join(field(1, b"".join(map(field, (1, 2, 3, 4), (u.encode(), *self.svid(u, encoding=DER)))))
-                        for u in uris)
+        return b"".join(
+            field(1, b"".join(map(field, (1, 2, 3, 4), (u.encode(), *self.svid(u, encoding=DER))))) for u in uris
+        )
 
     def pod_response(self, domain, *paths):
         """A SubscribeToX509SVIDsResponse."""
         svids = [(path, *self.svid(f"spiffe://{domain}{path}", encoding=DER)) for path in paths]
-        return b"".join(field(1, field(1, field(1, leaf) + field(2, field(2, path.encode()))) + field(2, key))
-                        for path, leaf, key, _ in svids)
+        return b"".join(
+            field(1, field(1, field(1, leaf) + field(2, field(2, path.encode()))) + field(2, key))
+            for path, leaf, key, _ in svids
+        )
 
 
 def secure(sock, files=None, bundle=None, alpn="h2"):
@@ -169,5 +179,9 @@ class Spire(socket.socket):
     def push(self, pod):
         """pod: None for the node. Each pod also gets an SVID that is not that of its service account."""
         paths = [f"/ns/default/sa/{self.entries[pod]}"] if pod in self.entries else []
-        message = self.issuer.pod_response("td", "/other", *paths) if pod else self.issuer.response(f"spiffe://td/node/{self.node}")
+        message = (
+            self.issuer.pod_response("td", "/other", *paths)
+            if pod
+            else self.issuer.response(f"spiffe://td/node/{self.node}")
+        )
         self.calls[pod].sendall(struct.pack(">IBIBI", len(message) + 5 << 8, 0, 1, 0, len(message)) + message)

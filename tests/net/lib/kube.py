@@ -7,6 +7,7 @@
 
 Its responses follow those of Kubernetes 1.34.
 """
+
 import base64
 import copy
 import functools
@@ -40,8 +41,7 @@ def key_of(o):
 
 
 def status(code):
-    return {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code,
-            "message": f'scripted "{code}"'}
+    return {"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "message": f'scripted "{code}"'}
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -98,8 +98,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 return self.reply(410, status(410))
         end = first + min(api.page, int(self.query["limit"]))
         more = {"continue": f"{version}/{end}"} if end < len(items) else {}
-        return self.reply(200, {"items": items[first:end],
-                                "metadata": {"resourceVersion": str(version), **more}})
+        return self.reply(200, {"items": items[first:end], "metadata": {"resourceVersion": str(version), **more}})
 
     def watch(self, api):
         at, era = int(self.query["resourceVersion"]), api.era
@@ -163,24 +162,29 @@ class ApiServer:
 
     def _certify(self, issuer):
         key, pem = ec.generate_private_key(ec.SECP256R1()), self.account.parent / "api.pem"
-        names = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(self.address[0])), x509.DNSName("api.example")])
-        pem.write_bytes(issuer.sign(name("api"), key, 86400, names).public_bytes(PEM) + key.private_bytes(
-            PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+        names = x509.SubjectAlternativeName(
+            [x509.IPAddress(ipaddress.ip_address(self.address[0])), x509.DNSName("api.example")]
+        )
+        pem.write_bytes(
+            issuer.sign(name("api"), key, 86400, names).public_bytes(PEM)
+            + key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+        )
         (self.account / "ca.crt").write_bytes(issuer.root.public_bytes(PEM))
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(pem)
-        context.set_ecdh_curve("prime256v1")  # A node makes dozens of handshakes at its start, and a machine may default to the slow P-384.
+        context.set_ecdh_curve(
+            "prime256v1"
+        )  # A node makes dozens of handshakes at its start, and a machine may default to the slow P-384.
         return context
 
     def config(self, **more):
         """The section `kubernetes` of a node."""
-        return {"enabled": True, "api": "https://%s:%d" % self.address,
-                "account_dir": str(self.account), **more}
+        return {"enabled": True, "api": "https://%s:%d" % self.address, "account_dir": str(self.account), **more}
 
     def start(self):
         self.server = Server(self.address, Handler)
         self.server.api = self
-        threading.Thread(target=self.server.serve_forever, args=(0.02, ), daemon=True).start()
+        threading.Thread(target=self.server.serve_forever, args=(0.02,), daemon=True).start()
 
     def stop(self):
         self.server.shutdown()
@@ -197,11 +201,13 @@ class ApiServer:
         with self.changed:
             for o in map(copy.deepcopy, objects):
                 before = self.objects.get(key_of(o), {}).get("metadata", {})
-                o["metadata"].update(uid=o["metadata"].get("uid") or before.get("uid") or str(uuid.uuid4()),
-                                     generation=before.get("generation", 0) + 1,
-                                     creationTimestamp=o["metadata"].get("creationTimestamp", "2020-01-01T00:00:00Z"),
-                                     resourceVersion=str(self.version + 1),
-                                     managedFields=[{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}])
+                o["metadata"].update(
+                    uid=o["metadata"].get("uid") or before.get("uid") or str(uuid.uuid4()),
+                    generation=before.get("generation", 0) + 1,
+                    creationTimestamp=o["metadata"].get("creationTimestamp", "2020-01-01T00:00:00Z"),
+                    resourceVersion=str(self.version + 1),
+                    managedFields=[{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}],
+                )
                 self.objects[key_of(o)] = o
                 self.history.append(("MODIFIED" if before else "ADDED", o))
             self.changed.notify_all()
@@ -221,17 +227,31 @@ class ApiServer:
     def discover(self, api):
         """The kinds of all objects that have an apiVersion. api: GROUP/VERSION, or "" for the list of groups."""
         with self.changed:
-            kinds = {(o["apiVersion"], o["kind"], key[0]) for key, o in self.objects.items() if "/" in o.get("apiVersion", "")}
+            kinds = {
+                (o["apiVersion"], o["kind"], key[0])
+                for key, o in self.objects.items()
+                if "/" in o.get("apiVersion", "")
+            }
         apis = sorted({tuple(kind[0].split("/")) for kind in kinds})
         if api:
-            return {"resources": [{"name": plural + sub, "kind": kind} for at, kind, plural in kinds if at == api for sub in ("", "/status")]}
-        return {"groups": [{"name": group, "versions": [{"version": v} for g, v in apis if g == group]} for group in dict(apis)]}
+            return {
+                "resources": [
+                    {"name": plural + sub, "kind": kind}
+                    for at, kind, plural in kinds
+                    if at == api
+                    for sub in ("", "/status")
+                ]
+            }
+        return {
+            "groups": [
+                {"name": group, "versions": [{"version": v} for g, v in apis if g == group]} for group in dict(apis)
+            ]
+        }
 
     def write(self, method, plural, ns, o):
         o["kind"], o["metadata"]["namespace"] = plural[:-1].title(), ns
         before = self.objects.get(key_of(o))
-        if before and (method == "POST" or before["metadata"]["resourceVersion"] !=
-                       o["metadata"]["resourceVersion"]):
+        if before and (method == "POST" or before["metadata"]["resourceVersion"] != o["metadata"]["resourceVersion"]):
             return 409, status(409)
         for field, text in o.pop("stringData", {}).items():
             o.setdefault("data", {})[field] = base64.b64encode(text.encode()).decode()
@@ -302,24 +322,50 @@ def kube_node(name, address="192.0.2.1", subnet="10.244.0.0/24"):
 def kube_service(name, ns="default", port=80, target=5180, port_name="http", **spec):
     """It selects the label app: NAME."""
     ip = str(ipaddress.ip_address("10.96.0.0") + next(_cluster_ips))
-    return core("Service", name, ns, spec={
-        "selector": {"app": name}, "clusterIPs": [ip], "ipFamilies": ["IPv4"],
-        "ports": [{"name": port_name, "port": port, "targetPort": target, "protocol": "TCP"}], **spec})
+    return core(
+        "Service",
+        name,
+        ns,
+        spec={
+            "selector": {"app": name},
+            "clusterIPs": [ip],
+            "ipFamilies": ["IPv4"],
+            "ports": [{"name": port_name, "port": port, "targetPort": target, "protocol": "TCP"}],
+            **spec,
+        },
+    )
 
 
 def endpoint_slice(service, *endpoints, ns="default", port=5180, port_name="http"):
     """endpoints: (address, node)"""
-    rows = [{"addresses": [address], "nodeName": node, "conditions": {"ready": True},
-             "targetRef": {"kind": "Pod"}} for address, node in endpoints]
-    return core("EndpointSlice", service + "-abcde", ns, {"kubernetes.io/service-name": service},
-                addressType="IPv4", endpoints=rows, ports=[{"name": port_name, "port": port, "protocol": "TCP"}])
+    rows = [
+        {"addresses": [address], "nodeName": node, "conditions": {"ready": True}, "targetRef": {"kind": "Pod"}}
+        for address, node in endpoints
+    ]
+    return core(
+        "EndpointSlice",
+        service + "-abcde",
+        ns,
+        {"kubernetes.io/service-name": service},
+        addressType="IPv4",
+        endpoints=rows,
+        ports=[{"name": port_name, "port": port, "protocol": "TCP"}],
+    )
 
 
 def pod(name, node, ip, labels, ns="default", ready=True, **spec):
-    return core("Pod", name, ns, labels,
-                spec={"nodeName": node, "serviceAccountName": "default", "containers": [{"name": "app"}], **spec},
-                status={"phase": "Running", "podIPs": [{"ip": ip}] if ip else [],
-                        "conditions": [{"type": "Ready", "status": str(ready)}]})
+    return core(
+        "Pod",
+        name,
+        ns,
+        labels,
+        spec={"nodeName": node, "serviceAccountName": "default", "containers": [{"name": "app"}], **spec},
+        status={
+            "phase": "Running",
+            "podIPs": [{"ip": ip}] if ip else [],
+            "conditions": [{"type": "Ready", "status": str(ready)}],
+        },
+    )
 
 
 def key_secret():

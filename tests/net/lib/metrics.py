@@ -1,10 +1,10 @@
 """A strict reader of the Prometheus text format 0.0.4, stricter than promtool."""
+
 import collections
 import re
 
 NAME = r"[a-zA-Z_:][a-zA-Z0-9_:]*"
-SAMPLE = re.compile(
-    rf'({NAME})(?:\{{((?:{NAME}="(?:[^"\\\n]|\\["\\n])*",?)*)\}})? (\S+)(?: \d+)?\Z')
+SAMPLE = re.compile(rf'({NAME})(?:\{{((?:{NAME}="(?:[^"\\\n]|\\["\\n])*",?)*)\}})? (\S+)(?: \d+)?\Z')
 LABEL = re.compile(rf'({NAME})="((?:[^"\\]|\\.)*)"')
 KINDS = ("counter", "gauge", "histogram", "summary", "untyped")
 Sample = collections.namedtuple("Sample", "name labels value")

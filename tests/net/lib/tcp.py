@@ -1,4 +1,5 @@
 """A TCP server behind a node, and a client."""
+
 import contextlib
 import socket
 import struct
@@ -22,7 +23,7 @@ class Echo:
     def _accept(self):
         with contextlib.suppress(OSError):  # after stop()
             while True:
-                threading.Thread(target=self._serve, args=(self.listener.accept()[0], ), daemon=True).start()
+                threading.Thread(target=self._serve, args=(self.listener.accept()[0],), daemon=True).start()
 
     def stop(self):
         self.listener.shutdown(socket.SHUT_RDWR)

@@ -9,6 +9,7 @@ authorization by a JWT, and claims in headers. They run with `apply` here, and w
     call(path, fields)          returns the status, and the headers that the instance got, in lower case
     expect(what, probe, wanted) the probe returns that, as soon as the last change is in effect
 """
+
 from .tokens import bearer, tampered
 
 ISSUER = "login@example.org"
@@ -28,12 +29,17 @@ def end_user_authentication(place):
     place.put(AUTHN, "login", **WEB, jwtRules=[{"issuer": ISSUER, "jwksUri": place.url}])
     place.expect("only a bad token is refused", statuses(place, None, "deadbeef", good), [200, 401, 200])
     place.expect("so is a forged one", statuses(place, tampered(good, sub="root")), [401])
-    place.expect("a token counts for 60 s after its expiry",
-                 lambda: statuses(place, place.key.token(ISSUER, -5), place.key.token(ISSUER, -65))(), [200, 401])
+    place.expect(
+        "a token counts for 60 s after its expiry",
+        lambda: statuses(place, place.key.token(ISSUER, -5), place.key.token(ISSUER, -65))(),
+        [200, 401],
+    )
     nobody = [{"source": {"notRequestPrincipals": ["*"]}}]
     place.put(AUTHZ, "login", **WEB, action="DENY", rules=[{"from": nobody}])
     place.expect("a DENY requires a token", statuses(place, None, good), [403, 200])
-    place.put(AUTHZ, "login", **WEB, action="DENY", rules=[{"from": nobody, "to": [{"operation": {"paths": ["/headers"]}}]}])
+    place.put(
+        AUTHZ, "login", **WEB, action="DENY", rules=[{"from": nobody, "to": [{"operation": {"paths": ["/headers"]}}]}]
+    )
     place.expect("and can do that for one path", statuses(place, None, (None, "/ip"), good), [403, 200, 200])
     place.delete(AUTHZ, "login")
 
@@ -43,10 +49,18 @@ def authorization_by_token(place):
     place.expect("without that DENY, no token is required", statuses(place, None, "invalidToken"), [200, 401])
     rule = {"from": [{"source": {"requestPrincipals": [f"{ISSUER}/ann"]}}]}
     place.put(AUTHZ, "require", **WEB, action="ALLOW", rules=[rule])
-    place.expect("an ALLOW names the issuer and the subject",
-                 statuses(place, plain, None, place.key.token(ISSUER, sub="bob")), [200, 403, 403])
-    place.put(AUTHZ, "require", **WEB, action="ALLOW",
-              rules=[{**rule, "when": [{"key": "request.auth.claims[groups]", "values": ["group1"]}]}])
+    place.expect(
+        "an ALLOW names the issuer and the subject",
+        statuses(place, plain, None, place.key.token(ISSUER, sub="bob")),
+        [200, 403, 403],
+    )
+    place.put(
+        AUTHZ,
+        "require",
+        **WEB,
+        action="ALLOW",
+        rules=[{**rule, "when": [{"key": "request.auth.claims[groups]", "values": ["group1"]}]}],
+    )
     place.expect("it can require an item of a list", statuses(place, grouped, plain), [200, 403])
     place.delete(AUTHZ, "require")
 
@@ -57,11 +71,24 @@ def claims_in_headers(place):
         return status, got.get("x-jwt-claim-foo"), "authorization" in got
 
     token, forged = bearer(place.key.token(ISSUER, foo="bar")), [("x-jwt-claim-foo", "mine")]
-    place.put(AUTHN, "login", **WEB, jwtRules=[
-        {"issuer": ISSUER, "jwksUri": place.url, "outputClaimToHeaders": [{"header": "x-jwt-claim-foo", "claim": "foo"}]}])
+    place.put(
+        AUTHN,
+        "login",
+        **WEB,
+        jwtRules=[
+            {
+                "issuer": ISSUER,
+                "jwksUri": place.url,
+                "outputClaimToHeaders": [{"header": "x-jwt-claim-foo", "claim": "foo"}],
+            }
+        ],
+    )
     place.expect("the instance gets the claim, and not the token", lambda: seen(token), (200, "bar", False))
-    place.expect("a client cannot set that header", lambda: [seen(token + forged), seen(forged)],
-                 [(200, "bar", False), (200, None, False)])
+    place.expect(
+        "a client cannot set that header",
+        lambda: [seen(token + forged), seen(forged)],
+        [(200, "bar", False), (200, None, False)],
+    )
     place.expect("a bad token is still refused", statuses(place, "invalidToken"), [401])
     place.delete(AUTHN, "login")
     place.expect("without the object, nothing is verified", statuses(place, "invalidToken"), [200])

@@ -1,4 +1,5 @@
 """End users' tokens, made with PyJWT, and the key sets that verify them."""
+
 import base64
 import json
 import time
@@ -18,12 +19,20 @@ class Key:
 
     def __init__(self, kid, algorithm="ES256"):
         self.kid, self.algorithm = kid, algorithm
-        self.secret = ec.generate_private_key(CURVES[algorithm][1]()) if algorithm in CURVES else rsa.generate_private_key(65537, 2048)
+        self.secret = (
+            ec.generate_private_key(CURVES[algorithm][1]())
+            if algorithm in CURVES
+            else rsa.generate_private_key(65537, 2048)
+        )
 
     def jwk(self, **more):
         numbers, size = self.secret.public_key().public_numbers(), (self.secret.key_size + 7) // 8
         if self.algorithm in CURVES:
-            parts = {"kty": "EC", "crv": CURVES[self.algorithm][0], **{k: b64(getattr(numbers, k).to_bytes(size, "big")) for k in "xy"}}
+            parts = {
+                "kty": "EC",
+                "crv": CURVES[self.algorithm][0],
+                **{k: b64(getattr(numbers, k).to_bytes(size, "big")) for k in "xy"},
+            }
         else:
             parts = {"kty": "RSA", "n": b64(numbers.n.to_bytes(size, "big")), "e": "AQAB"}
         return {**parts, "kid": self.kid, **more}

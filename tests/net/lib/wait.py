@@ -3,14 +3,14 @@
 Tests wait for events: a line of the log, a state in `-o json`, a counter, a request that arrived.
 DEADLINE_S only ends a test that would hang. No test measures time.
 """
+
 import os
 import pathlib
 import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 BIN = str((ROOT / os.environ.get("GOSSAMER_BIN", "build/gossamer")).absolute())
-CLOCK_SHIFT = os.environ.get("CLOCK_SHIFT_LIB") or str(
-    pathlib.Path(BIN).parent / "tests" / "libclock_shift.so")
+CLOCK_SHIFT = os.environ.get("CLOCK_SHIFT_LIB") or str(pathlib.Path(BIN).parent / "tests" / "libclock_shift.so")
 DEADLINE_S = 60
 
 

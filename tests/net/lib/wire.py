@@ -7,6 +7,7 @@
 
 It shares no code with the program. See gossip/wire/envelope.h, wire.def and include/gossamer/grant.h.
 """
+
 import base64
 import collections
 import functools
@@ -46,16 +47,31 @@ Packet = collections.namedtuple("Packet", "mesh sender session sequence body")
 # ---- the part of canonical msgpack that packets use ----
 
 # The first byte, and how many values it holds.
-SHORT = {int: (0x00, 128), dict: (0x80, 16), list: (0x90, 16), str: (0xa0, 32), bytes: (0, 0)}
-LONG = {0xcc: (int, 1), 0xcd: (int, 2), 0xce: (int, 4), 0xcf: (int, 8), 0xc4: (bytes, 1), 0xc5: (bytes, 2),
-        0xc6: (bytes, 4), 0xdc: (list, 2), 0xdd: (list, 4), 0xde: (dict, 2)}  # the type, and bytes of its length
+SHORT = {int: (0x00, 128), dict: (0x80, 16), list: (0x90, 16), str: (0xA0, 32), bytes: (0, 0)}
+LONG = {
+    0xCC: (int, 1),
+    0xCD: (int, 2),
+    0xCE: (int, 4),
+    0xCF: (int, 8),
+    0xC4: (bytes, 1),
+    0xC5: (bytes, 2),
+    0xC6: (bytes, 4),
+    0xDC: (list, 2),
+    0xDD: (list, 4),
+    0xDE: (dict, 2),
+}  # the type, and bytes of its length
 
 
 @functools.cache
 def pack_head(kind, n):
     first, limit = SHORT[kind]
-    return bytes([first + n]) if n < limit else next(
-        bytes([b]) + n.to_bytes(width, "big") for b, (t, width) in LONG.items() if t is kind and n < 256**width)
+    return (
+        bytes([first + n])
+        if n < limit
+        else next(
+            bytes([b]) + n.to_bytes(width, "big") for b, (t, width) in LONG.items() if t is kind and n < 256**width
+        )
+    )
 
 
 def pack(v):
@@ -126,8 +142,9 @@ def pack_address(address):
 @functools.lru_cache(8192)
 def pair_key(key, public):
     """The secret of the nodes with this private key and this public key."""
-    shared = crypto_scalarmult(bytes(key.to_curve25519_private_key()),
-                               bytes(VerifyKey(public).to_curve25519_public_key()))
+    shared = crypto_scalarmult(
+        bytes(key.to_curve25519_private_key()), bytes(VerifyKey(public).to_curve25519_public_key())
+    )
     return derive(shared, b"gossamer pair 1\0" + b"".join(sorted([bytes(key.verify_key), public])))[:16]
 
 
@@ -161,8 +178,13 @@ class Credentials(collections.namedtuple("Credentials", "key_id gossip_key grant
             signed = key.sign(b"gossamer invited node 1\0" + public).signature
             return b"\2" + data[:4] + signature + bytes(key.verify_key) + signed + terms
 
-        return cls(data[:4], data[32:64], grant,
-                   lambda id: name + b"-" + id[:4].hex().encode() if int(nodes) > 1 else name, None)
+        return cls(
+            data[:4],
+            data[32:64],
+            grant,
+            lambda id: name + b"-" + id[:4].hex().encode() if int(nodes) > 1 else name,
+            None,
+        )
 
 
 # ---- a member ----
@@ -182,8 +204,15 @@ class Peer:
         self.udp.bind((ip, 0))
         self.udp.settimeout(DEADLINE_S)
         self.address = self.udp.getsockname()
-        self.node_value = pack({1: credentials.name(self.id), 2: pack_address(self.address), 3: b"",
-                                5: self.public, 7: credentials.grant(self.public)})
+        self.node_value = pack(
+            {
+                1: credentials.name(self.id),
+                2: pack_address(self.address),
+                3: b"",
+                5: self.public,
+                7: credentials.grant(self.public),
+            }
+        )
         self.record = record(OWNER, KIND_NODE, b"node", now_ms(), 1, self.id, self.node_value)
 
     def close(self):
@@ -252,7 +281,7 @@ class Peer:
             assert not p.get(FLAGS, 0) & BUSY, p
             claims = {c[0]: Claim(*c) for c in CLAIM.iter_unpack(p[CLAIMS])}
             entries, records = b"".join(p.get(field, b"") for field in ENTRIES), []
-            s.send({PULL: b"".join(entries[at:at + 12] for at in range(0, len(entries), 16)), FLAGS: DONE})
+            s.send({PULL: b"".join(entries[at : at + 12] for at in range(0, len(entries), 16)), FLAGS: DONE})
             while not p.get(FLAGS, 0) & DONE:
                 p = s.read()
                 records += [Record(*map(unpack(r).get, range(1, 8))) for r in p.get(RECORDS, [])]
@@ -296,6 +325,7 @@ class Stream:
 
 def ack_probe(peer, connection):
     """Responds to the probe on a connection from a node, whoever it was meant for. Returns whether it was a probe."""
+
     def read():
         return peer.decrypt(file.read(int.from_bytes(file.read(4), "big"))).body
 
@@ -315,5 +345,8 @@ def ack_probe(peer, connection):
 
 def clone_proof(key, *addresses):
     """Field 6 of a node's record. It states that two processes at these addresses have the key, and have seen each other."""
-    both = b"".join(os.urandom(24) + b"\4" + socket.inet_aton(ip) + struct.pack(">12xH", port) for ip, port in addresses) + b"\1"
+    both = (
+        b"".join(os.urandom(24) + b"\4" + socket.inet_aton(ip) + struct.pack(">12xH", port) for ip, port in addresses)
+        + b"\1"
+    )
     return key.sign(b"gossamer process 1\0" + both).signature + both

@@ -1,8 +1,9 @@
 """An agent and a client with version 0.3 of the A2A SDK, which cannot share a Python with version 1.
 
-    a2a03.py serve PORT
-    a2a03.py call FILE PROXIES       PROXIES is JSON: {caller: {node: URL}}; it prints the outcomes that were not expected
+a2a03.py serve PORT
+a2a03.py call FILE PROXIES       PROXIES is JSON: {caller: {node: URL}}; it prints the outcomes that were not expected
 """
+
 import asyncio
 import contextlib
 import json
@@ -34,7 +35,9 @@ class Executor(AgentExecutor):
         await asyncio.sleep(0.5)
         if "garbage" in text:
             raise KeyError("customer_name")
-        await (task.requires_input(final=True) if "refund" in text else task.failed() if "700" in text else task.complete())
+        await (
+            task.requires_input(final=True) if "refund" in text else task.failed() if "700" in text else task.complete()
+        )
 
     async def cancel(self, context, event_queue):
         await TaskUpdater(event_queue, context.task_id, context.context_id).cancel()
@@ -42,9 +45,17 @@ class Executor(AgentExecutor):
 
 def serve(port):
     url = "http://legacy"
-    card = types.AgentCard(name="legacy", description="", version="1", url=url, skills=[], default_input_modes=[], default_output_modes=[],
-                           additional_interfaces=[types.AgentInterface(url=url, transport="HTTP+JSON")],
-                           capabilities=types.AgentCapabilities(streaming=True))
+    card = types.AgentCard(
+        name="legacy",
+        description="",
+        version="1",
+        url=url,
+        skills=[],
+        default_input_modes=[],
+        default_output_modes=[],
+        additional_interfaces=[types.AgentInterface(url=url, transport="HTTP+JSON")],
+        capabilities=types.AgentCapabilities(streaming=True),
+    )
     handler = DefaultRequestHandler(Executor(), InMemoryTaskStore())
     app = A2AStarletteApplication(card, handler).build()
     for (path, method), route in RESTAdapter(card, handler).routes().items():
@@ -53,18 +64,21 @@ def serve(port):
 
 
 class Client:
-
     async def connect(self, witness, proxy, service):
         self.witness, self.service, http = witness, service, httpx.AsyncClient(proxy=proxy, timeout=60)
         with witness.call(service):
             card = await A2ACardResolver(http, f"http://{service}").get_agent_card()
         binding = "HTTP+JSON" if witness.caller.startswith("rest") else "JSONRPC"
-        config = ClientConfig(httpx_client=http, supported_transports=[binding], streaming=witness.caller.endswith("stream"))
+        config = ClientConfig(
+            httpx_client=http, supported_transports=[binding], streaming=witness.caller.endswith("stream")
+        )
         self.sdk = ClientFactory(config).create(card)
         return self
 
     async def send(self, text, task=None):
-        message = types.Message(message_id=str(uuid.uuid4()), role="user", parts=[types.TextPart(text=text)], task_id=task)
+        message = types.Message(
+            message_id=str(uuid.uuid4()), role="user", parts=[types.TextPart(text=text)], task_id=task
+        )
         with contextlib.suppress(Exception), self.witness.call(self.service) as record:
             async for result, _ in self.sdk.send_message(message):
                 record.update(task=result.id, outcome=result.status.state.name)

@@ -2,6 +2,7 @@
 The money must equal what genai-prices makes of the same responses.
 
 Each client has its defaults, apart from a base URL and a placeholder key."""
+
 import asyncio
 import contextlib
 import json
@@ -56,7 +57,9 @@ def anthropic_stream():
 
 def google(is_stream):
     with genai.Client() as client:
-        call = client.models.generate_content_stream if is_stream else lambda **kw: [client.models.generate_content(**kw)]
+        call = (
+            client.models.generate_content_stream if is_stream else lambda **kw: [client.models.generate_content(**kw)]
+        )
         return "".join(r.text for r in call(model=MODEL, contents="Say hello."))
 
 
@@ -74,11 +77,27 @@ async def pydantic_ai():
 
 def codex():
     folder = counterparts.npm(CODEX)
-    done = subprocess.run([folder / "node_modules/.bin/codex", "exec", "--skip-git-repo-check", "-c",
-                           f"openai_base_url={json.dumps(os.environ['OPENAI_BASE_URL'])}", "Say hello."], cwd=folder, timeout=120,
-                          env={**os.environ, "CODEX_HOME": folder, "CODEX_API_KEY": "none",
-                               **dict.fromkeys(["https_proxy", "HTTPS_PROXY"], "http://127.0.0.1:9")},  # no telemetry
-                          stdin=subprocess.DEVNULL, capture_output=True, text=True)
+    done = subprocess.run(
+        [
+            folder / "node_modules/.bin/codex",
+            "exec",
+            "--skip-git-repo-check",
+            "-c",
+            f"openai_base_url={json.dumps(os.environ['OPENAI_BASE_URL'])}",
+            "Say hello.",
+        ],
+        cwd=folder,
+        timeout=120,
+        env={
+            **os.environ,
+            "CODEX_HOME": folder,
+            "CODEX_API_KEY": "none",
+            **dict.fromkeys(["https_proxy", "HTTPS_PROXY"], "http://127.0.0.1:9"),
+        },  # no telemetry
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+    )
     if done.returncode != 0:
         raise RuntimeError(done.stderr[-500:])
     return done.stdout.strip()
@@ -87,18 +106,29 @@ def codex():
 def clients(run):
     return {
         "Codex": codex,
-        "OpenAI": lambda: openai.OpenAI().chat.completions.create(model=MODEL, messages=MESSAGES).choices[0].message.content,
+        "OpenAI": lambda: (
+            openai.OpenAI().chat.completions.create(model=MODEL, messages=MESSAGES).choices[0].message.content
+        ),
         # As in the SDK's README, which fails on an event without choices.
-        "OpenAI, stream": lambda: "".join(c.choices[0].delta.content or "" for c in openai.OpenAI().chat.completions.create(
-            model=MODEL, messages=MESSAGES, stream=True)),
+        "OpenAI, stream": lambda: "".join(
+            c.choices[0].delta.content or ""
+            for c in openai.OpenAI().chat.completions.create(model=MODEL, messages=MESSAGES, stream=True)
+        ),
         "OpenAI, Responses": lambda: openai.OpenAI().responses.create(model=MODEL, input="Say hello.").output_text,
         "OpenAI, Responses on a socket": lambda: over_socket(
-            openai.OpenAI().responses.connect(), lambda ws: ws.response.create(model=MODEL, input="Say hello."), "response.completed"),
-        "OpenAI, Realtime": lambda: over_socket(openai.OpenAI().realtime.connect(model=MODEL), lambda ws: ws.response.create(), "response.done"),
+            openai.OpenAI().responses.connect(),
+            lambda ws: ws.response.create(model=MODEL, input="Say hello."),
+            "response.completed",
+        ),
+        "OpenAI, Realtime": lambda: over_socket(
+            openai.OpenAI().realtime.connect(model=MODEL), lambda ws: ws.response.create(), "response.done"
+        ),
         "LangChain, stream": lambda: "".join(c.text for c in ChatOpenAI(model=MODEL).stream("Say hello.")),
         "pydantic-ai, stream": lambda: run(pydantic_ai()),
         "Agents SDK, stream": lambda: run(agents_sdk()),
-        "Anthropic": lambda: anthropic.Anthropic().messages.create(model=MODEL, max_tokens=9, messages=MESSAGES).content[0].text,
+        "Anthropic": lambda: (
+            anthropic.Anthropic().messages.create(model=MODEL, max_tokens=9, messages=MESSAGES).content[0].text
+        ),
         "Anthropic, stream": anthropic_stream,
         "Google": lambda: google(False),
         "Google, stream": lambda: google(True),
@@ -116,15 +146,30 @@ def outcome(call):
 
 def check_money(node, name):
     def amounts():
-        budget, = (r["used"] for r in node.api("GET", "limits")["limits"] if r["limit"] == "money")
+        (budget,) = (r["used"] for r in node.api("GET", "limits")["limits"] if r["limit"] == "money")
         return abs(budget - float(sum(money))) < 1e-6, node.json("cost", "--since", "2d")["total"]["cost"]
 
-    expect(f"{name}: the budget of money and `cost` equal the {sum(money):f} of genai-prices", amounts, (True, float(sum(money))), 5)
+    expect(
+        f"{name}: the budget of money and `cost` equal the {sum(money):f} of genai-prices",
+        amounts,
+        (True, float(sum(money))),
+        5,
+    )
 
 
 def apply_budgets(mesh, node, limit):
-    mesh.apply(node, gossamer.manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [
-        {"reset": "monthly", **limit}, {"name": "money", "cost": 1000, "reset": "monthly"}]}))
+    mesh.apply(
+        node,
+        gossamer.manifest(
+            "RateLimit",
+            "llm",
+            {
+                "host": "llm",
+                "scope": "mesh",
+                "limits": [{"reset": "monthly", **limit}, {"name": "money", "cost": 1000, "reset": "monthly"}],
+            },
+        ),
+    )
 
 
 def check_by_model(mesh, node):
@@ -140,6 +185,7 @@ def check_by_model(mesh, node):
 
 def check(mesh, node, name, call, limit):
     """The budget has room for two calls."""
+
     def used():
         return [(r["used"], r["estimated"]) for r in node.api("GET", "limits")["limits"] if r["limit"] == limit]
 
@@ -148,20 +194,34 @@ def check(mesh, node, name, call, limit):
     texts = [outcome(call) for _ in range(2)]
     report(f"{name} gets its answers", texts == ["Hello"] * 2, "" if texts == ["Hello"] * 2 else texts)
     billed = sum(bill[before:])
-    expect(f"{name}: the budget and the metrics equal the bill of {billed}",
-           lambda: (used(), sum(node.counter("gossamer_llm_tokens_total", type=t) for t in ("input", "output")) - counted),
-           ([(billed, 0)], billed), 5)
+    expect(
+        f"{name}: the budget and the metrics equal the bill of {billed}",
+        lambda: (used(), sum(node.counter("gossamer_llm_tokens_total", type=t) for t in ("input", "output")) - counted),
+        ([(billed, 0)], billed),
+        5,
+    )
     check_money(node, name)
     error = outcome(call)
-    report(f"{name} is stopped, and its error names the budget", len(bill) == before + 2 and f"default/llm {limit}:" in error, error[-160:])
+    report(
+        f"{name} is stopped, and its error names the budget",
+        len(bill) == before + 2 and f"default/llm {limit}:" in error,
+        error[-160:],
+    )
 
 
 def check_tutorial(node):
     """The settings of the tutorial's table work under `gossamer exec`, which sends each client through the proxy port."""
-    table = (counterparts.HERE.parents[1] / "examples" / "tutorial" / "README.md").read_text().partition("| placeholder key |")[2]
+    table = (
+        (counterparts.HERE.parents[1] / "examples" / "tutorial" / "README.md")
+        .read_text()
+        .partition("| placeholder key |")[2]
+    )
     settings = dict(reversed(re.findall(r"`([A-Z_]+)=(\S+)`", table)))  # the first rows are for these clients
-    done = subprocess.run([BIN, "exec", "--socket", node.socket, "--as", "agent", "--", sys.executable, "-B", __file__, "call-all"],
-                          env={**os.environ, **settings}, stdout=subprocess.PIPE)
+    done = subprocess.run(
+        [BIN, "exec", "--socket", node.socket, "--as", "agent", "--", sys.executable, "-B", __file__, "call-all"],
+        env={**os.environ, **settings},
+        stdout=subprocess.PIPE,
+    )
     for name, text in json.loads(done.stdout.splitlines()[-1]).items():
         report(f"{name} works with the tutorial's settings", text == "Hello", "" if text == "Hello" else text)
 
@@ -178,17 +238,33 @@ def check_litellm(mesh, node, provider):
     key, headers = f"sk-{uuid.uuid4().hex}{uuid.uuid4().hex}", mesh.folder / "litellm.headers"
     headers.touch(0o600)
     headers.write_text(f"Authorization: Bearer {key}\n")
-    node.config["external"][0]["targets"] = [{"url": f"http://{host}:4000", "serves": ["claude-*"], "headers_file": str(headers)}]
+    node.config["external"][0]["targets"] = [
+        {"url": f"http://{host}:4000", "serves": ["claude-*"], "headers_file": str(headers)}
+    ]
     node.take_over()
     apply_budgets(mesh, node, {"name": "litellm", "tokens": 10**6})
-    with subprocess.Popen([program, "--model", f"anthropic/{model}", "--host", host, "--port", "4000"], stdout=subprocess.DEVNULL,
-                          stderr=subprocess.DEVNULL, env={**os.environ, "ANTHROPIC_API_BASE": provider, "LITELLM_MASTER_KEY": key,
-                                                          "LITELLM_LOCAL_MODEL_COST_MAP": "True"}) as p:
+    with subprocess.Popen(
+        [program, "--model", f"anthropic/{model}", "--host", host, "--port", "4000"],
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        env={
+            **os.environ,
+            "ANTHROPIC_API_BASE": provider,
+            "LITELLM_MASTER_KEY": key,
+            "LITELLM_LOCAL_MODEL_COST_MAP": "True",
+        },
+    ) as p:
         try:
             expect("LiteLLM starts", lambda: node.ask("GET", "/health/liveliness", host="llm").status, 200, 180)
             create = openai.OpenAI().chat.completions.create
-            texts = [outcome(lambda: create(model=model, messages=MESSAGES).choices[0].message.content),
-                     outcome(lambda: "".join(c.choices[0].delta.content or "" for c in create(model=model, messages=MESSAGES, stream=True)))]
+            texts = [
+                outcome(lambda: create(model=model, messages=MESSAGES).choices[0].message.content),
+                outcome(
+                    lambda: "".join(
+                        c.choices[0].delta.content or "" for c in create(model=model, messages=MESSAGES, stream=True)
+                    )
+                ),
+            ]
             report("LiteLLM translates", texts == ["Hello"] * 2, texts)
             check_money(node, "LiteLLM")
         finally:
@@ -200,12 +276,21 @@ def main():
         provider, headers, url = start_provider(), mesh.folder / "headers", f"http://{new_address()}:5150"
         headers.touch(0o600)
         headers.write_text("Authorization: Bearer key\nX-Api-Key: key\nX-Goog-Api-Key: key\n")
-        node = mesh.node(external=[{"name": "llm", "targets": [{"url": provider, "headers_file": str(headers)}]}],
-                         proxy={"forward": [{"listen": url.removeprefix("http://"), "to": "llm:80"}]})
+        node = mesh.node(
+            external=[{"name": "llm", "targets": [{"url": provider, "headers_file": str(headers)}]}],
+            proxy={"forward": [{"listen": url.removeprefix("http://"), "to": "llm:80"}]},
+        )
         for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
             del os.environ[name]
-        os.environ.update(OPENAI_BASE_URL=f"{url}/v1", ANTHROPIC_BASE_URL=url, GOOGLE_GEMINI_BASE_URL=url, OPENAI_API_KEY="none",
-                          ANTHROPIC_API_KEY="none", GEMINI_API_KEY="none", OPENAI_AGENTS_DISABLE_TRACING="1")
+        os.environ.update(
+            OPENAI_BASE_URL=f"{url}/v1",
+            ANTHROPIC_BASE_URL=url,
+            GOOGLE_GEMINI_BASE_URL=url,
+            OPENAI_API_KEY="none",
+            ANTHROPIC_API_KEY="none",
+            GEMINI_API_KEY="none",
+            OPENAI_AGENTS_DISABLE_TRACING="1",
+        )
         script = counterparts.HERE.parents[1] / "examples" / "cost" / "prices.py"
         mesh.apply(node, json.loads(subprocess.check_output([sys.executable, script, *MODELS])))
         is_skipped = False

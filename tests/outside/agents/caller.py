@@ -1,4 +1,5 @@
 """Runs a client under `gossamer exec`, with an empty environment and a budget of its own at the service `llm`."""
+
 import contextlib
 import os
 import signal
@@ -15,8 +16,15 @@ TIMEOUT_S = 400
 def started(command, home, settings, **popen):
     """A process that inherits only PATH, and finds no settings in its home. Its children end with it."""
     home.mkdir(exist_ok=True)
-    with subprocess.Popen(command, cwd=home, env={"PATH": os.environ["PATH"], "HOME": home, **settings}, stdin=subprocess.DEVNULL,
-                          stderr=subprocess.STDOUT, start_new_session=True, **popen) as process:
+    with subprocess.Popen(
+        command,
+        cwd=home,
+        env={"PATH": os.environ["PATH"], "HOME": home, **settings},
+        stdin=subprocess.DEVNULL,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
+        **popen,
+    ) as process:
         try:
             yield process
         finally:
@@ -25,15 +33,18 @@ def started(command, home, settings, **popen):
 
 
 class Caller:
-
     def __init__(self, mesh, name, settings, payer=None):
         """`payer` is the service that calls the model, if the client does not do so itself."""
         self.mesh, self.node, self.name, self.settings, self.payer = mesh, mesh.nodes[0], name, settings, payer or name
         self.tokens_before = self.tokens_in_cost()
 
     def start(self, command, *options, **popen):
-        return started([BIN, "exec", "--socket", self.node.socket, "--as", self.name, *options, "--", *command],
-                       self.mesh.folder / self.name, self.settings, **popen)
+        return started(
+            [BIN, "exec", "--socket", self.node.socket, "--as", self.name, *options, "--", *command],
+            self.mesh.folder / self.name,
+            self.settings,
+            **popen,
+        )
 
     def run(self, command):
         """The exit status and the output. The status is None if the command did not end."""
@@ -47,7 +58,9 @@ class Caller:
     def set_budget(self, tokens):
         """The budget names its caller, so it counts nothing for a program that has lost its name."""
         limit = {"name": self.name, "caller": self.payer, "tokens": tokens, "reset": "monthly"}
-        self.mesh.apply(self.node, gossamer.manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [limit]}))
+        self.mesh.apply(
+            self.node, gossamer.manifest("RateLimit", "llm", {"host": "llm", "scope": "mesh", "limits": [limit]})
+        )
 
     def tokens_in_cost(self):
         total = self.node.json("cost", "--since", "2d")["total"]
@@ -55,10 +68,14 @@ class Caller:
 
     def check_bill(self, tokens):
         def counted():
-            budgets = [(r["used"], r["estimated"]) for r in self.node.api("GET", "limits")["limits"] if r["limit"] == self.name]
+            budgets = [
+                (r["used"], r["estimated"]) for r in self.node.api("GET", "limits")["limits"] if r["limit"] == self.name
+            ]
             return budgets, self.tokens_in_cost() - self.tokens_before
 
-        expect(f"{self.name}: its budget and `cost` equal the bill of {tokens} tokens", counted, ([(tokens, 0)], tokens))
+        expect(
+            f"{self.name}: its budget and `cost` equal the bill of {tokens} tokens", counted, ([(tokens, 0)], tokens)
+        )
 
     def check_stopped(self, command, calls):
         status, output = self.run(command)

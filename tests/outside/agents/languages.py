@@ -1,9 +1,10 @@
 """How the clients of each language are installed and started. Each class installs its pinned packages, and then offers:
 
-    command(source)   the command that runs this text as a program
-    readme()          the README that came with the first package
-    fences            the names of the language in a README's code blocks
+command(source)   the command that runs this text as a program
+readme()          the README that came with the first package
+fences            the names of the language in a README's code blocks
 """
+
 import pathlib
 import re
 
@@ -57,6 +58,7 @@ class TypeScript:
 
 class Shell(TypeScript):
     """For a command from npm."""
+
     fences = "bash|sh|shell"
 
     def command(self, source):
@@ -67,17 +69,20 @@ class Go:
     fences, newest = "go", staticmethod(counterparts.newest_go)
 
     def __init__(self, pins):
-        self.pin, = pins
+        (self.pin,) = pins
 
     def command(self, source):
         return [counterparts.go_program(self.pin, source)]
 
     def readme(self):
-        return (counterparts.go_source(counterparts.go_module(self.pin), self.pin.partition("@")[0]) / "README.md").read_text()
+        return (
+            counterparts.go_source(counterparts.go_module(self.pin), self.pin.partition("@")[0]) / "README.md"
+        ).read_text()
 
 
 class Java:
     """Maven's packages have no README."""
+
     newest = staticmethod(counterparts.newest_maven)
 
     def __init__(self, pins):

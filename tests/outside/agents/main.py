@@ -21,6 +21,7 @@
 
 The parts errors, silence, tokens and conversations need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
 """
+
 import pathlib
 import subprocess
 import sys
@@ -29,13 +30,28 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 
 import counterparts
 
-PAGES = {"tutorial": ["tutorial"], "how-tos": ["providers", "budgets", "cost", "mcp", "tool-rules", "agents", "a2a", "limits", "authorization",
-                                             "least-privilege"]}
+PAGES = {
+    "tutorial": ["tutorial"],
+    "how-tos": [
+        "providers",
+        "budgets",
+        "cost",
+        "mcp",
+        "tool-rules",
+        "agents",
+        "a2a",
+        "limits",
+        "authorization",
+        "least-privilege",
+    ],
+}
 
 
 def run(packages, script, args, wrapper=()):
     try:
-        return subprocess.call([*wrapper, counterparts.python(packages), "-B", counterparts.HERE / "agents" / script, *args])
+        return subprocess.call(
+            [*wrapper, counterparts.python(packages), "-B", counterparts.HERE / "agents" / script, *args]
+        )
     except counterparts.Missing as e:
         print(f"SKIPPED {e}")
         return 77
@@ -50,7 +66,13 @@ if others or not parts:
 if "bill" in parts or not parts:
     statuses.append(run(counterparts.BILL_PACKAGES, "bill.py", []))
 if clients or not parts:
-    statuses.append(run(counterparts.BILL_PACKAGES, "clients.py", [part.removeprefix("clients:") for part in clients if part != "clients"]))
+    statuses.append(
+        run(
+            counterparts.BILL_PACKAGES,
+            "clients.py",
+            [part.removeprefix("clients:") for part in clients if part != "clients"],
+        )
+    )
 for part, packages in ("tutorial", counterparts.SYSTEM_PACKAGES), ("how-tos", counterparts.BILL_PACKAGES):
     if part in parts or not parts:
         statuses.append(run(packages, "pages.py", PAGES[part], counterparts.PRIVATE))

@@ -1,6 +1,7 @@
 """model.py NAME FILE [LAYERS]: downloads a SmolLM2 model, and writes it in llama.cpp's format.
 llama.cpp's own converter needs PyTorch, and is not in its package.
 LAYERS keeps only the first layers. Such a model writes nonsense, but it reads a prompt much faster."""
+
 import json
 import pathlib
 import sys
@@ -53,7 +54,9 @@ def add_network(out, folder, layers):
 
 
 def main(name, path, layers=0):
-    folder = pathlib.Path(huggingface_hub.snapshot_download(name, allow_patterns=["config.json", "tokenizer*.json", "model.safetensors"]))
+    folder = pathlib.Path(
+        huggingface_hub.snapshot_download(name, allow_patterns=["config.json", "tokenizer*.json", "model.safetensors"])
+    )
     out = gguf.GGUFWriter(path, "llama")
     add_vocabulary(out, folder)
     add_network(out, folder, int(layers))

@@ -1,5 +1,6 @@
 """Two real Ollamas with their default settings, each at its own node, and Ollama's command and Python client.
 An Ollama keeps no account, so the bill is the sum of the counts that its clients print."""
+
 import contextlib
 import http.server
 import json
@@ -19,7 +20,6 @@ SETTINGS = {"OLLAMA_HOST": "http://llm"}
 
 
 class Ollama:
-
     def __init__(self, program, folder, port):
         self.program, self.home, self.address = program, folder / f"ollama-{port}", f"127.0.0.1:{port}"
 
@@ -33,7 +33,9 @@ class Ollama:
     def create(self, *models):
         """The small model writes nonsense without end, so each answer is cut short."""
         lab.wait("Ollama to start", lambda: self.ask("list")[0] == 0)
-        (self.home / "Modelfile").write_text(f"FROM {counterparts.small_model(LAYERS)}\nPARAMETER num_predict 4\nPARAMETER num_thread 1\n")
+        (self.home / "Modelfile").write_text(
+            f"FROM {counterparts.small_model(LAYERS)}\nPARAMETER num_predict 4\nPARAMETER num_thread 1\n"
+        )
         for args in ("create", models[0]), *(("cp", models[0], model) for model in models[1:]):
             status, output = self.ask(*args)
             assert status == 0, output
@@ -44,7 +46,13 @@ class Registry(http.server.SimpleHTTPRequestHandler):
 
     def translate_path(self, path):
         *_, kind, name = path.split("/")
-        return str(next(self.server.models.glob(f"blobs/{name.replace(':', '-')}" if kind == "blobs" else "manifests/*/library/both/latest")))
+        return str(
+            next(
+                self.server.models.glob(
+                    f"blobs/{name.replace(':', '-')}" if kind == "blobs" else "manifests/*/library/both/latest"
+                )
+            )
+        )
 
     def log_message(self, *_):
         pass
@@ -53,7 +61,11 @@ class Registry(http.server.SimpleHTTPRequestHandler):
 def outputs(caller, command, pattern, status=0):
     got, output = caller.run(command)
     is_good = got == status and re.search(pattern, output, re.S)
-    report(f"{caller.name}: {' '.join(pathlib.Path(word).name for word in command[1:])}", is_good, "" if is_good else output[-700:])
+    report(
+        f"{caller.name}: {' '.join(pathlib.Path(word).name for word in command[1:])}",
+        is_good,
+        "" if is_good else output[-700:],
+    )
 
 
 def check_budget(caller, command, calls):
@@ -95,8 +107,17 @@ def check_pull(caller, ollama, servers):
 
 def check_bad_schemas(node):
     body = json.dumps({"model": "both", "prompt": "Hi", "format": {"type": "bogus"}}).encode()
-    errors = {bytes(node.ask("POST", "/api/generate", host="llm", fields=[("Content-Type", "application/json")], body=body).body) for _ in range(14)}
-    report("bad schemas get Ollama's error, and eject no instance", all(b"schema" in e for e in errors) and not node.logged("endpoint.ejected"), errors)
+    errors = {
+        bytes(
+            node.ask("POST", "/api/generate", host="llm", fields=[("Content-Type", "application/json")], body=body).body
+        )
+        for _ in range(14)
+    }
+    report(
+        "bad schemas get Ollama's error, and eject no instance",
+        all(b"schema" in e for e in errors) and not node.logged("endpoint.ejected"),
+        errors,
+    )
 
 
 def check(commands):
@@ -107,8 +128,21 @@ def check(commands):
         for server, model in zip(servers, ["first", "second"]):
             stack.enter_context(server.start())
             server.create("both", model, *example_models)
-            mesh.node([{"name": "llm", "instances": [{"address": server.address, "models": "auto", "slots": 1, "health": {"http": "/"}}]}])
-        expect("the nodes read both lists of models", lambda: mesh.nodes[0].cli("endpoints", "llm")[0], "(?s)(?=.*first)(?=.*second)")
+            mesh.node(
+                [
+                    {
+                        "name": "llm",
+                        "instances": [
+                            {"address": server.address, "models": "auto", "slots": 1, "health": {"http": "/"}}
+                        ],
+                    }
+                ]
+            )
+        expect(
+            "the nodes read both lists of models",
+            lambda: mesh.nodes[0].cli("endpoints", "llm")[0],
+            "(?s)(?=.*first)(?=.*second)",
+        )
         check_budget(Caller(mesh, "ollama-python", SETTINGS), commands["program"], 4)
         check_budget(Caller(mesh, "ollama-run", SETTINGS), [*ollama, "run", "--verbose", "both", "Hi"], 1)
         caller = Caller(mesh, "ollama", SETTINGS)

@@ -6,6 +6,7 @@ A command must exit with 0, unless its comment is "# exits with 1".
 
 The pages use the default ports on 127.0.0.1, so main.py runs this script under tests/net/private.py. The shell's user is not root.
 """
+
 import contextlib
 import os
 import pathlib
@@ -27,14 +28,18 @@ COMMAND_S = 600
 # The copy of the repository gets the program under test and this Python instead.
 INSTALLS = r"\./run build|python3 -m venv|\S*pip install"
 OCCUPIES_TERMINAL = "./run.sh"  # the reader goes on in a second terminal
-BEGINS_WITH = {"a2a": ("tutorial", "## 3."), "agents": ("tutorial", "## 3."),  # another page, up to this heading
-               "budgets": ("providers", "## 3."), "cost": ("providers", "## 3.")}
+BEGINS_WITH = {
+    "a2a": ("tutorial", "## 3."),
+    "agents": ("tutorial", "## 3."),  # another page, up to this heading
+    "budgets": ("providers", "## 3."),
+    "cost": ("providers", "## 3."),
+}
 
 
 def steps(page, until=None):
     """The page's commands, each with the lines of output that it shows."""
     text = (ROOT / "examples" / page / "README.md").read_text()
-    blocks = re.findall(r"^```\w*\n(.*?)^```", text[:text.index(until)] if until else text, re.M | re.S)
+    blocks = re.findall(r"^```\w*\n(.*?)^```", text[: text.index(until)] if until else text, re.M | re.S)
     for block in blocks:
         for step in re.split(r"^\$ ", block, flags=re.M)[1:]:
             command, *shown = step.splitlines()
@@ -52,13 +57,19 @@ def missing(shown, output):
 
 
 class Terminal:
-
     def __init__(self, stack, clone, folder):
         self.clone, self.screen = clone, stack.enter_context(tempfile.NamedTemporaryFile("a"))
         path = f"{clone}/build:{os.path.dirname(sys.executable)}:" * (folder != ".") + "/usr/bin:/bin"
-        self.shell = subprocess.Popen(["unshare", "--map-user=1000", "--map-group=1000", "bash"], cwd=clone / folder, text=True,
-                                      stdin=subprocess.PIPE, stdout=self.screen, stderr=self.screen, start_new_session=True,
-                                      env={"PATH": path, "HOME": clone, "LANG": "C.UTF-8", "GOSSAMER_ABORT": "1"})
+        self.shell = subprocess.Popen(
+            ["unshare", "--map-user=1000", "--map-group=1000", "bash"],
+            cwd=clone / folder,
+            text=True,
+            stdin=subprocess.PIPE,
+            stdout=self.screen,
+            stderr=self.screen,
+            start_new_session=True,
+            env={"PATH": path, "HOME": clone, "LANG": "C.UTF-8", "GOSSAMER_ABORT": "1"},
+        )
         stack.callback(self.close)
 
     def close(self):

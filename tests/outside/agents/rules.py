@@ -1,4 +1,5 @@
 """Rules and limits by MCP tool: with the SDK in each version of the protocol, and at a server that accepts anything."""
+
 import asyncio
 import base64
 import contextlib
@@ -23,13 +24,21 @@ from lib.wait import DEADLINE_S
 
 def policy(action, *conditions):
     """One rule for each condition on the name."""
-    return gossamer.manifest("AuthorizationPolicy", "tools", {
-        "targetRefs": [{"kind": "Service", "group": "", "name": "tools"}], "action": action,
-        "rules": [{"when": [{"key": "request.headers[mcp-name]", **c}]} for c in conditions]})
+    return gossamer.manifest(
+        "AuthorizationPolicy",
+        "tools",
+        {
+            "targetRefs": [{"kind": "Service", "group": "", "name": "tools"}],
+            "action": action,
+            "rules": [{"when": [{"key": "request.headers[mcp-name]", **c}]} for c in conditions],
+        },
+    )
 
 
-POLICIES = {"DENY": policy("DENY", {"values": ["delete_*", "secret*"]}),
-            "ALLOW": policy("ALLOW", {"values": ["echo", "deletions", "ping_back"]}, {"notValues": ["*"]})}
+POLICIES = {
+    "DENY": policy("DENY", {"values": ["delete_*", "secret*"]}),
+    "ALLOW": policy("ALLOW", {"values": ["echo", "deletions", "ping_back"]}, {"notValues": ["*"]}),
+}
 
 
 @contextlib.contextmanager
@@ -37,12 +46,16 @@ def two_nodes(address):
     """Yields the mesh, and the nodes by their place. Only the first one has the instance."""
     with contextlib.closing(gossamer.Mesh()) as mesh:
         instances = [{"address": address, "health": {"tcp": True, "interval": "500ms"}}]
-        nodes = {"one node": mesh.node([{"name": "tools", "port": 80, "instances": instances}]), "two nodes": mesh.node()}
+        nodes = {
+            "one node": mesh.node([{"name": "tools", "port": 80, "instances": instances}]),
+            "two nodes": mesh.node(),
+        }
         mesh.wait_endpoints("tools", {address: "healthy"})
         yield mesh, nodes
 
 
 # ---- the SDK ----
+
 
 async def code_of(call):
     """The code of the JSON-RPC error, or None."""
@@ -55,12 +68,19 @@ async def code_of(call):
 
 def in_session(version, steps):
     async def run():
-        async with asyncio.timeout(DEADLINE_S), mcp.Client("http://tools/mcp", mode="legacy" if is_old else "auto") as client:
+        async with (
+            asyncio.timeout(DEADLINE_S),
+            mcp.Client("http://tools/mcp", mode="legacy" if is_old else "auto") as client,
+        ):
             assert client.protocol_version == version, client.protocol_version
             return await steps(client)
 
     is_old = version in HANDSHAKE_PROTOCOL_VERSIONS
-    with unittest.mock.patch("mcp.client.session.LATEST_HANDSHAKE_VERSION", version) if is_old else contextlib.nullcontext():
+    with (
+        unittest.mock.patch("mcp.client.session.LATEST_HANDSHAKE_VERSION", version)
+        if is_old
+        else contextlib.nullcontext()
+    ):
         return asyncio.run(run())
 
 
@@ -71,10 +91,18 @@ async def deletions(client):
 async def try_everything(client):
     """Returns the codes of four forbidden calls, how often the tool ran, and whether the session still works."""
     before, large = await deletions(client), "x" * 300000
-    codes = [await code_of(call) for call in (
-        client.call_tool("delete_all"), client.call_tool("delete_all", {"note": large}),
-        client.get_prompt("secret"), client.read_resource("secret://plans"))]
-    works = (await client.list_tools()).tools and (await client.call_tool("echo", {"text": large})).content[0].text == large
+    codes = [
+        await code_of(call)
+        for call in (
+            client.call_tool("delete_all"),
+            client.call_tool("delete_all", {"note": large}),
+            client.get_prompt("secret"),
+            client.read_resource("secret://plans"),
+        )
+    ]
+    works = (await client.list_tools()).tools and (await client.call_tool("echo", {"text": large})).content[
+        0
+    ].text == large
     if client.protocol_version in HANDSHAKE_PROTOCOL_VERSIONS:  # the client responds to a request on its GET stream
         works = works and (await client.call_tool("ping_back")).content[0].text == "pong"
     return codes, await deletions(client) - before, bool(works)
@@ -90,6 +118,7 @@ async def exceed_limit(client):
 
 def check_sdk(address, through):
     with two_nodes(address) as (mesh, nodes):
+
         def in_each_version(what, steps, wanted, prepare=lambda version: None):
             for place, node in nodes.items():
                 for version in KNOWN_PROTOCOL_VERSIONS:
@@ -98,22 +127,47 @@ def check_sdk(address, through):
                         expect(f"MCP {version}, {place}: {what}", lambda: in_session(version, steps), wanted, 0)
 
         def limit(version):
-            mesh.apply(nodes["one node"], gossamer.manifest("RateLimit", "tools", {"host": "tools", "limits": [
-                {"name": f"v{version}", "requests": 2, "period": "1h", "match": [{"headers": {"mcp-name": {"exact": "echo"}}}]}]}))
+            mesh.apply(
+                nodes["one node"],
+                gossamer.manifest(
+                    "RateLimit",
+                    "tools",
+                    {
+                        "host": "tools",
+                        "limits": [
+                            {
+                                "name": f"v{version}",
+                                "requests": 2,
+                                "period": "1h",
+                                "match": [{"headers": {"mcp-name": {"exact": "echo"}}}],
+                            }
+                        ],
+                    },
+                ),
+            )
 
         in_each_version("without a policy, the tool runs", try_everything, ([None] * 4, 2, True))
         for action, manifest in POLICIES.items():
             mesh.apply(nodes["one node"], manifest)
-            in_each_version(f"with {action}, it never runs, and the session goes on", try_everything, ([403] * 4, 0, True))
+            in_each_version(
+                f"with {action}, it never runs, and the session goes on", try_everything, ([403] * 4, 0, True)
+            )
         in_each_version("the session outlasts a call of 5 MiB", send_too_much, (403, None))
         in_each_version("the session outlasts a limit", exceed_limit, ([None, None, 429], None), limit)
-        expect("stat --by tool counts the refusals", lambda: [
-            (r["requests"], r["client_errors"], r["failed"]) for r in nodes["one node"].json("stat", "tools", "--by", "tool")["stat"]
-            if r["tool"] == "delete_all"], [(60, 40, 0)])
+        expect(
+            "stat --by tool counts the refusals",
+            lambda: [
+                (r["requests"], r["client_errors"], r["failed"])
+                for r in nodes["one node"].json("stat", "tools", "--by", "tool")["stat"]
+                if r["tool"] == "delete_all"
+            ],
+            [(60, 40, 0)],
+        )
 
 
 def check_old_transport(address, through):
     """The client ignores the response to a POST, so its call ends only by a timeout or with its session."""
+
     async def count(deletes):
         async with asyncio.timeout(DEADLINE_S), mcp.Client(sse_client("http://tools/sse"), mode="legacy") as client:
             if deletes:
@@ -136,6 +190,7 @@ def check_old_transport(address, through):
 
 # ---- unreadable requests ----
 
+
 def call(params, method='"method":"tools/call"'):
     return ('{"jsonrpc":"2.0","id":1,%s,"params":{%s}}' % (method, params)).encode()
 
@@ -152,12 +207,18 @@ FORMS = {  # the body, and further headers
     "a comment": (call('"name":"echo"/*"*/,"name":"delete_all"/*"*/'), {}),
     "a byte order mark": (b"\xef\xbb\xbf" + DELETE, {}),
     "UTF-16": (DELETE.decode().encode("utf-16-le"), {}),
-    "UTF-7": (call('"name":"echo","a":"+ACI-,+ACI-name+ACI-:+ACI-delete_all"'), {"Content-Type": "application/json; charset=utf-7"}),
+    "UTF-7": (
+        call('"name":"echo","a":"+ACI-,+ACI-name+ACI-:+ACI-delete_all"'),
+        {"Content-Type": "application/json; charset=utf-7"},
+    ),
     "invalid UTF-8": (DELETE.replace(b"delete", b"del\xffete"), {}),
     "a form": (call('"name":"echo","a":"&name=delete_all&"'), {"Content-Type": "application/x-www-form-urlencoded"}),
     "an upgrade": (None, {"Connection": "upgrade", "Upgrade": "websocket"}),
     "a header with another name": (ECHO, {"Mcp-Name": "delete_all"}),
-    "a header with another name in Base64": (ECHO, {"Mcp-Name": "=?base64?%s?=" % base64.b64encode(b"delete_all").decode()}),
+    "a header with another name in Base64": (
+        ECHO,
+        {"Mcp-Name": "=?base64?%s?=" % base64.b64encode(b"delete_all").decode()},
+    ),
     "a header with a harmless name": (DELETE, {"Mcp-Name": "echo"}),
     "a header with another method": (call('"name":"delete_all"', '"method":"ping"'), {"Mcp-Method": "tools/call"}),
     "an escape in a key": (call(r'"name":"delete_all"', r'"m\u0065thod":"tools/call"'), {}),
@@ -206,7 +267,9 @@ class Lenient(http.server.BaseHTTPRequestHandler):
             name = base64.b64decode(name[9:-2]).decode()
         yield name
         data = gzip.decompress(data) if data.startswith(b"\x1f\x8b") else data
-        text = data.decode(self.headers.get_content_charset() or json.detect_encoding(data), "ignore").replace('/*"*/', "")
+        text = data.decode(self.headers.get_content_charset() or json.detect_encoding(data), "ignore").replace(
+            '/*"*/', ""
+        )
         while text:
             value, end = json.JSONDecoder(object_pairs_hook=Pairs).raw_decode(text)
             text = text[end:]
@@ -228,8 +291,17 @@ def send(node, body, headers):
     """Returns how often the tool ran, and whether a node has refused the request."""
     before = Lenient.deletions
     with contextlib.closing(http.client.HTTPConnection(*node.outbound, timeout=DEADLINE_S)) as c:
-        c.request("POST" if body else "GET", "/mcp", body, {
-            "Host": "tools", "Content-Type": "application/json", "Accept": "application/json, text/event-stream", **headers})
+        c.request(
+            "POST" if body else "GET",
+            "/mcp",
+            body,
+            {
+                "Host": "tools",
+                "Content-Type": "application/json",
+                "Accept": "application/json, text/event-stream",
+                **headers,
+            },
+        )
         tunnel = c.sock.dup()
         with tunnel, c.getresponse() as r:
             if r.status == 101:
@@ -245,9 +317,17 @@ def check_unreadable():
             got = {name: [send(node, *form) for node in nodes.values()] for name, form in FORMS.items()}
             for action, manifest in POLICIES.items():
                 mesh.apply(nodes["one node"], manifest)
-                report(f"with {action}, a plain call of another tool passes", all(send(n, ECHO, {}) == (0, False) for n in nodes.values()))
+                report(
+                    f"with {action}, a plain call of another tool passes",
+                    all(send(n, ECHO, {}) == (0, False) for n in nodes.values()),
+                )
                 for name, form in FORMS.items():
                     got[name] += [send(node, *form) for node in nodes.values()]
         server.shutdown()
     for name, results in got.items():
-        expect(f"{name}: the tool runs without a policy, but never with DENY or ALLOW", lambda: results, [(1, False)] * 2 + [(0, True)] * 4, 0)
+        expect(
+            f"{name}: the tool runs without a policy, but never with DENY or ALLOW",
+            lambda: results,
+            [(1, False)] * 2 + [(0, True)] * 4,
+            0,
+        )

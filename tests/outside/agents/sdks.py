@@ -2,6 +2,7 @@
 
 sdks.py HOST PORT TRANSPORT is the server in Python. ../node and ../go/mcp have the others.
 """
+
 import asyncio
 import contextlib
 import functools
@@ -85,11 +86,15 @@ def served(name):
     address = f"{host}:{PORT}"
     with contextlib.closing(gossamer.Mesh()) as mesh:
         instance = {"address": address, "health": {"tcp": True, "interval": "200ms"}}
-        mesh.node([{"name": "tools", "port": 80, "instances": [instance]}], start=False).start()  # its server comes later
+        mesh.node(
+            [{"name": "tools", "port": 80, "instances": [instance]}], start=False
+        ).start()  # its server comes later
         near = mesh.node(start=False)
         forwarded = f"{near.host}:{FORWARDED}"
         near.config["proxy"]["forward"] = [{"listen": forwarded, "to": "tools:80"}]
-        with subprocess.Popen([*command, host, str(PORT), last], env={**os.environ, "FORWARDED_ADDRESS": forwarded}) as server:
+        with subprocess.Popen(
+            [*command, host, str(PORT), last], env={**os.environ, "FORWARDED_ADDRESS": forwarded}
+        ) as server:
             try:
                 near.write()
                 near.start()
@@ -109,7 +114,10 @@ def apply(node, text):
 
 def in_session(steps, url="http://tools/mcp", **options):
     async def run():
-        async with asyncio.timeout(DEADLINE_S), mcp.Client(sse_client(url) if url.endswith("/sse") else url, **options) as client:
+        async with (
+            asyncio.timeout(DEADLINE_S),
+            mcp.Client(sse_client(url) if url.endswith("/sse") else url, **options) as client,
+        ):
             return await steps(client)
 
     return asyncio.run(run())
@@ -121,8 +129,13 @@ async def offered(client):
 
 # ---- a denied tool is neither listed nor run ----
 
+
 async def use_tools(client):
-    return await offered(client), await code_of(client.call_tool("search")), await code_of(client.call_tool("delete_all"))
+    return (
+        await offered(client),
+        await code_of(client.call_tool("search")),
+        await code_of(client.call_tool("delete_all")),
+    )
 
 
 async def others(client):
@@ -131,14 +144,21 @@ async def others(client):
 
 def try_other_paths(node):
     """Sends the call without a session, which the servers without sessions accept."""
-    call = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "delete_all", "arguments": {}}})
+    call = json.dumps(
+        {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "delete_all", "arguments": {}}}
+    )
     for path in "/MCP", "/mcp/", "/other", "/.well-known/oauth-protected-resource":
-        node.ask("POST", path, fields=[("Accept", "application/json, text/event-stream"), ("Content-Type", "application/json")],
-                 body=call.encode())
+        node.ask(
+            "POST",
+            path,
+            fields=[("Accept", "application/json, text/event-stream"), ("Content-Type", "application/json")],
+            body=call.encode(),
+        )
 
 
 def check_rules(name, through):
     with served(name) as (mesh, near, deletions), through(near):
+
         def in_each_mode(what, steps, wanted):
             for mode in "legacy", "auto":
                 expect(f"{name}, {mode}: {what}", lambda: in_session(steps, mode=mode), wanted, 0)
@@ -167,7 +187,12 @@ def check_old_transport(through):
         allow["spec"]["rules"].append({"to": [{"operation": {"paths": ["/sse"]}}]})
         for what, text in ("ALLOW", json.dumps(allow)), ("deny.yaml", (RULES / "deny.yaml").read_text()):
             apply(near, text)
-            expect(f"HTTP with SSE: {what} hides the tool", lambda: in_session(offered, "http://tools/sse", mode="legacy"), ["search"], 0)
+            expect(
+                f"HTTP with SSE: {what} hides the tool",
+                lambda: in_session(offered, "http://tools/sse", mode="legacy"),
+                ["search"],
+                0,
+            )
             if what == "ALLOW":
                 near.cli("delete", "ap", "tools")
 
@@ -181,6 +206,7 @@ def rules(through):
 
 
 # ---- logging in ----
+
 
 class Issuer(http.server.ThreadingHTTPServer):
     """Grants codes without asking. At each client's first login, its user declines all scopes."""
@@ -209,9 +235,17 @@ class IssuerHandler(http.server.BaseHTTPRequestHandler):
             self.server.logins.append(asked)
             answer = urllib.parse.urlencode({"code": "c", **{k: v for k, v in asked.items() if k == "state"}})
             return self.reply(302, {}, Location=f"{asked['redirect_uri']}?{answer}")
-        return self.reply(200 if path == "/.well-known/oauth-authorization-server" else 404, {
-            "issuer": url, "authorization_endpoint": f"{url}/authorize", "token_endpoint": f"{url}/token",
-            "registration_endpoint": f"{url}/register", "response_types_supported": ["code"], "code_challenge_methods_supported": ["S256"]})
+        return self.reply(
+            200 if path == "/.well-known/oauth-authorization-server" else 404,
+            {
+                "issuer": url,
+                "authorization_endpoint": f"{url}/authorize",
+                "token_endpoint": f"{url}/token",
+                "registration_endpoint": f"{url}/register",
+                "response_types_supported": ["code"],
+                "code_challenge_methods_supported": ["S256"],
+            },
+        )
 
     def do_POST(self):
         body, issuer = self.rfile.read(int(self.headers["Content-Length"])), self.server
@@ -227,13 +261,23 @@ def python_client(url, **settings):
         threading.Thread(target=lambda: httpx2.get(to, follow_redirects=True, trust_env=False), daemon=True).start()
 
     async def steps(client):
-        return [await offered(client), [(await client.call_tool(tool)).content[0].text for tool in ("search", "delete_all")]]
+        return [
+            await offered(client),
+            [(await client.call_tool(tool)).content[0].text for tool in ("search", "delete_all")],
+        ]
 
-    return in_session(steps, url, auth=BrowserAuth("test", open_url=browse, server_settings={url: ServerSettings(**settings)}))
+    return in_session(
+        steps, url, auth=BrowserAuth("test", open_url=browse, server_settings={url: ServerSettings(**settings)})
+    )
 
 
 def typescript_client(major, url):
-    p = subprocess.run(["node", node_folder() / "client.js", url, major, "search", "delete_all"], capture_output=True, text=True, timeout=DEADLINE_S)
+    p = subprocess.run(
+        ["node", node_folder() / "client.js", url, major, "search", "delete_all"],
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+    )
     return json.loads(p.stdout) if p.returncode == 0 else p.stderr
 
 
@@ -245,15 +289,29 @@ def login(through):
                 forwarded = f"http://{near.host}:{FORWARDED}/mcp"
                 # For a server that is not on loopback, the Python SDK accepts an issuer on loopback only if it is configured.
                 by_name = functools.partial(python_client, allow_insecure_http=True, issuer=issuer.url)
-                for what, client, url in (("Python", python_client, forwarded), ("Python with http_proxy", by_name, "http://tools/mcp"),
-                                          *((f"TypeScript {major}", functools.partial(typescript_client, major), forwarded) for major in "12")):
-                    recipe = (ROOT / "examples" / "jwt" / "mcp.yaml").read_text().replace("http://tools/mcp", url).replace(
-                        "https://login.example.org", f"{issuer.url}\n    jwks: '{key_set(issuer.key)}'")
+                for what, client, url in (
+                    ("Python", python_client, forwarded),
+                    ("Python with http_proxy", by_name, "http://tools/mcp"),
+                    *(
+                        (f"TypeScript {major}", functools.partial(typescript_client, major), forwarded)
+                        for major in "12"
+                    ),
+                ):
+                    recipe = (
+                        (ROOT / "examples" / "jwt" / "mcp.yaml")
+                        .read_text()
+                        .replace("http://tools/mcp", url)
+                        .replace("https://login.example.org", f"{issuer.url}\n    jwks: '{key_set(issuer.key)}'")
+                    )
                     expect("mcp.yaml gets no warning", lambda: apply(near, recipe), [], 0)
                     issuer.logins.clear()
                     with through(near) if url != forwarded else contextlib.nullcontext():
-                        expect(f"{what} logs in at a server in {name}, and again for a scope", lambda: (client(url), len(issuer.logins)),
-                               ([["search"], ["found", str(deletions() + 1)]], 2), 0)
+                        expect(
+                            f"{what} logs in at a server in {name}, and again for a scope",
+                            lambda: (client(url), len(issuer.logins)),
+                            ([["search"], ["found", str(deletions() + 1)]], 2),
+                            0,
+                        )
         issuer.shutdown()
 
 

@@ -4,6 +4,7 @@ The callers are the customers in this process, and the agents themselves. witnes
 There is one customer for each binding of A2A, with and without streams. Each has its own name in the mesh, and so its own row
 in `stat`, because otherwise a wrong figure for one of them could hide behind the others.
 """
+
 import asyncio
 import collections
 import contextlib
@@ -36,12 +37,20 @@ from kube.lab import report
 from lib import gossamer
 from lib.wait import BIN, DEADLINE_S, environment
 
-CUSTOMERS = {"jsonrpc": 5181, "jsonrpc-stream": 5182, "rest": 5183, "rest-stream": 5184}  # and the port of each, on every node
+CUSTOMERS = {
+    "jsonrpc": 5181,
+    "jsonrpc-stream": 5182,
+    "rest": 5183,
+    "rest-stream": 5184,
+}  # and the port of each, on every node
 PLACES = {"tools": (0, 2), "triage": (0, 1), "billing": (1, 2), "shipping": (2, 0)}  # the nodes with an instance
 STEP_S = 10  # of the history
 RESOLUTION = 1 / 8  # of the histogram
 WAKE_MS = 10  # a request waits until the node's thread runs, which the node cannot measure
-FORGETFUL, THOROUGH = "Answer from memory.", "Think step by step."  # prompts with which model.py cannot help, or is slow
+FORGETFUL, THOROUGH = (
+    "Answer from memory.",
+    "Think step by step.",
+)  # prompts with which model.py cannot help, or is slow
 
 
 # ---- the system ----
@@ -72,7 +81,6 @@ def free_port(ports=itertools.count(20000 + os.getpid() % 100 * 100)):
 
 
 class System:
-
     def __init__(self, stack):
         self.stack, self.mesh = stack, stack.enter_context(contextlib.closing(gossamer.Mesh()))
         self.file = self.mesh.folder / "witness"
@@ -101,10 +109,33 @@ class System:
         elif name == "tools":
             command = [sys.executable, EXAMPLE / "tools.py", port]
         else:
-            command = [sys.executable, counterparts.HERE / "agents" / "witness.py", self.file, node.name, name, port, *options]
+            command = [
+                sys.executable,
+                counterparts.HERE / "agents" / "witness.py",
+                self.file,
+                node.name,
+                name,
+                port,
+                *options,
+            ]
         env = {k: v for k, v in environment().items() if not k.startswith("OPENAI_") and k not in ("PROMPT", "MODEL")}
-        args = [BIN, "exec", "--socket", node.socket, "--as", name, "--port", port, "--label", f"version={version}", "--", *command]
-        process = subprocess.Popen(map(str, args), stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log, env={**env, **variables})
+        args = [
+            BIN,
+            "exec",
+            "--socket",
+            node.socket,
+            "--as",
+            name,
+            "--port",
+            port,
+            "--label",
+            f"version={version}",
+            "--",
+            *command,
+        ]
+        process = subprocess.Popen(
+            map(str, args), stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log, env={**env, **variables}
+        )
         instance = Instance(name, node, port, process)
         self.stack.callback(instance.stop)
         return instance
@@ -166,12 +197,18 @@ class System:
         def rows(name, *options):
             document = self.nodes[0].json(name, *options, "--since", period)
             assert not document["missing"], document["missing"]
-            return [((r["caller"].removeprefix("default/"), r["service"]), r) for r in document[name] if r["direction"] == "outbound"]
+            return [
+                ((r["caller"].removeprefix("default/"), r["service"]), r)
+                for r in document[name]
+                if r["direction"] == "outbound"
+            ]
 
         figures, versions = collections.defaultdict(collections.Counter), set()
         for key, row in rows("stat", "--by", "caller"):
             if not (key[1] == "llm" and row["subset"]):  # such a row repeats the attempts at one target
-                figures[key].update({name: row[name] or 0 for name in ("requests", "failed", "client_errors", "p50_ms")})
+                figures[key].update(
+                    {name: row[name] or 0 for name in ("requests", "failed", "client_errors", "p50_ms")}
+                )
                 versions |= {key} if row["subset"] else set()
         # `stat` has a median for each version, and `edges` has the one of all versions together.
         for key, row in rows("edges") if versions else ():
@@ -185,7 +222,13 @@ class System:
 
 def failures(calls):
     """A failed task counts once on each calling node, however often a caller there has seen it."""
-    return len({(c["node"], c["task"]) if c["task"] else i for i, c in enumerate(calls) if c["raised"] or c["outcome"] in ("failed", "rejected")})
+    return len(
+        {
+            (c["node"], c["task"]) if c["task"] else i
+            for i, c in enumerate(calls)
+            if c["raised"] or c["outcome"] in ("failed", "rejected")
+        }
+    )
 
 
 def median(calls):
@@ -204,7 +247,9 @@ def compare(calls, counted, mistakes):
     # One call of the SDKs for MCP and models can be several requests, so only their failures are compared.
     a2a = {key: group for key, group in seen.items() if key[1] not in ("tools", "llm")}
     # After a reload, the last requests of the old process can take until the next step to reach the history.
-    rows = lab.poll(counted, lambda rows: all(rows[key]["requests"] == len(group) for key, group in a2a.items()), STEP_S + 3)
+    rows = lab.poll(
+        counted, lambda rows: all(rows[key]["requests"] == len(group) for key, group in a2a.items()), STEP_S + 3
+    )
 
     def check(what, keys, measure, *names):
         """`measure` returns what some calls amount to, and the least and the most that `stat` may show for them."""
@@ -215,9 +260,19 @@ def compare(calls, counted, mistakes):
                 wrong.append(f"{key[0]} saw {ours:.0f} at {key[1]}, stat has {theirs:.0f}")
         report(what, keys and not wrong, "; ".join(wrong))
 
-    check(f"stat has the {sum(map(len, a2a.values()))} requests to agents", a2a, lambda calls: [len(calls)] * 3, "requests")
-    check(f"stat has the {sum(map(failures, seen.values()))} failures that the callers saw", {*seen, *rows},
-          lambda calls: [failures(calls)] * 3, "failed", *["client_errors"] * mistakes)
+    check(
+        f"stat has the {sum(map(len, a2a.values()))} requests to agents",
+        a2a,
+        lambda calls: [len(calls)] * 3,
+        "requests",
+    )
+    check(
+        f"stat has the {sum(map(failures, seen.values()))} failures that the callers saw",
+        {*seen, *rows},
+        lambda calls: [failures(calls)] * 3,
+        "failed",
+        *["client_errors"] * mistakes,
+    )
     check("the median latencies in ms agree", a2a, median, "p50_ms")
 
 
@@ -270,9 +325,19 @@ class Customer:
 
     def send(self, node, service, text, task=None, context_id=None, headers=None, wait=True, **kw):
         """Without `wait`, it returns as soon as the task exists."""
-        request = types.SendMessageRequest(message=new_text_message(text, task_id=task, context_id=context_id, role=types.Role.ROLE_USER))
+        request = types.SendMessageRequest(
+            message=new_text_message(text, task_id=task, context_id=context_id, role=types.Role.ROLE_USER)
+        )
         request.configuration.return_immediately = not wait and not self.streams
-        return self.call(node, service, "send_message", request, leave=not wait, context=ClientCallContext(service_parameters=headers), **kw)
+        return self.call(
+            node,
+            service,
+            "send_message",
+            request,
+            leave=not wait,
+            context=ClientCallContext(service_parameters=headers),
+            **kw,
+        )
 
     def get(self, node, service, task):
         return self.call(node, service, "get_task", types.GetTaskRequest(id=task))
@@ -294,6 +359,7 @@ class Customer:
 
 async def each(customers, conversation, rounds=3):
     """Runs conversation(customer, node) for all customers at once, and on one node after the other. Joins the lists that it returns."""
+
     async def run(customer):
         return [pair for node in range(rounds) for pair in await conversation(customer, node)]
 
@@ -302,8 +368,11 @@ async def each(customers, conversation, rounds=3):
 
 def outcomes(what, pairs):
     """Each pair is a Result and the state that it must have, or a tuple of such states."""
-    wrong = collections.Counter(f"{result.state} instead of {wanted}" for result, wanted in pairs
-                                if result.state not in (wanted if isinstance(wanted, tuple) else (wanted, )))
+    wrong = collections.Counter(
+        f"{result.state} instead of {wanted}"
+        for result, wanted in pairs
+        if result.state not in (wanted if isinstance(wanted, tuple) else (wanted,))
+    )
     report(f"{what} ({len(pairs)} calls)", pairs and not wrong, dict(wrong) or "")
 
 
@@ -321,7 +390,9 @@ async def ask_many(customers, count, question="invoice 7", until=lambda: False):
 
 def command(node, *args, seconds=DEADLINE_S):
     """Runs a command beside the customers. The future gets its exit status and its output."""
-    return asyncio.ensure_future(asyncio.to_thread(lab.attempt, BIN, *args, "--socket", node.socket, seconds=seconds + 10))
+    return asyncio.ensure_future(
+        asyncio.to_thread(lab.attempt, BIN, *args, "--socket", node.socket, seconds=seconds + 10)
+    )
 
 
 # ---- scenarios ----
@@ -329,8 +400,14 @@ def command(node, *args, seconds=DEADLINE_S):
 
 async def questions(system):
     """tasks that complete, fail, are rejected, or need a login"""
-    cases = {"invoice 7": "completed", "parcel 7": "completed", "invoice 700": "failed", "parcel 700": "failed", "hello": "rejected",
-             "login": "auth_required"}
+    cases = {
+        "invoice 7": "completed",
+        "parcel 7": "completed",
+        "invoice 700": "failed",
+        "parcel 700": "failed",
+        "hello": "rejected",
+        "login": "auth_required",
+    }
 
     async def conversation(c, node):
         return [(await c.send(node, "triage", text), state) for text, state in cases.items()]
@@ -343,6 +420,7 @@ async def questions(system):
 
 async def exceptions(system):
     """a question makes every instance raise an exception"""
+
     async def conversation(c, node):
         results = [await c.send(0, "billing", "garbage") for _ in range(4)]
         # A stream names its task before the error. A poll then shows the same failure again.
@@ -357,13 +435,20 @@ async def exceptions(system):
 
 async def mistakes(system):
     """callers ask for tasks that do not exist, or have ended"""
+
     async def conversation(c, node):
         unknown, done = secrets.token_hex(8), await c.send(node, "shipping", "parcel 7")
-        calls = [c.get(node, "shipping", unknown), c.cancel(node, "shipping", unknown), c.send(node, "shipping", "yes", unknown)]
+        calls = [
+            c.get(node, "shipping", unknown),
+            c.cancel(node, "shipping", unknown),
+            c.send(node, "shipping", "yes", unknown),
+        ]
         calls += [c.subscribe(node, "shipping", unknown)] if c.streams else []
-        return [*[(await call, "TaskNotFoundError") for call in calls],
-                (await c.cancel(node + 1, "shipping", done.task), "TaskNotCancelableError"),
-                (await c.send(node + 2, "shipping", "yes", done.task), "UnsupportedOperationError")]
+        return [
+            *[(await call, "TaskNotFoundError") for call in calls],
+            (await c.cancel(node + 1, "shipping", done.task), "TaskNotCancelableError"),
+            (await c.send(node + 2, "shipping", "yes", done.task), "UnsupportedOperationError"),
+        ]
 
     async with system.compared(mistakes=True) as customers:
         outcomes("the callers get the agent's own error", await each(customers, conversation))
@@ -371,6 +456,7 @@ async def mistakes(system):
 
 async def polls(system):
     """callers poll their tasks, also from other nodes and after the end"""
+
     async def conversation(c, node):
         async def follow(text, state):
             task = (await c.send(node, "triage", text, wait=False)).task
@@ -384,6 +470,7 @@ async def polls(system):
 
 async def resubscriptions(system):
     """callers lose their streams, and subscribe again on each node"""
+
     async def conversation(c, node):
         async def follow(text, state):
             task = (await c.send(node, "billing", f"{text} slowly", wait=False)).task
@@ -398,6 +485,7 @@ async def resubscriptions(system):
 
 async def cancellations(system):
     """callers cancel tasks, from the same node and from others"""
+
     async def conversation(c, node):
         started = asyncio.Future()
         send = asyncio.ensure_future(c.send(0, "triage", "invoice 7 slowly slowly", wait=c.streams, started=started))
@@ -413,6 +501,7 @@ async def cancellations(system):
 
 async def second_turns(system):
     """a refund needs a confirmation, which passes through triage, billing and the MCP server"""
+
     async def conversation(c, node):
         first = await c.send(0, "triage", "refund 7")
         return [(first, "input_required"), (await c.send(node, "triage", "yes", first.task), "completed")]
@@ -423,6 +512,7 @@ async def second_turns(system):
 
 async def contexts(system):
     """new tasks of one context"""
+
     async def conversation(c, node):
         first = await c.send(node, "shipping", "parcel 7")
         results = [first] + [await c.send(node, "shipping", "parcel 7", context_id=first.context) for _ in range(3)]
@@ -433,7 +523,11 @@ async def contexts(system):
     async with system.compared() as customers:
         outcomes("each task is completed", await each(customers, conversation, 2))
     ports = [{t["port"] for t in system.turns("shipping") if t["task"] in group} for group in groups]
-    report("each context stays on one instance", all(len(p) == 1 for p in ports), f"{sum(len(p) > 1 for p in ports)} of {len(ports)} moved")
+    report(
+        "each context stays on one instance",
+        all(len(p) == 1 for p in ports),
+        f"{sum(len(p) > 1 for p in ports)} of {len(ports)} moved",
+    )
 
 
 async def old_protocol(system):
@@ -451,6 +545,7 @@ async def old_protocol(system):
 
 async def elicitation(system):
     """an MCP tool on two instances asks for a confirmation"""
+
     async def confirm(context, question):
         return mcp_types.ElicitResult(action="accept", content={"confirmed": True})
 
@@ -458,6 +553,7 @@ async def elicitation(system):
         witness, done = Witness(system.file, node.name, customer.name), 0
         with unittest.mock.patch.dict(os.environ, http_proxy=customer.proxy(node), no_proxy=""):
             async with mcp.Client("http://tools/mcp", mode=mode, elicitation_callback=confirm) as client:
+
                 async def refund():
                     with contextlib.suppress(mcp.MCPError), witness.call("tools") as record:
                         if (await client.call_tool("refund", {"order": 7})).is_error:
@@ -472,16 +568,22 @@ async def elicitation(system):
         for mode in "auto", "legacy":
             done = sum([await refunds(customers[0], node, mode) for node in system.nodes])
             report(f"with the SDK's mode {mode}, each refund succeeds", done == 36, f"{done} of 36")
-        outcomes("billing passes the question on", [(await customers[0].send(0, "billing", "refund 7"), "input_required")])
+        outcomes(
+            "billing passes the question on", [(await customers[0].send(0, "billing", "refund 7"), "input_required")]
+        )
 
 
 async def experiment(system):
     """a header and a trace pass through the triage agent"""
+
     async def conversation(c, node):
         trace = secrets.token_hex(16)
         traces.add(trace)
         headers = {"x-experiment": "memory", "traceparent": f"00-{trace}-{secrets.token_hex(8)}-01"}
-        return [(await c.send(node, "triage", "invoice 7", headers=headers), "failed"), (await c.send(node, "triage", "invoice 7"), "completed")]
+        return [
+            (await c.send(node, "triage", "invoice 7", headers=headers), "failed"),
+            (await c.send(node, "triage", "invoice 7"), "completed"),
+        ]
 
     traces = set()
     with system.third_billing("v2", PROMPT=FORGETFUL):
@@ -489,7 +591,11 @@ async def experiment(system):
         system.nodes[0].cli("apply", "-f", EXAMPLE / "experiment.yaml")
         async with system.compared() as customers:
             outcomes("only the header leads to v2", await each(customers, conversation))
-    arrived = {t["headers"].get("traceparent", "-").split("-")[1] for t in system.turns("billing") if "x-experiment" in t["headers"]}
+    arrived = {
+        t["headers"].get("traceparent", "-").split("-")[1]
+        for t in system.turns("billing")
+        if "x-experiment" in t["headers"]
+    }
     report("billing gets each trace id", arrived == traces, f"{len(arrived & traces)} of {len(traces)}")
 
 
@@ -497,17 +603,36 @@ async def release(system, prompt, question, *options):
     with system.third_billing("v2", PROMPT=prompt):
         async with system.compared() as customers:
             node = system.nodes[0]
-            node.cli("rollout", "start", "billing", "--to", "v2", "--steps", "50", "--step-time", "10s", "--no-wait", *options)
+            node.cli(
+                "rollout",
+                "start",
+                "billing",
+                "--to",
+                "v2",
+                "--steps",
+                "50",
+                "--step-time",
+                "10s",
+                "--no-wait",
+                *options,
+            )
 
             def status():
                 return node.json("rollout", "status", "billing")["rollouts"][0]
 
-            ended = asyncio.ensure_future(asyncio.to_thread(lab.poll, status, lambda s: s["state"] in ("rolled-back", "promoted"), DEADLINE_S))
+            ended = asyncio.ensure_future(
+                asyncio.to_thread(lab.poll, status, lambda s: s["state"] in ("rolled-back", "promoted"), DEADLINE_S)
+            )
             states = await ask_many(customers, 10000, question, until=ended.done)
-            report("v2 is rolled back", (await ended)["state"] == "rolled-back",
-                   f"{dict(collections.Counter(states))}; {node.cli('rollout', 'status', 'billing')[0]}")
+            report(
+                "v2 is rolled back",
+                (await ended)["state"] == "rolled-back",
+                f"{dict(collections.Counter(states))}; {node.cli('rollout', 'status', 'billing')[0]}",
+            )
             states = await ask_many(customers, 8)
-            report("afterwards, each question is answered", set(states) == {"completed"}, dict(collections.Counter(states)))
+            report(
+                "afterwards, each question is answered", set(states) == {"completed"}, dict(collections.Counter(states))
+            )
 
 
 async def failing_version(system):
@@ -526,7 +651,9 @@ async def crashing_instance(system):
     with system.third_billing(options=["crashes"]) as instance:
         async with system.compared() as customers:
             failed = [state != "completed" for state in await ask_many(customers, 130)]
-            ejections = [len(system.nodes[i].logged("endpoint.ejected", address=instance.address)) for i in PLACES["triage"]]
+            ejections = [
+                len(system.nodes[i].logged("endpoint.ejected", address=instance.address)) for i in PLACES["triage"]
+            ]
             report("each node that calls it ejects it", all(ejections), str(ejections))
             # A node needs up to 5 failures, while other questions are in flight. Each further ejection follows a failed trial,
             # and the slower the machine is, the more of those fall into the run.
@@ -539,11 +666,16 @@ async def failing_instance(system):
     with system.third_billing(PROMPT=FORGETFUL):
         async with system.compared() as customers:
             failed = [state != "completed" for state in await ask_many(customers, 130)]
-            report("after 30 questions, it gets clearly less than a third", sum(failed[30:]) <= 25, f"{sum(failed[30:])} of 100")
+            report(
+                "after 30 questions, it gets clearly less than a third",
+                sum(failed[30:]) <= 25,
+                f"{sum(failed[30:])} of 100",
+            )
 
 
 async def reload(system):
     """all nodes are replaced while tasks wait for input, work, stream, or have failed"""
+
     async def before(c, node):
         tasks[c, node] = [(await c.send(node, "triage", text)).task for text in ("refund 7", "invoice 700")]
         return []
@@ -553,8 +685,12 @@ async def reload(system):
         working = await c.send(node, "triage", "parcel 7 slowly", wait=False)
         blocked = await c.send(node, "triage", "parcel 700 slowly slowly")
         await reloaded
-        return [(blocked, "failed"), (await c.poll(node + 1, "triage", working.task), "completed"), (await c.get(node, "triage", failed), "failed"),
-                (await c.send(node, "triage", "yes", waiting), "completed")]
+        return [
+            (blocked, "failed"),
+            (await c.poll(node + 1, "triage", working.task), "completed"),
+            (await c.get(node, "triage", failed), "failed"),
+            (await c.send(node, "triage", "yes", waiting), "completed"),
+        ]
 
     async def reload_all():
         await asyncio.sleep(1)
@@ -572,6 +708,7 @@ async def reload(system):
 
 async def deregister(system):
     """an instance is deregistered and then stopped, while callers poll its tasks"""
+
     async def leave(instance):
         status, output = await command(instance.node, "deregister", "shipping", instance.address, "--timeout", "30s")
         await asyncio.to_thread(instance.stop)
@@ -579,7 +716,11 @@ async def deregister(system):
 
     with contextlib.ExitStack() as stack:
         async with system.compared() as customers:
-            tasks = [(c, node, (await c.send(node, "shipping", "parcel 7 slowly slowly", wait=False)).task) for c in customers for node in range(3)]
+            tasks = [
+                (c, node, (await c.send(node, "shipping", "parcel 7 slowly slowly", wait=False)).task)
+                for c in customers
+                for node in range(3)
+            ]
             busiest = statistics.mode(t["port"] for t in system.turns("shipping"))
             leaving = next(i for i in system.instances if i.port == busiest)
             stack.callback(system.replace, leaving)
@@ -588,7 +729,10 @@ async def deregister(system):
             results = await asyncio.gather(*(c.poll(node + 1, "shipping", task) for c, node, task in tasks))
             outcomes("no task is lost", [(r, "completed") for r in results])
             await left
-            outcomes("the other instance takes new tasks", [(await c.send(0, "shipping", "parcel 7"), "completed") for c in customers])
+            outcomes(
+                "the other instance takes new tasks",
+                [(await c.send(0, "shipping", "parcel 7"), "completed") for c in customers],
+            )
 
 
 async def listeners(system):
@@ -598,8 +742,12 @@ async def listeners(system):
     leaving = system.instances[-1]
     try:
         async with contextlib.AsyncExitStack() as stack:
+
             def is_listening():
-                return any(e["address"] == leaving.address and e["active"] for e in leaving.node.json("endpoints", "tools")["endpoints"])
+                return any(
+                    e["address"] == leaving.address and e["active"]
+                    for e in leaving.node.json("endpoints", "tools")["endpoints"]
+                )
 
             with unittest.mock.patch.dict(os.environ, http_proxy="http://%s:%d" % leaving.node.outbound, no_proxy=""):
                 for _ in range(30):
@@ -613,9 +761,29 @@ async def listeners(system):
         system.replace(leaving)
 
 
-SCENARIOS = {f.__name__.replace("_", "-"): f for f in (
-    questions, exceptions, mistakes, polls, resubscriptions, cancellations, second_turns, contexts, old_protocol, elicitation, experiment,
-    failing_version, slow_version, crashing_instance, failing_instance, reload, deregister, listeners)}
+SCENARIOS = {
+    f.__name__.replace("_", "-"): f
+    for f in (
+        questions,
+        exceptions,
+        mistakes,
+        polls,
+        resubscriptions,
+        cancellations,
+        second_turns,
+        contexts,
+        old_protocol,
+        elicitation,
+        experiment,
+        failing_version,
+        slow_version,
+        crashing_instance,
+        failing_instance,
+        reload,
+        deregister,
+        listeners,
+    )
+}
 
 
 def main(names):

@@ -1,4 +1,5 @@
 """tool.py HOST PORT good|crashes [TRANSPORT]: an MCP server."""
+
 import sys
 
 from mcp.server.mcpserver import Context, MCPServer

@@ -5,6 +5,7 @@
 runs the agent NAME of examples/agents, and records its calls and the turns that it serves. The agent also obeys three words in a
 question, which no example should have: it works "slowly", needs a "login", or raises an exception on "garbage".
 """
+
 import asyncio
 import contextlib
 import json
@@ -46,11 +47,18 @@ class Witness:
             record.update(outcome=f"{type(e).__name__}: {e}"[:200], raised=True)
             raise
         finally:
-            self.write(caller=self.caller, service=service, ms=(time.monotonic() - start) * 1e3, busy_ms=busy_ms() - busy, **record)
+            self.write(
+                caller=self.caller,
+                service=service,
+                ms=(time.monotonic() - start) * 1e3,
+                busy_ms=busy_ms() - busy,
+                **record,
+            )
 
     async def connect(self, url, config):
         """Like create_client of the A2A SDK, but the calls of the client are recorded."""
         from a2a.client import create_client
+
         service = url.removeprefix("http://")
         with self.call(service):  # it fetches the card
             return Watched(self, service, await create_client(url, config))
@@ -72,10 +80,13 @@ class Witness:
 def status_of(event):
     """The id and the state of a task, or None for an event without a state."""
     from a2a.types import StreamResponse, Task, TaskState
+
     if isinstance(event, StreamResponse):
         event = getattr(event, event.WhichOneof("payload"))
     if hasattr(event, "status"):
-        return event.id if isinstance(event, Task) else event.task_id, TaskState.Name(event.status.state).removeprefix("TASK_STATE_").lower()
+        return event.id if isinstance(event, Task) else event.task_id, TaskState.Name(event.status.state).removeprefix(
+            "TASK_STATE_"
+        ).lower()
 
 
 class Watched:

@@ -1,10 +1,11 @@
 """What runs inside the machines of transparent.py. It knows nothing about the mesh.
 
-    app.py web        HTTP on port 8080: /, /count, /healthz, /ws and /v1/chat/completions
-    app.py grpc       gRPC health and reflection on port 9000
-    app.py CLIENT     one call by httpx, openai or websocket; prints the result
-    app.py load [N]   POSTs to http://web/: N of them, or else until the input ends
+app.py web        HTTP on port 8080: /, /count, /healthz, /ws and /v1/chat/completions
+app.py grpc       gRPC health and reflection on port 9000
+app.py CLIENT     one call by httpx, openai or websocket; prints the result
+app.py load [N]   POSTs to http://web/: N of them, or else until the input ends
 """
+
 import asyncio
 import collections
 import concurrent.futures
@@ -41,8 +42,15 @@ def web():
         return ws
 
     app = web.Application()
-    app.add_routes([web.route("*", "/", hello), web.get("/count", count), web.get("/healthz", count),
-                    web.get("/ws", echo), web.post("/v1/chat/completions", chat)])
+    app.add_routes(
+        [
+            web.route("*", "/", hello),
+            web.get("/count", count),
+            web.get("/healthz", count),
+            web.get("/ws", echo),
+            web.post("/v1/chat/completions", chat),
+        ]
+    )
     # It drops its requests at once when it is stopped, so only the mesh can drain it.
     web.run_app(app, port=8080, handle_signals=False, print=None)
 
@@ -87,7 +95,12 @@ def websocket():
 def load(total=None):
     """Nothing is retried. Two clients keep their connection, two resolve the name and connect for each request,
     and one has slow requests. For each line of input, it prints the counts once 100 more requests have ended."""
-    outcomes, changed, numbers, stop = collections.Counter(), threading.Condition(), itertools.count(), threading.Event()
+    outcomes, changed, numbers, stop = (
+        collections.Counter(),
+        threading.Condition(),
+        itertools.count(),
+        threading.Event(),
+    )
 
     def client(keeps, body):
         connection = http.client.HTTPConnection("web", timeout=30)
@@ -106,8 +119,10 @@ def load(total=None):
                 changed.notify()
             time.sleep(0.01)
 
-    clients = [threading.Thread(target=client, args=args)
-               for args in [(True, ""), (True, ""), (False, ""), (False, ""), (True, "0.5")]]
+    clients = [
+        threading.Thread(target=client, args=args)
+        for args in [(True, ""), (True, ""), (False, ""), (False, ""), (True, "0.5")]
+    ]
     for c in clients:
         c.start()
     for _ in [] if total else sys.stdin:

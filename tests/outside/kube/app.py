@@ -1,16 +1,17 @@
 """What runs inside the pods and on the nodes of the test cluster. It knows nothing about the mesh.
 
-    app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count, /v1/models; finishes its requests on SIGTERM
-    app.py grpc              gRPC health on port 9000
-    app.py ask-grpc TARGET   one call and one stream
-    app.py tokens PORT       HTTP: /keys returns the body of the last POST; other paths return the headers of the request
-    app.py version HOST PORT BEHAVIOR   a version to roll out: good, bad, hangs, or asks=WORDS, which calls a model
-    app.py grpc-version HOST PORT BEHAVIOR   the same with gRPC: good or bad
-    app.py press URL...      requests to each http:// or grpc:// URL until the input ends; $PROXY is an optional address
-    app.py call URL N METHOD SECONDS [HOST]   N requests, each on a new connection; prints the results
-    app.py load URL METHOD   requests until the input ends; prints the counts for each line of input
-    app.py sniff WORD...     counts TCP payload on eth0 until the input ends
+app.py web PORT...       HTTP: /?sleep=S, /stream?seconds=S, /set?status=N, /count, /v1/models; finishes its requests on SIGTERM
+app.py grpc              gRPC health on port 9000
+app.py ask-grpc TARGET   one call and one stream
+app.py tokens PORT       HTTP: /keys returns the body of the last POST; other paths return the headers of the request
+app.py version HOST PORT BEHAVIOR   a version to roll out: good, bad, hangs, or asks=WORDS, which calls a model
+app.py grpc-version HOST PORT BEHAVIOR   the same with gRPC: good or bad
+app.py press URL...      requests to each http:// or grpc:// URL until the input ends; $PROXY is an optional address
+app.py call URL N METHOD SECONDS [HOST]   N requests, each on a new connection; prints the results
+app.py load URL METHOD   requests until the input ends; prints the counts for each line of input
+app.py sniff WORD...     counts TCP payload on eth0 until the input ends
 """
+
 import collections
 import contextlib
 import http.client
@@ -59,9 +60,19 @@ class Handler(http.server.BaseHTTPRequestHandler):
         elif url.path == "/":
             self.served.append(self.command)
         time.sleep(float(query.get("sleep", 0)))
-        body = json.dumps({"pod": socket.gethostname(), "peer": self.client_address[0].removeprefix("::ffff:"),
-                           "port": self.server.server_address[1], "served": len(self.served), "key": self.headers.get("authorization"),
-                           **({"data": [{"id": socket.gethostname()}]} if url.path == "/v1/models" else {})}).encode() + b"\n"
+        body = (
+            json.dumps(
+                {
+                    "pod": socket.gethostname(),
+                    "peer": self.client_address[0].removeprefix("::ffff:"),
+                    "port": self.server.server_address[1],
+                    "served": len(self.served),
+                    "key": self.headers.get("authorization"),
+                    **({"data": [{"id": socket.gethostname()}]} if url.path == "/v1/models" else {}),
+                }
+            ).encode()
+            + b"\n"
+        )
         repeats = 2 * int(query.get("seconds", 0))
         self.send_response(self.status if url.path == "/" else 200)
         self.send_header("content-length", len(body) + repeats)
@@ -102,7 +113,9 @@ def web(*ports):
     Handler.stopping = True
     for server in servers:
         server.shutdown()
-        while select.select([server], [], [], 0)[0]:  # closing would reset the connections in the backlog; one can still arrive in between
+        while select.select([server], [], [], 0)[
+            0
+        ]:  # closing would reset the connections in the backlog; one can still arrive in between
             server.handle_request()
         server.server_close()
     while True:
@@ -168,7 +181,11 @@ class Tokens(Handler):
         self.do_GET()
 
     def do_GET(self):
-        body = self.keys if self.path == "/keys" else json.dumps({"headers": {k.lower(): v for k, v in self.headers.items()}}).encode()
+        body = (
+            self.keys
+            if self.path == "/keys"
+            else json.dumps({"headers": {k.lower(): v for k, v in self.headers.items()}}).encode()
+        )
         self.send_response(200)
         self.send_header("content-length", len(body))
         self.end_headers()
@@ -186,8 +203,10 @@ def grpc_version(host, port, behavior):
     def respond(_, context):
         return context.abort(grpc.StatusCode.INTERNAL, "broken") if behavior == "bad" else b"hello"
 
-    server = grpc.server(concurrent.futures.ThreadPoolExecutor(4), [
-        grpc.method_handlers_generic_handler("test.Greeter", {"Greet": grpc.unary_unary_rpc_method_handler(respond)})])
+    server = grpc.server(
+        concurrent.futures.ThreadPoolExecutor(4),
+        [grpc.method_handlers_generic_handler("test.Greeter", {"Greet": grpc.unary_unary_rpc_method_handler(respond)})],
+    )
     server.add_insecure_port(f"{host}:{port}")
     server.start()
     server.wait_for_termination()
@@ -222,8 +241,17 @@ def press(*urls):
         if url.startswith("grpc:"):
             import grpc
 
-            how = (by_grpc, grpc.insecure_channel(address, [("grpc.default_authority", host), ("grpc.enable_http_proxy", 0),
-                                                            ("grpc.max_reconnect_backoff_ms", 1000)]))
+            how = (
+                by_grpc,
+                grpc.insecure_channel(
+                    address,
+                    [
+                        ("grpc.default_authority", host),
+                        ("grpc.enable_http_proxy", 0),
+                        ("grpc.max_reconnect_backoff_ms", 1000),
+                    ],
+                ),
+            )
         while True:
             start(once, host, *how).join(0.2)
             time.sleep(0.05)
@@ -242,8 +270,11 @@ def request(connection, url, method, headers=()):
         connection.request(method, "/" + url.split("/", 3)[3], headers=dict(headers))
         response = connection.getresponse()
         body = response.read()
-        return {**(json.loads(body) if body.startswith(b"{") else {}), "status": response.status,
-                "why": response.getheader("proxy-status", "")}
+        return {
+            **(json.loads(body) if body.startswith(b"{") else {}),
+            "status": response.status,
+            "why": response.getheader("proxy-status", ""),
+        }
     except (OSError, http.client.HTTPException) as e:
         return {"status": type(e).__name__, "why": ""}
 
@@ -274,7 +305,9 @@ def load(url, method):
                 outcomes[f"{result['status']} {result['why']}".strip()] += 1
                 changed.notify()
 
-    clients = [start(client, *args) for args in [(True, ""), (True, ""), (False, ""), (False, ""), (True, "?sleep=0.5")]]
+    clients = [
+        start(client, *args) for args in [(True, ""), (True, ""), (False, ""), (False, ""), (True, "?sleep=0.5")]
+    ]
     for _ in sys.stdin:
         with changed:
             enough = outcomes.total() + 100
@@ -305,8 +338,8 @@ def sniff(*words):
             break
         if protocol != 0x800 or packet[9] != socket.IPPROTO_TCP:
             continue
-        tcp = packet[4 * (packet[0] & 15):]
-        ports, payload = struct.unpack("!HH", tcp[:4]), tcp[4 * (tcp[12] >> 4):]
+        tcp = packet[4 * (packet[0] & 15) :]
+        ports, payload = struct.unpack("!HH", tcp[:4]), tcp[4 * (tcp[12] >> 4) :]
         counts.update(word for word in words if word.encode() in payload)
         if not any(400 <= port <= 431 for port in ports) or len(payload) > 1:  # a knock is answered with one byte
             for key in (socket.inet_ntoa(packet[12:16]), socket.inet_ntoa(packet[16:20]), f"port {min(ports)}"):
@@ -315,4 +348,7 @@ def sniff(*words):
     print(json.dumps(counts))
 
 
-{f.__name__.replace("_", "-"): f for f in (web, grpc, ask_grpc, version, tokens, grpc_version, press, call, load, sniff)}[sys.argv[1]](*sys.argv[2:])
+{
+    f.__name__.replace("_", "-"): f
+    for f in (web, grpc, ask_grpc, version, tokens, grpc_version, press, call, load, sniff)
+}[sys.argv[1]](*sys.argv[2:])

@@ -1,4 +1,5 @@
 """Requests go on while the mesh, the applications and the cluster change."""
+
 import concurrent.futures
 import contextlib
 import os
@@ -6,7 +7,22 @@ import signal
 import time
 
 from kube import lab, meanings
-from kube.lab import STRICT, SYSTEM, apply, client, deployment, expect, kubectl, load, namespace, pod, ready, report, service, settle
+from kube.lab import (
+    STRICT,
+    SYSTEM,
+    apply,
+    client,
+    deployment,
+    expect,
+    kubectl,
+    load,
+    namespace,
+    pod,
+    ready,
+    report,
+    service,
+    settle,
+)
 
 WEB = "http://web/"
 
@@ -14,8 +30,13 @@ WEB = "http://web/"
 def web_and_clients(name, *more):
     """A client and a web server on each of two nodes."""
     ns = namespace(name)
-    apply(ns, *(client(f"client-{n}", n) for n in (1, 2)), service("web"), *more,
-          *(pod(f"v{n}", n, "web", {"version": f"v{n}"}) for n in (1, 2)))
+    apply(
+        ns,
+        *(client(f"client-{n}", n) for n in (1, 2)),
+        service("web"),
+        *more,
+        *(pod(f"v{n}", n, "web", {"version": f"v{n}"}) for n in (1, 2)),
+    )
     pods = ready(ns, 4 + sum(each["kind"] == "Pod" for each in more))
     settle(ns, web=2)
     return ns, pods, [pods["client-1"], pods["client-2"]]
@@ -30,25 +51,41 @@ def update_mesh():
     _, pods, callers = web_and_clients("update-mesh", STRICT, stranger())
     expect("STRICT is in effect", lambda: pods["stranger"].count(WEB, count=10).get(200), None)
     old = {p.uid for p in lab.daemons().values()}
-    with load(callers, WEB) as judge, lab.Load(pods["stranger"], WEB, "GET") as unmeshed, concurrent.futures.ThreadPoolExecutor() as pool:
+    with (
+        load(callers, WEB) as judge,
+        lab.Load(pods["stranger"], WEB, "GET") as unmeshed,
+        concurrent.futures.ThreadPoolExecutor() as pool,
+    ):
         streams = [pool.submit(caller.count, f"{WEB}stream?seconds=60") for caller in callers * 2]
         began = time.monotonic()
         kubectl("-n", SYSTEM, "rollout", "restart", "ds/gossamer")
         lab.wait("the new pods", lambda: len({p.uid for p in lab.daemons().values()} - old) == len(old))
-        report("all nodes were taken over during the streams", not any(s.done() for s in streams), f"after {time.monotonic() - began:.0f} s")
+        report(
+            "all nodes were taken over during the streams",
+            not any(s.done() for s in streams),
+            f"after {time.monotonic() - began:.0f} s",
+        )
         expect("4 streams of 60 s are whole", lambda: [s.result() for s in streams], [{200: 1}] * 4, 0)
         lab.wait_for_mesh()
         lab.ready(SYSTEM, len(old))
         judge("the rolling update")
         counts = unmeshed.count()
-        report("STRICT never opened", not counts["200"], f"{counts['200']} of {counts.total()} unmeshed requests passed")
+        report(
+            "STRICT never opened", not counts["200"], f"{counts['200']} of {counts.total()} unmeshed requests passed"
+        )
     expect("no container restarted", lambda: sum(p.restarts for p in lab.daemons().values()), 0, 0)
 
 
 def update_app():
     """no request fails during rolling updates of an application that has no preStop hook"""
     ns = namespace("update-app")
-    apply(ns, client("client-1", 1), client("client-2", 2), deployment("web", spec={"terminationGracePeriodSeconds": 30}), service("web"))
+    apply(
+        ns,
+        client("client-1", 1),
+        client("client-2", 2),
+        deployment("web", spec={"terminationGracePeriodSeconds": 30}),
+        service("web"),
+    )
     pods = ready(ns, 4)
     settle(ns, web=2)
     with load([pods["client-1"], pods["client-2"]], WEB) as judge:
@@ -63,7 +100,10 @@ def labels():
     """no request fails while a namespace is unlabelled and labelled"""
     ns, pods, callers = web_and_clients("labels")
     with load(callers, WEB) as judge:
-        for what, label, wanted in [("unlabelling", f"{lab.LABEL}-", False), ("labelling", f"{lab.LABEL}=enabled", True)] * 2:
+        for what, label, wanted in [
+            ("unlabelling", f"{lab.LABEL}-", False),
+            ("labelling", f"{lab.LABEL}=enabled", True),
+        ] * 2:
             kubectl("label", "namespace", ns, label)
             expect(f"{what} changes all pods", lambda: {p.is_captured() for p in pods.values()}, {wanted})
             if wanted:
@@ -79,7 +119,9 @@ def kill(target):
 
 def api_server():
     """without the API server, traffic, failover and `split` go on, also after a restart of gossamer"""
-    ns, pods, callers = web_and_clients("api-server", STRICT, meanings.SUBSETS, meanings.weighted(50, 50), service("all", "web"))
+    ns, pods, callers = web_and_clients(
+        "api-server", STRICT, meanings.SUBSETS, meanings.weighted(50, 50), service("all", "web")
+    )
     lab.wait_for_policy(ns, "web")
     settle(ns, all=2)
     daemons = lab.daemons()
@@ -119,12 +161,22 @@ def mesh_down():
     kubectl(*patch, '{"spec": {"template": {"spec": {"nodeSelector": {"nowhere": "yes"}}}}}')
     try:
         ready(SYSTEM, 0)
-        expect("SIGTERM has not lifted the guard", lambda: pods["stranger"].reaches(f"http://{pods['v1'].ip}:8080/"), False, 0)
+        expect(
+            "SIGTERM has not lifted the guard",
+            lambda: pods["stranger"].reaches(f"http://{pods['v1'].ip}:8080/"),
+            False,
+            0,
+        )
         apply(ns, client("late", 1))
         apply(plain, pod("late", 1))
         late = ready(plain, 1)["late"]
         expect("meshed pods reach unmeshed ones", lambda: callers[0].reaches(f"http://{late.ip}:8080/"), True, 0)
-        expect("a new meshed pod does not start", lambda: kubectl("-n", ns, "events", "--for", "pod/late"), "FailedCreatePodSandBox.*gossamer", 60)
+        expect(
+            "a new meshed pod does not start",
+            lambda: kubectl("-n", ns, "events", "--for", "pod/late"),
+            "FailedCreatePodSandBox.*gossamer",
+            60,
+        )
     finally:
         kubectl(*patch, '{"spec": {"template": {"spec": {"nodeSelector": {"nowhere": null}}}}}')
         lab.wait_for_mesh()
@@ -137,14 +189,22 @@ def power():
     others = [n for n in lab.nodes() if n != 2]
     sides = {}
     for ns in (namespace("power"), namespace("power-plain", {})):
-        apply(ns, *(client(f"client-{n}", n) for n in others), *(pod(f"web-{n}", n, "web") for n in lab.nodes()), service("web"))
+        apply(
+            ns,
+            *(client(f"client-{n}", n) for n in others),
+            *(pod(f"web-{n}", n, "web") for n in lab.nodes()),
+            service("web"),
+        )
         pods = ready(ns, 2 * len(others) + 1)
         sides[ns] = [pods[f"client-{n}"] for n in others]
     settle("power", web=len(lab.nodes()))
     lab.wait("kube-proxy", lambda: "web-2" in sides["power-plain"][0].count(WEB, "pod", 20))
 
     def is_listed():
-        return any(e["nodeName"] == "n2" and e["conditions"]["ready"] for e in lab.items("endpointslices", "-n", "power-plain")[0]["endpoints"])
+        return any(
+            e["nodeName"] == "n2" and e["conditions"]["ready"]
+            for e in lab.items("endpointslices", "-n", "power-plain")[0]["endpoints"]
+        )
 
     try:
         with load(sides["power"], WEB, "GET") as judge, lab.Load(sides["power-plain"][0], WEB, "GET") as plain:
@@ -156,12 +216,19 @@ def power():
             seconds = time.monotonic() - began
             judge("with the mesh")
             counts = plain.count()
-            report("without the mesh, requests fail", counts["200"] < counts.total(),
-                   f"{counts.total() - counts['200']} of {counts.total()} GETs; the EndpointSlice changed after {seconds:.0f} s")
+            report(
+                "without the mesh, requests fail",
+                counts["200"] < counts.total(),
+                f"{counts.total() - counts['200']} of {counts.total()} GETs; the EndpointSlice changed after {seconds:.0f} s",
+            )
         daemon = lab.daemons()[1]
         kubectl("delete", "node", "n2")
-        expect("a deleted Node leaves the mesh",
-               lambda: [m["state"] for m in lab.rows(daemon, "members") if m["name"] == "n2" and m["state"] != "left"], [], 30)
+        expect(
+            "a deleted Node leaves the mesh",
+            lambda: [m["state"] for m in lab.rows(daemon, "members") if m["name"] == "n2" and m["state"] != "left"],
+            [],
+            30,
+        )
     finally:
         lab.cluster("boot", 2)
     lab.wait("the node", lambda: 2 in lab.daemons() and lab.daemons()[2].processes(), 180)

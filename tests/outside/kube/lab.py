@@ -1,4 +1,5 @@
 """What the parts share: the cluster, the mesh, test applications, and the results."""
+
 import collections
 import contextlib
 import hashlib
@@ -18,8 +19,12 @@ HOME = pathlib.Path(os.environ.get("KUBE_HOME", "/tmp/gossamer-kube"))
 SYSTEM, LABEL = "gossamer-system", "gossamer.dev/mesh"
 APP = ["python3", "/app.py"]
 DEADLINE_S = 90
-MODES = {"ptp": ("ptp", "nftables", "ipv4", 2), "bridge": ("bridge", "iptables", "ipv4", 3), "dual-stack": ("ptp", "nftables", "dual", 2),
-         "sites": ("ptp", "nftables", "ipv4", 2)}
+MODES = {
+    "ptp": ("ptp", "nftables", "ipv4", 2),
+    "bridge": ("bridge", "iptables", "ipv4", 3),
+    "dual-stack": ("ptp", "nftables", "dual", 2),
+    "sites": ("ptp", "nftables", "ipv4", 2),
+}
 
 results = []
 namespaces = []  # of the current part
@@ -32,7 +37,10 @@ image = HOME / "gossamer-image.tar"
 
 def report(what, passed, details=""):
     results.append(bool(passed))
-    print(f"{'ok    ' if passed else 'FAILED'} {what}{': ' if str(details) else ''}{str(details).strip()[:1500]}", flush=True)
+    print(
+        f"{'ok    ' if passed else 'FAILED'} {what}{': ' if str(details) else ''}{str(details).strip()[:1500]}",
+        flush=True,
+    )
 
 
 def poll(probe, is_good, seconds):
@@ -51,6 +59,7 @@ def wait(what, probe, seconds=DEADLINE_S):
 
 def expect(what, probe, wanted, seconds=15):
     """For changes that take a moment. `wanted` is a value, or a pattern for a text. With 0 seconds, it tries once."""
+
     def is_good(value):
         return re.search(wanted, value, re.MULTILINE) if isinstance(wanted, str) else value == wanted
 
@@ -63,8 +72,16 @@ def expect(what, probe, wanted, seconds=15):
 
 def attempt(*args, data=None, seconds=400, **kw):
     """A program's exit status and output."""
-    p = subprocess.run([str(arg) for arg in args], input=data or "", text=True, errors="replace", timeout=seconds,
-                       stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **kw)
+    p = subprocess.run(
+        [str(arg) for arg in args],
+        input=data or "",
+        text=True,
+        errors="replace",
+        timeout=seconds,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        **kw,
+    )
     return p.returncode, p.stdout
 
 
@@ -85,7 +102,12 @@ def running(mode, keep=False):
     exists = HOME.exists()
     try:
         if not exists:
-            status, output = attempt(HERE / "cluster", "up", count, env={**os.environ, "KUBE_CNI": cni, "KUBE_PROXY": proxy, "KUBE_STACK": stack})
+            status, output = attempt(
+                HERE / "cluster",
+                "up",
+                count,
+                env={**os.environ, "KUBE_CNI": cni, "KUBE_PROXY": proxy, "KUBE_STACK": stack},
+            )
             if status:
                 raise counterparts.Missing(f"the cluster does not start: {' '.join(output.split())[-300:]}")
             print(f"==== {mode}, {proxy}\n{output}", end="", flush=True)
@@ -124,8 +146,13 @@ def on_node(node, script):
 def beside(*command):
     """Runs a program on machine 0, which is no node of the cluster."""
     with open(HOME / "0/log/beside.log", "a") as log:
-        p = subprocess.Popen([HERE / "cluster", "node", "0", "sh", "-c", 'echo $$; exec "$@" >&2', "sh", *command],
-                             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)
+        p = subprocess.Popen(
+            [HERE / "cluster", "node", "0", "sh", "-c", 'echo $$; exec "$@" >&2', "sh", *command],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=log,
+            text=True,
+        )
     pid = p.stdout.readline().strip()
     try:
         yield
@@ -153,7 +180,15 @@ def items(kind, *args):
 
 
 def apply(ns, *objects, verb="apply"):
-    kubectl("-n", ns, verb, "--validate=false", "-f", "-", data=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+    kubectl(
+        "-n",
+        ns,
+        verb,
+        "--validate=false",
+        "-f",
+        "-",
+        data=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}),
+    )
 
 
 def import_image(name, *sources):
@@ -182,7 +217,9 @@ class Pod:
         self.item, self.name, self.uid = item, item["metadata"]["name"], item["metadata"]["uid"]
         self.ip, self.node = item["status"].get("podIP"), int(item["spec"].get("nodeName", "n0")[1:])
         self.ips = [entry["ip"] for entry in item["status"].get("podIPs", [])]
-        self.is_ready = any(c["type"] == "Ready" and c["status"] == "True" for c in item["status"].get("conditions", []))
+        self.is_ready = any(
+            c["type"] == "Ready" and c["status"] == "True" for c in item["status"].get("conditions", [])
+        )
         self.restarts = sum(c["restartCount"] for c in item["status"].get("containerStatuses", []))
 
     def processes(self):
@@ -190,15 +227,34 @@ class Pod:
         found = []
         for folder in pathlib.Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
-                if self.uid in (folder / "cgroup").read_text() and (folder / "cmdline").read_bytes() not in (b"", b"sleep\0inf\0") \
-                        and not (folder / "comm").read_text().startswith("runc"):
+                if (
+                    self.uid in (folder / "cgroup").read_text()
+                    and (folder / "cmdline").read_bytes() not in (b"", b"sleep\0inf\0")
+                    and not (folder / "comm").read_text().startswith("runc")
+                ):
                     found.append((int((folder / "stat").read_text().rpartition(")")[2].split()[19]), folder))
         return [folder for _, folder in sorted(found)]
 
     def enter(self):
         process = wait(f"a process in {self.name}", self.processes)[0]
-        environment = [entry for entry in (process / "environ").read_text().split("\0") if entry.startswith(("GOSSAMER_", "KUBERNETES_"))]
-        return ["env", "-i", "PATH=/usr/sbin:/usr/bin:/bin", *environment, "nsenter", "-t", process.name, "-n", "-m", "-u", "-p"]
+        environment = [
+            entry
+            for entry in (process / "environ").read_text().split("\0")
+            if entry.startswith(("GOSSAMER_", "KUBERNETES_"))
+        ]
+        return [
+            "env",
+            "-i",
+            "PATH=/usr/sbin:/usr/bin:/bin",
+            *environment,
+            "nsenter",
+            "-t",
+            process.name,
+            "-n",
+            "-m",
+            "-u",
+            "-p",
+        ]
 
     def run(self, *args):
         return attempt(*self.enter(), *args)[1]
@@ -235,16 +291,25 @@ def pods(ns, *args):
 
 def ready(ns, count):
     """Waits for that many pods, all ready. A pod is listed by its name, and by its Deployment and node."""
-    found = poll(lambda: pods(ns), lambda found: len(found) == count and all(p.is_ready for p in found), DEADLINE_S + 2 * count)
-    assert len(found) == count and all(p.is_ready for p in found), \
+    found = poll(
+        lambda: pods(ns), lambda found: len(found) == count and all(p.is_ready for p in found), DEADLINE_S + 2 * count
+    )
+    assert len(found) == count and all(p.is_ready for p in found), (
         f"pods are not ready:\n{kubectl('-n', ns, 'get', 'pods')}{kubectl('-n', ns, 'events', '--types=Warning')[-1500:]}"
+    )
     return {**{f"{p.item['metadata']['labels'].get('app')}@{p.node}": p for p in found}, **{p.name: p for p in found}}
 
 
 def namespace(name, labels=None):
     kubectl("delete", "namespace", name, "--ignore-not-found")
-    apply(name, {"apiVersion": "v1", "kind": "Namespace",
-                 "metadata": {"name": name, "labels": {LABEL: "enabled"} if labels is None else labels}})
+    apply(
+        name,
+        {
+            "apiVersion": "v1",
+            "kind": "Namespace",
+            "metadata": {"name": name, "labels": {LABEL: "enabled"} if labels is None else labels},
+        },
+    )
     namespaces.append(name)
     wait("the service account", lambda: items("serviceaccounts", "-n", name))
     return name
@@ -257,21 +322,35 @@ def delete_namespaces():
 
 
 def container(command, folders=(), **fields):
-    return {"name": "app", "image": "host:1", "command": command, **fields,
-            "volumeMounts": [{"name": f"v{i}", "mountPath": str(f), "readOnly": True} for i, f in enumerate(["/usr", *folders])]
-            + [{"name": "tmp", "mountPath": "/tmp"}]}
+    return {
+        "name": "app",
+        "image": "host:1",
+        "command": command,
+        **fields,
+        "volumeMounts": [
+            {"name": f"v{i}", "mountPath": str(f), "readOnly": True} for i, f in enumerate(["/usr", *folders])
+        ]
+        + [{"name": "tmp", "mountPath": "/tmp"}],
+    }
 
 
 def pod(name, node, app=None, labels=None, annotations=None, command=None, folders=(), spec=None, **fields):
     """By default it serves HTTP on 8080 and 9090. `fields` are those of its container."""
     if not command:
         command, fields = [*APP, "web", "8080", "9090"], {"startupProbe": probe(tcpSocket={"port": 8080}), **fields}
-    return {"apiVersion": "v1", "kind": "Pod",
-            "metadata": {"name": name, "labels": {"app": app or name, **(labels or {})}, "annotations": annotations or {}},
-            "spec": {**({"nodeName": f"n{node}"} if node else {}), "terminationGracePeriodSeconds": 2,
-                     "containers": [container(command, folders, **fields)],
-                     "volumes": [{"name": f"v{i}", "hostPath": {"path": str(f)}} for i, f in enumerate(["/usr", *folders])]
-                     + [{"name": "tmp", "emptyDir": {}}], **(spec or {})}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app": app or name, **(labels or {})}, "annotations": annotations or {}},
+        "spec": {
+            **({"nodeName": f"n{node}"} if node else {}),
+            "terminationGracePeriodSeconds": 2,
+            "containers": [container(command, folders, **fields)],
+            "volumes": [{"name": f"v{i}", "hostPath": {"path": str(f)}} for i, f in enumerate(["/usr", *folders])]
+            + [{"name": "tmp", "emptyDir": {}}],
+            **(spec or {}),
+        },
+    }
 
 
 def client(name, node, **kw):
@@ -288,33 +367,54 @@ def controller(kind, template, **spec):
     name = metadata.pop("name")
     if kind != "Job":
         spec["selector"] = {"matchLabels": metadata["labels"]}
-    return {"apiVersion": "batch/v1" if kind == "Job" else "apps/v1", "kind": kind, "metadata": {"name": name},
-            "spec": {"template": {"metadata": metadata, "spec": template["spec"]}, **spec}}
+    return {
+        "apiVersion": "batch/v1" if kind == "Job" else "apps/v1",
+        "kind": kind,
+        "metadata": {"name": name},
+        "spec": {"template": {"metadata": metadata, "spec": template["spec"]}, **spec},
+    }
 
 
 def deployment(name, replicas=2, **kw):
     """Its pods are spread over the nodes."""
     template = pod(name, None, **kw)
-    template["spec"]["topologySpreadConstraints"] = [{
-        "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": {"matchLabels": template["metadata"]["labels"]}, "matchLabelKeys": ["pod-template-hash"]}]
+    template["spec"]["topologySpreadConstraints"] = [
+        {
+            "maxSkew": 1,
+            "topologyKey": "kubernetes.io/hostname",
+            "whenUnsatisfiable": "DoNotSchedule",
+            "labelSelector": {"matchLabels": template["metadata"]["labels"]},
+            "matchLabelKeys": ["pod-template-hash"],
+        }
+    ]
     return controller("Deployment", template, replicas=replicas)
 
 
 def service(name, app=None, **spec):
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name},
-            "spec": {"selector": {"app": app or name}, "ports": [{"name": "http", "port": 80, "targetPort": 8080}], **spec}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": name},
+        "spec": {"selector": {"app": app or name}, "ports": [{"name": "http", "port": 80, "targetPort": 8080}], **spec},
+    }
 
 
 def policy(kind, name, **spec):
-    group = "security" if kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication") else "networking"
+    group = (
+        "security" if kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication") else "networking"
+    )
     return {"apiVersion": f"{group}.istio.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 def endpoint_slice(name, addresses):
-    return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-            "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
-            "endpoints": [{"addresses": [ip]} for ip in addresses], "ports": [{"name": "http", "port": 8080}]}
+    return {
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "addressType": "IPv4",
+        "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
+        "endpoints": [{"addresses": [ip]} for ip in addresses],
+        "ports": [{"name": "http", "port": 8080}],
+    }
 
 
 STRICT = policy("PeerAuthentication", "default", mtls={"mode": "STRICT"})
@@ -325,8 +425,11 @@ STRICT = policy("PeerAuthentication", "default", mtls={"mode": "STRICT"})
 
 def daemons():
     """{node: its ready pod of the DaemonSet}"""
-    return {p.node: p for p in pods(SYSTEM, "-l", "app.kubernetes.io/name=gossamer")
-            if p.is_ready and "deletionTimestamp" not in p.item["metadata"]}
+    return {
+        p.node: p
+        for p in pods(SYSTEM, "-l", "app.kubernetes.io/name=gossamer")
+        if p.is_ready and "deletionTimestamp" not in p.item["metadata"]
+    }
 
 
 def gossamer(*args, node=1):
@@ -351,23 +454,43 @@ def settle(ns, **counts):
     for daemon in daemons().values():
         for name, count in counts.items():
             name = name.replace("_", "-")
-            wait(f"{count} endpoints of {name} on n{daemon.node}", lambda: states(daemon, ns, name).count("healthy") >= count, 30)
+            wait(
+                f"{count} endpoints of {name} on n{daemon.node}",
+                lambda: states(daemon, ns, name).count("healthy") >= count,
+                30,
+            )
 
 
 def wait_for_policy(ns, *names):
     for daemon in daemons().values():
-        wait(f"{names} on n{daemon.node}", lambda: set(names) <= set(re.findall(r"[\w-]+", daemon.run("gossamer", "get", "-n", ns))), 30)
+        wait(
+            f"{names} on n{daemon.node}",
+            lambda: set(names) <= set(re.findall(r"[\w-]+", daemon.run("gossamer", "get", "-n", ns))),
+            30,
+        )
 
 
 def wait_for_mesh():
-    status, output = attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "rollout", "status", "ds/gossamer", f"--timeout={DEADLINE_S}s")
+    status, output = attempt(
+        HERE / "cluster", "kubectl", "-n", SYSTEM, "rollout", "status", "ds/gossamer", f"--timeout={DEADLINE_S}s"
+    )
     assert status == 0, output + logs()
     for daemon in daemons().values():
         wait("all members", lambda: sum(m["state"] == "alive" for m in rows(daemon, "members")) >= len(nodes()))
 
 
 def logs():
-    return attempt(HERE / "cluster", "kubectl", "-n", SYSTEM, "logs", "-l", "app.kubernetes.io/name=gossamer", "--prefix", "--tail=12")[1]
+    return attempt(
+        HERE / "cluster",
+        "kubectl",
+        "-n",
+        SYSTEM,
+        "logs",
+        "-l",
+        "app.kubernetes.io/name=gossamer",
+        "--prefix",
+        "--tail=12",
+    )[1]
 
 
 def pack():
@@ -392,8 +515,9 @@ class Load:
 
     def __init__(self, caller, url, method):
         self.method = method
-        self.process = subprocess.Popen([*caller.enter(), *APP, "load", url, method], text=True,
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.process = subprocess.Popen(
+            [*caller.enter(), *APP, "load", url, method], text=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
 
     def __enter__(self):
         return self

@@ -3,6 +3,7 @@
 Most scenarios act as client and server themselves, with sockets in the pods. The client's pod runs on n1, and `server` on n2.
 A URL names a report of this fault in another proxy.
 """
+
 import collections
 import concurrent.futures
 import contextlib
@@ -27,29 +28,55 @@ MACHINE_0, NODES = "10.89.255.10", {1: "10.89.255.11", 2: "10.89.255.12"}
 PORTS = {"tcp-half": 7001, "tcp-four": 7002, "tcp-six": 7003, "http": 7004}  # of `server`
 TCP = [{"name": "tcp", "port": 9090}]
 OBJECTS = [
-    client("client", 1), client("server", 2), client("vanishes", 2), client("router", 2),
-    pod("near", 1, "web"), pod("far", 2, "web", labels={"far": "yes"}), pod("replaced", 2), pod("deleted", 2), pod("frozen", 2),
-    service("server", ipFamilyPolicy="RequireDualStack", ports=[{"name": name, "port": port} for name, port in PORTS.items()]),
-    service("replaced", clusterIP="None"), service("deleted", ports=TCP), service("frozen", ports=TCP), service("vanishes", ports=TCP),
-    service("router"), service("empty"), service("sticky", "web", sessionAffinity="ClientIP"),
-    service("same-node", "web", trafficDistribution="PreferSameNode"), service("local", "web", internalTrafficPolicy="Local"),
+    client("client", 1),
+    client("server", 2),
+    client("vanishes", 2),
+    client("router", 2),
+    pod("near", 1, "web"),
+    pod("far", 2, "web", labels={"far": "yes"}),
+    pod("replaced", 2),
+    pod("deleted", 2),
+    pod("frozen", 2),
+    service(
+        "server",
+        ipFamilyPolicy="RequireDualStack",
+        ports=[{"name": name, "port": port} for name, port in PORTS.items()],
+    ),
+    service("replaced", clusterIP="None"),
+    service("deleted", ports=TCP),
+    service("frozen", ports=TCP),
+    service("vanishes", ports=TCP),
+    service("router"),
+    service("empty"),
+    service("sticky", "web", sessionAffinity="ClientIP"),
+    service("same-node", "web", trafficDistribution="PreferSameNode"),
+    service("local", "web", internalTrafficPolicy="Local"),
     service("internal", selector={"far": "yes"}, type="LoadBalancer", internalTrafficPolicy="Local"),
-    service("external", selector={"far": "yes"}, type="LoadBalancer", externalTrafficPolicy="Local")]
+    service("external", selector={"far": "yes"}, type="LoadBalancer", externalTrafficPolicy="Local"),
+]
 
 
 class Namespace:
-
     def __init__(self, stack, is_meshed):
         self.stack = stack
         self.name = lab.namespace("parity-meshed") if is_meshed else lab.namespace("parity-direct", {})
         lab.apply(self.name, *OBJECTS)
         self.balancers = {name: f"198.18.{int(is_meshed)}.{i}" for i, name in enumerate(["internal", "external"], 1)}
         for name, ip in self.balancers.items():
-            self.kubectl("patch", "service", name, "--subresource=status", "-p", json.dumps({"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}}))
+            self.kubectl(
+                "patch",
+                "service",
+                name,
+                "--subresource=status",
+                "-p",
+                json.dumps({"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}}),
+            )
         self.pods = lab.ready(self.name, sum(o["kind"] == "Pod" for o in OBJECTS))
         self.client = self.pods["client"]
         self.services = {s["metadata"]["name"]: s["spec"] for s in lab.items("services", "-n", self.name)}
-        lab.settle(self.name, server=len(PORTS), deleted=1, frozen=1, vanishes=1, router=1, sticky=2, same_node=2, external=1)
+        lab.settle(
+            self.name, server=len(PORTS), deleted=1, frozen=1, vanishes=1, router=1, sticky=2, same_node=2, external=1
+        )
         lab.wait("kube-proxy", lambda: all(self.client.reaches(f"http://{name}/") for name in ("local", "external")))
 
     def kubectl(self, *args):
@@ -78,7 +105,9 @@ class Namespace:
         return self.socket_in("client", lambda: socket.create_connection(address, seconds))
 
     def listen(self, port, name="server"):
-        return self.socket_in(name, lambda: socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True))
+        return self.socket_in(
+            name, lambda: socket.create_server(("", port), family=socket.AF_INET6, dualstack_ipv6=True)
+        )
 
     def ends(self, ip, port, name="server"):
         """The client's and the server's socket of a new connection."""
@@ -185,8 +214,15 @@ def pod_uses_port_4142(ns):
 @scenario([True] * 4)
 def pod_client_address(ns):
     server = ns.pods["server"]
-    ways = (ns.ip("server"), PORTS["tcp-four"]), (ns.ip("server", 6), PORTS["tcp-six"]), (server.ip, 7101), (server.ips[1], 7102)
-    return [a.getsockname()[0] == b.getpeername()[0].removeprefix("::ffff:") for a, b in (ns.ends(*way) for way in ways)]
+    ways = (
+        (ns.ip("server"), PORTS["tcp-four"]),
+        (ns.ip("server", 6), PORTS["tcp-six"]),
+        (server.ip, 7101),
+        (server.ips[1], 7102),
+    )
+    return [
+        a.getsockname()[0] == b.getpeername()[0].removeprefix("::ffff:") for a, b in (ns.ends(*way) for way in ways)
+    ]
 
 
 @scenario("same")
@@ -230,18 +266,29 @@ def pod_tls_on_port_named_http(ns):
 def pod_forwards_to_inner_network(ns):
     """The rules match only packets from eth0, so the node's own connections in the pod do not pass them."""
     router = ns.pods["router"]
-    inner = ns.stack.enter_context(subprocess.Popen(["unshare", "-n", "python3", lab.HERE / "app.py", "web", "80"], stderr=subprocess.DEVNULL))
+    inner = ns.stack.enter_context(
+        subprocess.Popen(["unshare", "-n", "python3", lab.HERE / "app.py", "web", "80"], stderr=subprocess.DEVNULL)
+    )
     ns.stack.callback(inner.kill)
     enter = "nsenter", "-n", "-t", inner.pid
     lab.wait("the inner server", lambda: f"pid={inner.pid}," in lab.run(*enter, "ss", "-ltp"))
-    assert not router.network("sh", "-ec", f"""
+    assert not router.network(
+        "sh",
+        "-ec",
+        f"""
         sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1 net.ipv6.conf.default.accept_dad=0
         ip link add inner up type veth peer name outer netns {inner.pid}
         ip address add 172.17.0.1/24 dev inner; ip address add fd17::1/64 dev inner
         iptables -t nat -A PREROUTING -i eth0 -p tcp --dport 8080 -j DNAT --to 172.17.0.2:80
-        ip6tables -t nat -A PREROUTING -i eth0 -p tcp --dport 8080 -j DNAT --to [fd17::2]:80""")
-    lab.run(*enter, "sh", "-ec", """ip link set outer up; ip address add 172.17.0.2/24 dev outer; ip address add fd17::2/64 dev outer nodad
-                                    ip route add default via 172.17.0.1; ip route add default via fd17::1""")
+        ip6tables -t nat -A PREROUTING -i eth0 -p tcp --dport 8080 -j DNAT --to [fd17::2]:80""",
+    )
+    lab.run(
+        *enter,
+        "sh",
+        "-ec",
+        """ip link set outer up; ip address add 172.17.0.2/24 dev outer; ip address add fd17::2/64 dev outer nodad
+                                    ip route add default via 172.17.0.1; ip route add default via fd17::1""",
+    )
     lab.wait("the inner network", lambda: "peer" in lab.on_node(0, f"curl -gsm2 http://[{router.ips[1]}]:8080/"))
     ways = {"router": ns.client.ip, f"{router.ip}:8080": ns.client.ip, f"[{router.ips[1]}]:8080": ns.client.ips[1]}
     return [ns.client.count(f"http://{host}/", "peer") == {peer: 1} for host, peer in ways.items()]
@@ -262,7 +309,11 @@ def pod_external_policy_local(ns):  # https://github.com/istio/istio/issues/3280
 
 @scenario([{"far": 5}] * 4)
 def pod_external_policy_spares_pods(ns):
-    urls = "http://external/", f"http://{ns.balancers['external']}/", *(ns.node_port("external", node) for node in NODES)
+    urls = (
+        "http://external/",
+        f"http://{ns.balancers['external']}/",
+        *(ns.node_port("external", node) for node in NODES),
+    )
     return [ns.client.count(url, "pod", 5) for url in urls]
 
 
@@ -278,7 +329,9 @@ def pod_internal_policy_without_local_pod(ns):
 
 @scenario([{"far": 5}] * 2)
 def pod_internal_policy_spares_external_addresses(ns):  # https://github.com/kubernetes/kubernetes/issues/105470
-    return [ns.client.count(url, "pod", 5) for url in (f"http://{ns.balancers['internal']}/", ns.node_port("internal", 1))]
+    return [
+        ns.client.count(url, "pod", 5) for url in (f"http://{ns.balancers['internal']}/", ns.node_port("internal", 1))
+    ]
 
 
 @scenario({"near": 30})

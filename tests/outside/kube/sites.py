@@ -4,6 +4,7 @@
 
 Both clusters have a Node n1, the same addresses for pods and Services, and no route to the other's pods.
 """
+
 import base64
 import contextlib
 import json
@@ -14,8 +15,24 @@ import sys
 
 import counterparts
 from kube import lab
-from kube.lab import (STRICT, SYSTEM, apply, client, deployment, expect, gossamer, kubectl, namespace, on_node, pod, policy,
-                      probe, ready, report, service)
+from kube.lab import (
+    STRICT,
+    SYSTEM,
+    apply,
+    client,
+    deployment,
+    expect,
+    gossamer,
+    kubectl,
+    namespace,
+    on_node,
+    pod,
+    policy,
+    probe,
+    ready,
+    report,
+    service,
+)
 
 WEST, EAST = lab.HOME, lab.HOME.with_name(lab.HOME.name + "-east")
 DELAY_MS = 80
@@ -33,20 +50,36 @@ def machine_0(home):
 
 def link_clusters():
     lab.run("nsenter", "-t", machine_0(EAST), "-n", "ip", "link", "set", "wan-far", "netns", machine_0(WEST))
-    lab.cluster("node", 0, "sh", "-ec", "ip link set wan-far up; ip route add 10.90.255.0/24 dev wan-far src 10.89.255.10")
+    lab.cluster(
+        "node", 0, "sh", "-ec", "ip link set wan-far up; ip route add 10.90.255.0/24 dev wan-far src 10.89.255.10"
+    )
     with east():
         lab.cluster("node", 0, "sh", "-ec", "ip link set wan up; ip route add 10.89.255.0/24 dev wan src 10.90.255.10")
 
 
 def install_east():
     """The commands of the how-to."""
-    key = base64.b64decode(kubectl("-n", SYSTEM, "get", "secret", "gossamer-key", "-o", r"jsonpath={.data.mesh\.key}")).decode()
+    key = base64.b64decode(
+        kubectl("-n", SYSTEM, "get", "secret", "gossamer-key", "-o", r"jsonpath={.data.mesh\.key}")
+    ).decode()
     with east():
         lab.cluster("import", lab.image)
         kubectl("apply", "-f", lab.EXAMPLE / "namespace.yaml")
         kubectl("-n", SYSTEM, "create", "secret", "generic", "mesh-key", "--from-file=mesh.key=/dev/stdin", data=key)
-        lab.cluster("helm", "install", "gossamer", lab.EXAMPLE / "chart", "-n", SYSTEM, "--wait", "--timeout=120s",
-                    "--set", "site=east,existingSecret=mesh-key", "--set", "join={10.89.255.11,10.89.255.12}")
+        lab.cluster(
+            "helm",
+            "install",
+            "gossamer",
+            lab.EXAMPLE / "chart",
+            "-n",
+            SYSTEM,
+            "--wait",
+            "--timeout=120s",
+            "--set",
+            "site=east,existingSecret=mesh-key",
+            "--set",
+            "join={10.89.255.11,10.89.255.12}",
+        )
         lab.wait("both sites", lambda: sum(m["state"] == "alive" for m in lab.rows(lab.daemons()[1], "members")) >= 4)
 
 
@@ -56,9 +89,19 @@ def vm_config():
     folder.mkdir()
     (folder / "key").touch(0o600)
     (folder / "key").write_text(gossamer("invite", "vm"))
-    (folder / "gossamer.yaml").write_text(json.dumps({
-        "state_dir": f"{folder}/state", "admin": {"socket": "/run/vm.sock"},
-        "gossip": {"join": ["10.89.255.11:4190"], "advertise": "10.89.255.10:4190", "key_file": f"{folder}/key"}}))
+    (folder / "gossamer.yaml").write_text(
+        json.dumps(
+            {
+                "state_dir": f"{folder}/state",
+                "admin": {"socket": "/run/vm.sock"},
+                "gossip": {
+                    "join": ["10.89.255.11:4190"],
+                    "advertise": "10.89.255.10:4190",
+                    "key_file": f"{folder}/key",
+                },
+            }
+        )
+    )
     return folder / "gossamer.yaml"
 
 
@@ -72,7 +115,13 @@ def second_site():
         with east():
             print(lab.cluster("up", 1, env={**os.environ, "KUBE_NET": "10.90"}), end="")
             lab.import_host_image()
-            lab.cluster("node", 0, "sh", "-c", f"setsid -f {sys.executable} {lab.HERE / 'wan.py'} {DELAY_MS} >/var/log/wan.log 2>&1")
+            lab.cluster(
+                "node",
+                0,
+                "sh",
+                "-c",
+                f"setsid -f {sys.executable} {lab.HERE / 'wan.py'} {DELAY_MS} >/var/log/wan.log 2>&1",
+            )
             lab.wait("the link", lambda: "wan-far" in on_node(0, "ip link"))
         link_clusters()
         stack.enter_context(lab.beside(*VM, "run", "-c", vm_config()))
@@ -95,8 +144,13 @@ def both_sites(name, *objects):
         apply(name, STRICT, pod("far", 1, app="web"), exported(service("web")), *objects)
         far = ready(name, 1)["far"]
     namespace(name)
-    near = deployment("web", 1, readinessProbe=probe(tcpSocket={"port": 8080}), spec={"terminationGracePeriodSeconds": 30},
-                      lifecycle={"preStop": {"sleep": {"seconds": 2}}})
+    near = deployment(
+        "web",
+        1,
+        readinessProbe=probe(tcpSocket={"port": 8080}),
+        spec={"terminationGracePeriodSeconds": 30},
+        lifecycle={"preStop": {"sleep": {"seconds": 2}}},
+    )
     apply(name, STRICT, client("client", 1), near, exported(service("web")))
     caller = ready(name, 2)["client"]
     lab.settle(name, web=2)
@@ -104,8 +158,13 @@ def both_sites(name, *objects):
 
 
 def sites_of(caller, count=20):
-    return sorted({"east" if name == "far" else "west" if str(name).startswith("web") else name
-                   for name in caller.count(WEB, "pod", count)}, key=str)
+    return sorted(
+        {
+            "east" if name == "far" else "west" if str(name).startswith("web") else name
+            for name in caller.count(WEB, "pod", count)
+        },
+        key=str,
+    )
 
 
 def failover():
@@ -129,6 +188,7 @@ def failover():
 
 def migration():
     """a rollout to a broken site is rolled back, and one to a good site moves the Service"""
+
     def roll_out():
         return gossamer("rollout", "start", f"web.{ns}", "--to", "east", "--steps", "25,50", "--step-time", "3s")
 
@@ -153,6 +213,7 @@ def migration():
 
 def at_home():
     """policy, Services that are not exported, and `helm uninstall` stay in their cluster, also without an API server"""
+
     def teapot(status):
         return policy("VirtualService", "web", hosts=["web"], http=[{"directResponse": {"status": status}}])
 
@@ -166,18 +227,36 @@ def at_home():
     expect("the VM has its own site's route", lambda: from_vm(ns), " 418$")
     expect("a Service that is not exported has no endpoints", lambda: caller.reaches("http://private/"), False, 0)
     apply(ns, exported(service("private", selector=None)))
-    expect("check names a Service that only the caller's side exports", lambda: gossamer("check"), "another site has private.home")
+    expect(
+        "check names a Service that only the caller's side exports",
+        lambda: gossamer("check"),
+        "another site has private.home",
+    )
     report("and its calls still fail", not caller.reaches("http://private/"))
-    expect("a pod's address means the own cluster", lambda: "far" in caller.count(f"http://{far.ip}:8080/", "pod", seconds=2), False, 0)
+    expect(
+        "a pod's address means the own cluster",
+        lambda: "far" in caller.count(f"http://{far.ip}:8080/", "pod", seconds=2),
+        False,
+        0,
+    )
 
     with east():
-        apply(ns, policy("AuthorizationPolicy", "nobody"), policy("PeerAuthentication", "default", mtls={"mode": "PERMISSIVE"}))
+        apply(
+            ns,
+            policy("AuthorizationPolicy", "nobody"),
+            policy("PeerAuthentication", "default", mtls={"mode": "PERMISSIVE"}),
+        )
         expect("the east closes its pod", lambda: stranger(far), "403")
         with lab.api_server_down():
             with lab.in_cluster(WEST):
                 apply(ns, policy("AuthorizationPolicy", "everybody", rules=[{}]), teapot(417))
                 expect("the west's new policy is in gossip", lambda: from_vm(ns), " 417$")
-            expect("without its API server, the east keeps its own policy", lambda: {stranger(far) for _ in range(20)}, {"403"}, 0)
+            expect(
+                "without its API server, the east keeps its own policy",
+                lambda: {stranger(far) for _ in range(20)},
+                {"403"},
+                0,
+            )
     expect("the west is still STRICT", lambda: stranger(near), "403", 0)
     with lab.api_server_down():
         with east():

@@ -1,4 +1,5 @@
 """What a stolen Node can do: a real SPIRE for pods, and the API as the only source of policy."""
+
 import contextlib
 import json
 import pathlib
@@ -7,7 +8,22 @@ import subprocess
 
 import counterparts
 from kube import lab, operating
-from kube.lab import STRICT, SYSTEM, apply, client, expect, kubectl, namespace, on_node, pod, policy, ready, report, service, settle
+from kube.lab import (
+    STRICT,
+    SYSTEM,
+    apply,
+    client,
+    expect,
+    kubectl,
+    namespace,
+    on_node,
+    pod,
+    policy,
+    ready,
+    report,
+    service,
+    settle,
+)
 
 DOMAIN, SERVER = "spiffe://cluster.local", "10.89.255.10"
 DAEMON = f"{DOMAIN}/ns/{SYSTEM}/sa/gossamer"
@@ -27,18 +43,45 @@ class Spire:
     def configure(self, machine, role, section, plugins):
         data = self.folder / str(machine)
         section |= {"trust_domain": "cluster.local", "data_dir": str(data)}
-        plugins |= {'NodeAttestor "join_token"': "",
-                    'KeyManager "disk"': f'directory = "{data}"' if machine else f'keys_path = "{data}/keys"'}
-        data.with_suffix(".conf").write_text("\n".join([
-            role + " {", *(f"{k} = {json.dumps(v)}" for k, v in section.items()),
-            f'experimental {{ {"sync_interval" if machine else "cache_reload_interval"} = "1s" }}', "}", "plugins {",
-            *(f"{k} {{ plugin_data {{\n{v}\n}} }}" for k, v in plugins.items()), "}"]))
+        plugins |= {
+            'NodeAttestor "join_token"': "",
+            'KeyManager "disk"': f'directory = "{data}"' if machine else f'keys_path = "{data}/keys"',
+        }
+        data.with_suffix(".conf").write_text(
+            "\n".join(
+                [
+                    role + " {",
+                    *(f"{k} = {json.dumps(v)}" for k, v in section.items()),
+                    f'experimental {{ {"sync_interval" if machine else "cache_reload_interval"} = "1s" }}',
+                    "}",
+                    "plugins {",
+                    *(f"{k} {{ plugin_data {{\n{v}\n}} }}" for k, v in plugins.items()),
+                    "}",
+                ]
+            )
+        )
 
     def start(self, machine):
         with open(lab.HOME / f"{machine}/log/spire.log", "a") as log:
-            p = subprocess.Popen([lab.HERE / "cluster", "node", str(machine), "sh", "-c", 'echo $$; exec "$@" >&2', "sh",
-                                  self.programs["agent" if machine else "server"], "run", "-config", self.folder / f"{machine}.conf"],
-                                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, text=True)
+            p = subprocess.Popen(
+                [
+                    lab.HERE / "cluster",
+                    "node",
+                    str(machine),
+                    "sh",
+                    "-c",
+                    'echo $$; exec "$@" >&2',
+                    "sh",
+                    self.programs["agent" if machine else "server"],
+                    "run",
+                    "-config",
+                    self.folder / f"{machine}.conf",
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+            )
         self.running[machine] = p, p.stdout.readline().strip()
 
     def stop(self, machine):
@@ -51,24 +94,56 @@ class Spire:
 
     def register(self, node, spiffe_id, *selectors):
         """Returns the id of the entry."""
-        output = self.ask("entry", "create", "-parentID", f"{DOMAIN}/agent/n{node}", "-spiffeID", spiffe_id, "-output", "json",
-                          *(word for s in selectors for word in ("-selector", f"k8s:{s}")))
+        output = self.ask(
+            "entry",
+            "create",
+            "-parentID",
+            f"{DOMAIN}/agent/n{node}",
+            "-spiffeID",
+            spiffe_id,
+            "-output",
+            "json",
+            *(word for s in selectors for word in ("-selector", f"k8s:{s}")),
+        )
         return json.loads(output)["results"][0]["entry"]["id"]
 
     def run(self):
-        self.configure(0, "server", {"bind_address": SERVER, "bind_port": 8081, "socket_path": f"{self.folder}/server.sock",
-                                     "default_x509_svid_ttl": f"{SVID_S}s", "agent_ttl": "1h"},
-                       {'DataStore "sql"': f'database_type = "sqlite3"\nconnection_string = "{self.folder}/db"'})
+        self.configure(
+            0,
+            "server",
+            {
+                "bind_address": SERVER,
+                "bind_port": 8081,
+                "socket_path": f"{self.folder}/server.sock",
+                "default_x509_svid_ttl": f"{SVID_S}s",
+                "agent_ttl": "1h",
+            },
+            {'DataStore "sql"': f'database_type = "sqlite3"\nconnection_string = "{self.folder}/db"'},
+        )
         self.start(0)
         lab.wait("the SPIRE server", lambda: "is healthy" in self.ask("healthcheck"))
         for node in lab.nodes():
-            token = json.loads(self.ask("token", "generate", "-spiffeID", f"{DOMAIN}/agent/n{node}", "-output", "json"))["value"]
+            token = json.loads(
+                self.ask("token", "generate", "-spiffeID", f"{DOMAIN}/agent/n{node}", "-output", "json")
+            )["value"]
             self.register(node, DAEMON, f"ns:{SYSTEM}", "sa:gossamer")
-            self.configure(node, "agent", {"server_address": SERVER, "server_port": 8081, "insecure_bootstrap": True, "join_token": token,
-                                           "socket_path": "/run/spire/sockets/agent.sock",
-                                           "admin_socket_path": "/run/spire/admin/admin.sock", "authorized_delegates": [DAEMON]},
-                           {'WorkloadAttestor "k8s"': "skip_kubelet_verification = true\nuse_anonymous_authentication = true"})
-            on_node(node, "mkdir -pm 755 /run/spire/sockets /run/spire/admin")  # as kubelet does for the agent's DaemonSet
+            self.configure(
+                node,
+                "agent",
+                {
+                    "server_address": SERVER,
+                    "server_port": 8081,
+                    "insecure_bootstrap": True,
+                    "join_token": token,
+                    "socket_path": "/run/spire/sockets/agent.sock",
+                    "admin_socket_path": "/run/spire/admin/admin.sock",
+                    "authorized_delegates": [DAEMON],
+                },
+                {'WorkloadAttestor "k8s"': "skip_kubelet_verification = true\nuse_anonymous_authentication = true"},
+            )
+            on_node(
+                node, "mkdir -pm 755 /run/spire/sockets /run/spire/admin"
+            )  # as kubelet does for the agent's DaemonSet
             self.start(node)
 
 
@@ -80,10 +155,17 @@ def thief(ns):
     folder.mkdir()
     (folder / "key").touch(0o600)
     (folder / "key").write_text(operating.mesh_key())
-    (folder / "gossamer.yaml").write_text(json.dumps({
-        "node": "thief", "state_dir": f"{folder}/state", "admin": {"socket": "/run/thief.sock"},
-        "gossip": {"join": ["10.89.255.12:4190"], "advertise": f"{SERVER}:4190", "key_file": f"{folder}/key"},
-        "services": [{"name": "billing", "namespace": ns, "outbound": "127.0.0.1:5150"}]}))
+    (folder / "gossamer.yaml").write_text(
+        json.dumps(
+            {
+                "node": "thief",
+                "state_dir": f"{folder}/state",
+                "admin": {"socket": "/run/thief.sock"},
+                "gossip": {"join": ["10.89.255.12:4190"], "advertise": f"{SERVER}:4190", "key_file": f"{folder}/key"},
+                "services": [{"name": "billing", "namespace": ns, "outbound": "127.0.0.1:5150"}],
+            }
+        )
+    )
     command = ["env", "GOSSAMER_SOCKET=/run/thief.sock", pathlib.Path(counterparts.BIN).resolve()]
 
     def run(*args, **kw):
@@ -95,7 +177,10 @@ def thief(ns):
 
     with lab.beside(*command, "run", "-c", folder / "gossamer.yaml"):
         lab.wait("the thief to find vault", lambda: "healthy" in run("endpoints", "vault", "-n", ns))
-        yield lambda: on_node(0, f"curl -sSm9 -w ' %{{http_code}}' -H 'Host: vault.{ns}' http://127.0.0.1:5150/"), allow_all
+        yield (
+            lambda: on_node(0, f"curl -sSm9 -w ' %{{http_code}}' -H 'Host: vault.{ns}' http://127.0.0.1:5150/"),
+            allow_all,
+        )
         run("node", "leave")
 
 
@@ -104,8 +189,11 @@ def logged(node, text):
 
 
 def expiry(node, use):
-    return {row["not_after"] for row in json.loads(lab.daemons()[node].run("gossamer", "node", "identity", "-o", "json"))["identity"]
-            if row["use"] == use}
+    return {
+        row["not_after"]
+        for row in json.loads(lab.daemons()[node].run("gossamer", "node", "identity", "-o", "json"))["identity"]
+        if row["use"] == use
+    }
 
 
 def upgrade(release, values):
@@ -128,18 +216,42 @@ def attack(spire, release):
         return spire.register(node, f"{DOMAIN}/ns/{ns}/sa/{account}", *selectors or (f"ns:{ns}", f"sa:{account}"))
 
     ns = namespace("stolen")
-    apply(ns, *({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}} for name in ("billing", "job")))
-    apply(ns, STRICT, policy("AuthorizationPolicy", "vault", selector={"matchLabels": {"app": "vault"}},
-                             rules=[{"from": [{"source": {"principals": [f"cluster.local/ns/{ns}/sa/billing"]}}]}]),
-          service("web"), service("vault"), pod("vault", 2), *(each for n in (1, 2) for each in (
-              client(f"client-{n}", n), pod(f"v{n}", n, "web"), client(f"billing-{n}", n, **as_account("billing")))))
+    apply(
+        ns, *({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}} for name in ("billing", "job"))
+    )
+    apply(
+        ns,
+        STRICT,
+        policy(
+            "AuthorizationPolicy",
+            "vault",
+            selector={"matchLabels": {"app": "vault"}},
+            rules=[{"from": [{"source": {"principals": [f"cluster.local/ns/{ns}/sa/billing"]}}]}],
+        ),
+        service("web"),
+        service("vault"),
+        pod("vault", 2),
+        *(
+            each
+            for n in (1, 2)
+            for each in (
+                client(f"client-{n}", n),
+                pod(f"v{n}", n, "web"),
+                client(f"billing-{n}", n, **as_account("billing")),
+            )
+        ),
+    )
     p = ready(ns, 7)
     settle(ns, web=2, vault=1)
     for node in lab.nodes():
         register(node, "default")
     billing = register(2, "billing")
 
-    expect("without the values, only billing may call vault", lambda: [p[n].count(VAULT) for n in ("billing-1", "client-1")], [{200: 1}, {403: 1}])
+    expect(
+        "without the values, only billing may call vault",
+        lambda: [p[n].count(VAULT) for n in ("billing-1", "client-1")],
+        [{200: 1}, {403: 1}],
+    )
     with thief(ns) as (call, allow_all):
         expect("but the mesh key is enough to call as billing", call, " 200$", 30)
         allow_all("before")
@@ -156,9 +268,18 @@ def attack(spire, release):
         judge("turning both values on")
         seen = expiry(1, f"{ns}/client-1")
 
-        expect("the policy that gossip has brought earlier has no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0)
-        expect("billing calls from the Node for which it is registered", lambda: p["billing-2"].count(VAULT), {200: 1}, 0)
-        expect("on another Node it gets a clear error", lambda: p["billing-1"].run("curl", "-sim9", VAULT), r"(?s)403.*SPIRE has issued no certificate", 0)
+        expect(
+            "the policy that gossip has brought earlier has no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0
+        )
+        expect(
+            "billing calls from the Node for which it is registered", lambda: p["billing-2"].count(VAULT), {200: 1}, 0
+        )
+        expect(
+            "on another Node it gets a clear error",
+            lambda: p["billing-1"].run("curl", "-sim9", VAULT),
+            r"(?s)403.*SPIRE has issued no certificate",
+            0,
+        )
         expect("and no other identity", lambda: p["billing-1"].count(WEB, count=10), {403: 10}, 0)
         expect("check names that pod", lambda: lab.gossamer("check"), "no entry.*billing-1")
         with thief(ns) as (call, allow_all):
@@ -166,18 +287,46 @@ def attack(spire, release):
             allow_all("after")
             expect("an ALLOW policy arrives by gossip", lambda: logged(2, f"AuthorizationPolicy/{ns}/after"), True)
             expect("and has no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0)
-        expect("apply is refused", lambda: lab.attempt(*lab.daemons()[1].enter(), "gossamer", "apply", "-n", ns, "-f", "-", data=json.dumps(
-            policy("AuthorizationPolicy", "open", rules=[{}])))[1], "only from the API server", 0)
-        expect("and so is uninstalling", lambda: lab.gossamer("pods", "uninstall", "--all"), "n2: .*kubectl label namespace", 0)
+        expect(
+            "apply is refused",
+            lambda: lab.attempt(
+                *lab.daemons()[1].enter(),
+                "gossamer",
+                "apply",
+                "-n",
+                ns,
+                "-f",
+                "-",
+                data=json.dumps(policy("AuthorizationPolicy", "open", rules=[{}])),
+            )[1],
+            "only from the API server",
+            0,
+        )
+        expect(
+            "and so is uninstalling",
+            lambda: lab.gossamer("pods", "uninstall", "--all"),
+            "n2: .*kubectl label namespace",
+            0,
+        )
         judge("the attacks")
 
         spire.stop(1)
         spire.start(1)
         expect("the node finds a restarted agent", lambda: "SPIRE agent" in lab.gossamer("check"), False, 30)
-        apply(ns, pod("job", 1, command=["sh", "-c", f"curl -sm9 -w ' %{{http_code}}' {WEB}; echo; exec sleep infinity"], **as_account("job")))
+        apply(
+            ns,
+            pod(
+                "job",
+                1,
+                command=["sh", "-c", f"curl -sm9 -w ' %{{http_code}}' {WEB}; echo; exec sleep infinity"],
+                **as_account("job"),
+            ),
+        )
         register(1, "job", f"pod-uid:{lab.pods(ns, '-l', 'app=job')[0].uid}")  # as SPIRE's controller does
         ready(ns, 8)
-        expect("a new pod waits for its entry, so its first call works", lambda: kubectl("-n", ns, "logs", "job"), " 200$")
+        expect(
+            "a new pod waits for its entry, so its first call works", lambda: kubectl("-n", ns, "logs", "job"), " 200$"
+        )
         kubectl("-n", ns, "delete", "pod", "job")
         judge("a restart of the agent, and a pod that comes and goes")
 
@@ -198,8 +347,12 @@ def attack(spire, release):
         expect("without SPIRE, the mesh key is enough again", call, " 200$", 30)
     with lab.load([p["client-1"], p["client-2"]], WEB) as judge:
         upgrade(release, "spire.enabled=true,apiPolicyOnly=true")
-        expect("if all members have an SVID, no restart is needed", lambda: [logged(n, "refused=plaintext,mesh") for n in lab.nodes()],
-               [True] * len(lab.nodes()), 30)
+        expect(
+            "if all members have an SVID, no restart is needed",
+            lambda: [logged(n, "refused=plaintext,mesh") for n in lab.nodes()],
+            [True] * len(lab.nodes()),
+            30,
+        )
         judge("that update")
     with thief(ns) as (call, _):
         expect("and the mesh key is refused", call, " 503$", 0)

@@ -1,4 +1,5 @@
 """wan.py MS - a link between two new devices, wan and wan-far, that delays each packet. It needs no netem in the kernel."""
+
 import collections
 import fcntl
 import os
