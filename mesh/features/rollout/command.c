@@ -428,6 +428,23 @@ static const struct cli_option start_options[] = {
     { 'n', "namespace", CLI_TEXT, &start.change.ns, "NS", "namespace (default: that of the node)" },
 };
 
+static void
+print_started(const struct start *s, const char *service)
+{
+    const char *ns = s->change.ns;
+    bool names_namespace = ns && !strchr(service, '.');
+
+    if (s->change.dry_run)
+        (void)printf("The rollout of %s to %s could start. Nothing was changed.\n", service, s->to);
+    else if (s->detach)
+        (void)printf(
+            "The rollout to %s has started. Follow it with: gossamer rollout status %s%s%s\n",
+            s->to, service, names_namespace ? "." : "", names_namespace ? ns : "");
+    else
+        (void)printf("The rollout of %s to %s continues even if this command ends.\n", service,
+                     s->to);
+}
+
 static int
 start_rollout(struct invocation *in)
 {
@@ -443,10 +460,7 @@ start_rollout(struct invocation *in)
     if (code == CLI_GO_ON)
         code = send_manifest(s, service);
     if (code == CLI_GO_ON && a->format < CLI_JSON)
-        (void)printf(s->change.dry_run
-                         ? "The rollout of %s to %s could start. Nothing was changed.\n"
-                         : "The rollout of %s to %s continues even if this command ends.\n",
-                     in->operands[0], s->to);
+        print_started(s, in->operands[0]);
     if (code == CLI_GO_ON)
         print_estimate(s, service);
     if (code == CLI_GO_ON && (s->detach || s->change.dry_run))
