@@ -74,14 +74,14 @@ def test_the_readme_puts_an_agent_on_the_mesh_and_releases_a_canary(tmp_path):
         r"(?m)^gossamer run .*&$", r"\g<0>\nuntil gossamer endpoints llm; do sleep 0.05; done &>/dev/null", commands
     )
     commands = re.sub(
-        r"(?m)^gossamer exec .*--port (\d+) .*&$",
+        r"(?m)^ *gossamer exec .*--port (\d+) .*&$",
         r"\g<0>\nuntil gossamer endpoints | grep ':\1 .* healthy'; do sleep 0.05; done >/dev/null",
         commands,
     )
     script = f"""python3 agent.py 9000 &
 until curl -s -d x 127.0.0.1:9000; do sleep 0.05; done >/dev/null
 {commands}
-gossamer cost
+[ "$OPENAI_API_KEY" = real ]  # the reader may enter the commands again
 until gossamer explain GET http://triage/ | grep ' 5.0 %.* v2'; do sleep 0.05; done
 until curl -sS --proxy 127.0.0.1:4140 http://triage/ | grep 9002; do :; done
 {re.search(r"`(kill [^`]*)`", page)[1]}
@@ -102,7 +102,7 @@ wait"""
         )
     assert p.returncode == 0 and not re.search(r"(?i)error|warn", p.stderr), p.stdout + p.stderr
     assert re.findall(r'"port": (\d+), "answer": "Bearer real"', p.stdout) == ["9001", "9002"], p.stdout
-    assert re.search(r"^default/triage +llm +1 +0 ", p.stdout, re.M), p.stdout
+    assert "Follow it with: gossamer rollout status triage" in p.stdout
     assert re.search(r"^default/triage +1 +7 ", p.stdout, re.M), p.stdout  # its calls and input tokens
 
 
