@@ -157,7 +157,7 @@ def check_sdk(address, through):
         expect(
             "stat --by tool counts the refusals",
             lambda: [
-                (r["requests"], r["client_errors"], r["failed"])
+                (r["requests"], r.get("refused", 0), r["failed"])
                 for r in nodes["one node"].json("stat", "tools", "--by", "tool")["stat"]
                 if r["tool"] == "delete_all"
             ],

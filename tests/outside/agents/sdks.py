@@ -106,10 +106,10 @@ def served(name):
 
 
 def apply(node, text):
-    """Returns the warnings."""
+    """Returns the warnings about the manifest, without the preview of the calls that it would deny."""
     done = node.api("POST", "apply?wait=60s", text.encode())
     assert done["confirmed"] == done["asked"], done
-    return done["warnings"]
+    return [w for w in done["warnings"] if w["code"] not in ("GS0240", "GS0241")]
 
 
 def in_session(steps, url="http://tools/mcp", **options):
