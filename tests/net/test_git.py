@@ -170,6 +170,7 @@ def test_an_unchanged_file_undoes_no_promotion(mesh, weights):
     n.cli("rollout", "start", "tools", "--to", "v3", "--no-wait")
     promote(n, "v3")
     old.cli("leave")
+    old.wait()
     wait_for("v1 to be gone", lambda: apps["v1"].address not in n.cli("endpoints", "tools")[0])
     out, warnings = apply()
     assert out.count(": unchanged") == 3 and not warnings, out + warnings
