@@ -47,7 +47,8 @@ def steps(page, until=None):
 
 
 def shape(line):
-    line = re.sub(r"(?<=\d) (ms|s|min)\b", "", " ".join(line.split()))  # the unit of a time depends on its size
+    # The unit of a time or of a rate depends on its size.
+    line = re.sub(r"(?<=\d)[ /](ms|s|min)\b", "", " ".join(line.split()))
     return re.sub(r"\b[0-9a-f]{8,}\b|(?<![\w.])(?!0(?!\S))\d[\w.:%-]*", "#", line)
 
 
