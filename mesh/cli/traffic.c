@@ -444,7 +444,7 @@ drop_packages(struct gs_arena *arena, const struct tree *rows)
             slash < 0 ? GS_SLICE("") : gs_slice_head(route->text, (size_t)slash);
         ptrdiff_t blank = gs_slice_rfind(before, ' '), dot = gs_slice_rfind(before, '.');
 
-        if (dot > blank)
+        if (route && dot > blank)
             route->text =
                 GS_ARENA_SLICE(arena, "%.*s%s", (int)(blank + 1), before.ptr, before.ptr + dot + 1);
     }
