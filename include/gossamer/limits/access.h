@@ -29,7 +29,7 @@
 #define AUTHZ_CALLERS_MAX 512
 
 /* ---- the calls that authorization has seen, and previews of policy ---- */
-/* The kinds of calls that a worker tells apart at one time, by caller, service, labels, method and
+/* The kinds of calls that a worker counts at one time, by caller, service, labels, method and
  * tool. The callers of further ones are merged, and a preview cannot tell about them. */
 #define SEEN_RECORDS_MAX 4096
 #define SEEN_CLIENTS_MAX 256   /* the part of SEEN_RECORDS_MAX for callers without a principal */
