@@ -120,6 +120,10 @@ def test_a_suggestion_and_its_preview(mesh):
     assert (
         "tested against 3 calls" in out and f"would have denied 1 call of node/{a.name} to default/tools:80" in warnings
     )
+    assert "allow the principal" in warnings
+    # An ALLOW would not help against a DENY, so that gets other advice.
+    deny = json.dumps(manifest("AuthorizationPolicy", "nobody", {"action": "DENY", "rules": [{}]}))
+    assert "exempt the principal" in b.cli("apply", "--dry-run", "-f", "-", stdin=deny)[1]
     preview = b.json("apply", "--dry-run", "-f", "-", stdin=enforced)["preview"]
     assert (preview["result"], preview["denied"], preview["missing"]) == ("denied", {"calls": 1, "open": 0}, [])
     b.cli("apply", "-f", "-", stdin=enforced)

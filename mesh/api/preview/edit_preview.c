@@ -199,11 +199,15 @@ warn_denied(struct gs_problems *problems, const struct group *g, const char *bet
         GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_DENIES,
                    "this change would have denied %s %s%s%s: %s", count_text(a, g->calls, "call"),
                    between, open ? ", and would end " : "", open ?: "", g->first->is.why);
-    if (seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED) && !seen_is(c, SEEN_CALLER, STAT_OTHER))
-        gs_problem_hint(problems, "if these calls are wanted, allow the principal %.*s",
+    if (!seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED) || seen_is(c, SEEN_CALLER, STAT_OTHER))
+        gs_problem_hint(problems, "if these calls are wanted, give that client an identity first");
+    else if (g->first->is.has_rule)
+        gs_problem_hint(problems,
+                        "if these calls are wanted, exempt the principal %.*s from that rule",
                         GS_SLICE_FMT(seen_principal(c)));
     else
-        gs_problem_hint(problems, "if these calls are wanted, give that client an identity first");
+        gs_problem_hint(problems, "if these calls are wanted, allow the principal %.*s",
+                        GS_SLICE_FMT(seen_principal(c)));
 }
 
 static void

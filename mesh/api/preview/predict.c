@@ -391,7 +391,7 @@ find_risk(const struct predictor *p, const struct place *at, const struct seen_c
 static struct prediction
 denial(struct predictor *p, const struct place *at, struct authz_verdict v)
 {
-    return (struct prediction){ PREDICT_DENIED,
+    return (struct prediction){ PREDICT_DENIED, .has_rule = v.by != &at->after.fallback,
                                 .why = v.by == &at->after.fallback
                                            ? "no ALLOW rule matches"
                                            : gs_arena_printf(&p->arena, "%s %s %s", v.by->kind,

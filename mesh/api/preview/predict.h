@@ -37,6 +37,7 @@ enum predict_result {
 struct prediction {
     enum predict_result result;
     bool was_denied; /* with PREDICT_ALLOWED: the present policy denies the call, or may do so */
+    bool has_rule;   /* with PREDICT_DENIED: a rule denies the call, so no ALLOW would help */
     /* With PREDICT_DENIED, the rule, as in "no ALLOW rule matches". With PREDICT_UNKNOWN, what is
      * lacking, as in "paths". It lives as long as the predictor. */
     const char *why;
