@@ -10,6 +10,7 @@ import http.server
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -106,10 +107,10 @@ def served(name):
 
 
 def apply(node, text):
-    """Returns the warnings about the manifest, without the preview of the calls that it would deny."""
+    """Returns the warnings as lines of text, with N for each number of calls."""
     done = node.api("POST", "apply?wait=60s", text.encode())
     assert done["confirmed"] == done["asked"], done
-    return [w for w in done["warnings"] if w["code"] not in ("GS0240", "GS0241")]
+    return [re.sub(r"\d+ calls? of \S+ to \S+", "N calls", w["message"]) for w in done["warnings"]]
 
 
 def in_session(steps, url="http://tools/mcp", **options):
@@ -167,8 +168,13 @@ def check_rules(name, through):
         in_each_mode("so are a prompt and a resource", others, (1, 1))
         try_other_paths(near)
         before = deletions()
-        for file, policy_name in ("deny.yaml", "no-deletes"), ("allow.yaml", "only-search"):
-            expect(f"{name}: {file} gets no warning", lambda: apply(near, (RULES / file).read_text()), [], 0)
+        denied = "this change would have denied N calls (MCP tools: delete_all): "
+        unknown = "cannot tell whether this change denies N calls (MCP tools: search): the history has no paths"
+        for file, policy_name, preview in (
+            ("deny.yaml", "no-deletes", [denied + "AuthorizationPolicy default/no-deletes rules[0]"]),
+            ("allow.yaml", "only-search", [denied + "no ALLOW rule matches", unknown]),
+        ):
+            expect(f"{name}: the preview of {file}", lambda: apply(near, (RULES / file).read_text()), preview, 0)
             in_each_mode(f"with {file}, the tool is neither listed nor called", use_tools, (["search"], None, 403))
             try_other_paths(near)
             expect(f"{name}: with {file}, it has run at no path", deletions, before, 0)
@@ -303,7 +309,13 @@ def login(through):
                         .replace("http://tools/mcp", url)
                         .replace("https://login.example.org", f"{issuer.url}\n    jwks: '{key_set(issuer.key)}'")
                     )
-                    expect("mcp.yaml gets no warning", lambda: apply(near, recipe), [], 0)
+                    # There are no calls to preview before the first client, and the last recipe changes nothing.
+                    unknown = (
+                        "cannot tell whether this change denies N calls (MCP tools: delete_all, search): "
+                        "the history has no tokens"
+                    )
+                    wanted = [unknown] if what in ("Python with http_proxy", "TypeScript 1") else []
+                    expect("the preview of mcp.yaml", lambda: apply(near, recipe), wanted, 0)
                     issuer.logins.clear()
                     with through(near) if url != forwarded else contextlib.nullcontext():
                         expect(

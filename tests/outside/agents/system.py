@@ -233,10 +233,11 @@ def failures(calls):
 
 def median(calls):
     """The callers' median, and the range in which that of `stat` must be. A node reports the upper end of a bucket.
-    A caller also measures its own SDK, and its waits for a processor. No node can see that time, and it is most of a quick poll."""
-    calls = [c for c in calls if c["outcome"] != "left"]  # their callers did not wait for an answer
-    ms = statistics.median_low(c["ms"] for c in calls)
-    return ms, statistics.median_low(c["ms"] - c["busy_ms"] for c in calls) - WAKE_MS, ms * (1 + RESOLUTION)
+    A caller also measures its own SDK, and its waits for a processor. No node can see that time, and it is most of a quick poll.
+    A call whose caller has left counts too. Its SDK closes the connection some time later, so only its least time is known."""
+    least = statistics.median_low(c["ms"] - c["busy_ms"] for c in calls) - WAKE_MS
+    most = statistics.median_low(float("inf") if c["outcome"] == "left" else c["ms"] for c in calls) * (1 + RESOLUTION)
+    return statistics.median_low(c["ms"] for c in calls), least, most
 
 
 def compare(calls, counted, mistakes):
