@@ -65,7 +65,12 @@ class Caller:
         self.sort, self.rng, self.node, self.service, self.protocol = sort, rng, node, service, protocol
         self.link, self.session, self.tasks, self.reusable = None, None, set(), True
         self.timeouts = {}
-        self.entry = rng.choice(("forward", "connect") + ("proxy", "proxy") * (protocol != "tcp"))
+        # A node cannot distinguish a checked upload from a flood of the same caller to the same server, and may shed
+        # either. So hostile clients call well-behaved servers under another name, which a forwarded port cannot give.
+        self.has_own_name = sort == "hostile" and not service.startswith("bad")
+        self.entry = rng.choice(
+            ("forward",) * (not self.has_own_name) + ("connect",) + ("proxy", "proxy") * (protocol != "tcp")
+        )
 
     def __str__(self):
         return f"{self.protocol} to {self.service} through the {self.entry} entry of {self.node.name}"
@@ -80,9 +85,8 @@ class Caller:
             self.link.reset() if self.sort == "hostile" else self.link.close()
 
     async def connect(self):
-        self.link = await Link.connect(
-            self.node.forwards[self.service] if self.entry == "forward" else self.node.outbound
-        )
+        proxy = self.node.hostile_outbound if self.has_own_name else self.node.outbound
+        self.link = await Link.connect(self.node.forwards[self.service] if self.entry == "forward" else proxy)
         if self.entry == "connect":
             to, message = f"{self.service}:80", Http1(self.link)
             message.send_head({":method": "CONNECT", ":path": to, ":authority": to}, end=True)

@@ -178,10 +178,10 @@ class Cluster:
             )
             n.forwards = {s: (n.host, 6000 + i) for i, s in enumerate([*self.spares, *(e["name"] for e in external)])}
             n.config["proxy"]["forward"] = [{"listen": "%s:%d" % at, "to": f"{s}:80"} for s, at in n.forwards.items()]
-            n.starting, n.in_use = (
-                False,
-                threading.Lock(),
-            )  # a take-over and a command of the operator exclude each other
+            n.hostile_outbound = (n.host, 5141)
+            n.config["services"].append({"name": "hostile", "outbound": "%s:%d" % n.hostile_outbound})
+            n.starting = False
+            n.in_use = threading.Lock()  # a take-over and a command of the operator exclude each other
             n.write()
             await asyncio.to_thread(n.start)
         await asyncio.to_thread(self.settle, [s for listed in services.values() for s in listed])
