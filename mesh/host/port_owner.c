@@ -1,5 +1,6 @@
 /* port_owner.c - finds the process that uses a port: /proc/net/tcp has the inode of its socket, and
- * /proc/PID/fd the process with that inode. */
+ * /proc/PID/fd the process with that inode. The descriptors of other processes are hidden from a
+ * node by its sandbox, and from a command that is not run by root. Then only the user is known. */
 #include "mesh/host/port_owner.h"
 
 #include <dirent.h>
@@ -22,9 +23,9 @@ ip_text(const struct gs_addr *addr, char out[33])
 }
 
 /* The inode of the socket that listens on this address, or on this port of all addresses; 0 if
- * there is none. */
+ * there is none. *uid is the socket's user. */
 static uint64_t
-listening_inode(const char *table, const struct gs_addr *addr)
+listening_inode(const char *table, const struct gs_addr *addr, unsigned *uid)
 {
     char wanted[33];
     FILE *f = fopen(table, "re");
@@ -40,9 +41,8 @@ listening_inode(const char *table, const struct gs_addr *addr)
         uint64_t inode;
         bool overlaps;
 
-        if (sscanf(line,
-                   " %*d: %32[0-9A-Fa-f]:%x %*[0-9A-Fa-f]:%*x %x %*s %*s %*s %*s %*s %" SCNu64, ip,
-                   &local_port, &state, &inode) != 4)
+        if (sscanf(line, " %*d: %32[0-9A-Fa-f]:%x %*[0-9A-Fa-f]:%*x %x %*s %*s %*s %u %*s %" SCNu64,
+                   ip, &local_port, &state, uid, &inode) != 5)
             continue;
         overlaps = strcmp(ip, wanted) == 0 || strspn(ip, "0") == strlen(ip) || gs_addr_is_any(addr);
         if (local_port == addr->port && state == 0x0a && overlaps)
@@ -95,11 +95,10 @@ describe(const char *pid, struct gs_buf *out)
     gs_buf_printf(out, "pid %s (%s)", pid, name);
 }
 
-/* Appends "pid 123 (nginx)" if the process can be found: as root, or if it is the user's own. */
+/* Appends "pid 123 (nginx)" if the process can be found. */
 static bool
-find_owner(const struct gs_addr *addr, struct gs_buf *out)
+find_owner(uint64_t inode, struct gs_buf *out)
 {
-    uint64_t inode = listening_inode(addr->family == 6 ? "/proc/net/tcp6" : "/proc/net/tcp", addr);
     DIR *proc;
     struct dirent *e;
     bool found = false;
@@ -121,13 +120,22 @@ find_owner(const struct gs_addr *addr, struct gs_buf *out)
 void
 port_owner_explain(const struct gs_addr *addr, const char *key, struct gs_why *why)
 {
+    const char *table = addr->family == 6 ? "/proc/net/tcp6" : "/proc/net/tcp";
     struct gs_why said = *why;
+    unsigned uid = 0;
+    uint64_t inode = listening_inode(table, addr, &uid);
 
     GS_BUF_LOCAL(owner, sizeof(why->text));
-    if (find_owner(addr, &owner))
+    if (find_owner(inode, &owner))
         (void)gs_refuse(why, GS_E_IN_USE,
                         "%.160s: the port is used by %s; stop that process, or change %s",
                         said.text, gs_buf_cstr(&owner), key);
+    else if (inode != 0)
+        (void)gs_refuse(
+            why, GS_E_IN_USE,
+            "%.100s: the port is used by a process of user %u; find it with sudo ss -ltnp "
+            "sport = :%u and stop it, or change %s",
+            said.text, uid, addr->port, key);
     else if (addr->port < 1024 && geteuid() != 0)
         (void)gs_refuse(
             why, GS_E_DENIED,

@@ -26,11 +26,13 @@ def test_a_port_in_use_is_reported_with_its_owner(mesh, section, key):
     others = [socket.create_server((new_address(), port)) for _ in range(8)]  # same port, other addresses
     second = mesh.node(start=False, **{section: {key: first.config[section][key]}})
     second.spawn().wait(1)
-    assert f"pid {first.process.pid}" in second.tail() and first.config[section][key] in second.tail()
+    # The sandbox hides the process, so the node names its user, and a command that shows more.
+    owner = f"used by (pid {first.process.pid}|a process of user {os.geteuid()}; .* ss -ltnp sport = :{port})"
+    assert re.search(owner, second.tail()) and first.config[section][key] in second.tail()
     assert f"change {section}.{key}" in second.tail()
     for listener in others:
         listener.close()
-    cli("check", "--pre", "-c", str(second.file), code=1)
+    assert re.search(owner, " ".join(cli("check", "--pre", "-c", str(second.file), code=1)[0].split()))
 
 
 def test_a_state_folder_in_use_is_reported_with_its_owner(mesh):
