@@ -54,6 +54,9 @@ if sanitizers.contains('undefined')
     # Without this a test that hits undefined behaviour prints a line and passes.
     add_project_arguments('-fno-sanitize-recover=undefined', language: 'c')
 endif
+if sanitized
+    add_project_arguments('-DGS_SANITIZED=1', language: 'c')
+endif
 if sanitized or get_option('fuzz') or optimization == '0'
     add_project_arguments('-DGS_DEBUG', language: 'c') # GS_DEBUG_ASSERT: checks that walk something
 elif optimization != 'plain'

@@ -13,6 +13,9 @@ subdir('bench')
 clock_shift = shared_module('clock_shift', 'clock/shift.c',
     override_options: ['b_sanitize=none', 'b_lundef=true'])
 
+# Preloaded by the tests of the sandbox.
+escape = shared_module('escape', 'escape/escape.c', override_options: ['b_sanitize=none', 'b_lundef=true'])
+
 # Files of tests/net in groups that run beside each other.
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'identity', 'providers',
@@ -24,7 +27,7 @@ net_groups = {
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
     'net_apis': ['apis'],
     'net_pods': ['pods'],
-    'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sites'],
+    'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sandbox', 'sites'],
 }
 
 if is_variable('gossamer')
@@ -51,7 +54,7 @@ if is_variable('gossamer')
                 'CLOCK_SHIFT_LIB': clock_shift.full_path(),
                 'PYTHONDONTWRITEBYTECODE': '1',
             },
-            depends: [gossamer, gossamer_cni, clock_shift, with_a_bug, get_variable('manual_pages', [])],
+            depends: [gossamer, gossamer_cni, clock_shift, escape, with_a_bug, get_variable('manual_pages', [])],
             suite: ['net', name],
             priority: 2,
             timeout: 900)

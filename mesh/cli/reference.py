@@ -100,7 +100,10 @@ def manual(top):
     )
     body += ".SH ENVIRONMENT\n" + item("GOSSAMER_SOCKET", "", "admin socket of the node to ask")
     body += item(
-        "GOSSAMER_ABORT", "", "for tests: a node aborts on any failed assertion, also on one about a single connection"
+        "GOSSAMER_ABORT",
+        "",
+        "for tests: with 1, a node aborts on any failed assertion, also on one about a single connection, and on any "
+        "system call that its sandbox refuses; with assertions, only on the former",
     )
     body += item("NO_COLOR", "", "no colors")
     page("gossamer", 1, "a service mesh in a single binary", f"{body}.SH SEE ALSO\ngossamer.yaml(5)\n")

@@ -1,7 +1,7 @@
 /* run.c - `gossamer run` starts a node in this process. It loads the configuration, chooses the
  * number of workers and the size of the buffers from the machine's limits, and detaches if needed.
- * It then starts the log and the watchdog, and calls node_run(), which returns when the node has
- * stopped. */
+ * It then enters the sandbox, starts the log and the watchdog, and calls node_run(), which returns
+ * when the node has stopped. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -24,6 +24,7 @@
 #include "mesh/config/config.h"
 #include "mesh/features/features.h"
 #include "mesh/host/build_text.h"
+#include "mesh/host/confine.h"
 #include "mesh/host/container.h"
 #include "mesh/host/crashed_records.h"
 #include "mesh/host/crashes.h"
@@ -185,11 +186,38 @@ report_bad_config(const struct cli_config *options)
         gs_buf_fini(&answer.body);
 }
 
+/* For tests, GOSSAMER_ABORT turns what a node would survive into a crash: every failed assertion,
+ * and every system call that the sandbox refuses. With the value `assertions`, it does only the
+ * former, because the libraries of an untested distribution may try calls that they do not need. */
+static bool
+aborts_on(const char *what)
+{
+    const char *value = getenv("GOSSAMER_ABORT");
+
+    return value && value[0] && (strcmp(value, "assertions") != 0 || strcmp(value, what) == 0);
+}
+
+/* Runs the node with the threads of the log and the watchdog around it. */
+static gs_err
+run_watched(struct config *c, const struct node_run_options *o, struct gs_why *why)
+{
+    gs_err e;
+
+    gs_log_queue_start();
+    crashed_records_load(c->state_dir, build_identity());
+    watchdog_start(o->has_parent ? WATCHDOG_LIMIT_MS : 0);
+    e = node_run(c, o, why);
+    /* Closing the node's loop has restored the default action of SIGHUP, so ignore it again. */
+    signal(SIGHUP, SIG_IGN);
+    crashes_close();
+    gs_log_queue_flush();
+    watchdog_stop();
+    return e;
+}
+
 static int
 run_node(struct config *c, const struct cli_config *options, struct node_run_options o)
 {
-    /* For tests: if this is set, every failed assertion aborts the process. */
-    const char *abort_always = getenv("GOSSAMER_ABORT");
     struct listeners sockets = { NULL };
     GS_PROBLEMS_LOCAL(ignored);
     struct config_opts source;
@@ -210,18 +238,12 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
     o.buffer_mb = buffer_auto_mb();
     o.ends_container = container_ends_with("", getpid());
-    if (!abort_always || !abort_always[0])
+    if (!aborts_on("assertions"))
         gs_contain_start();
     gs_trim_large_buffers();
-    gs_log_queue_start();
-    crashed_records_load(c->state_dir, build_identity());
-    watchdog_start(o.has_parent ? WATCHDOG_LIMIT_MS : 0);
-    e = node_run(c, &o, &why);
-    /* Closing the node's loop has restored the default action of SIGHUP, so ignore it again. */
-    signal(SIGHUP, SIG_IGN);
-    crashes_close();
-    gs_log_queue_flush();
-    watchdog_stop();
+    e = confine_start(c, aborts_on("system calls") ? CONFINE_CRASH : CONFINE_FAIL, &why);
+    if (e == GS_E_OK)
+        e = run_watched(c, &o, &why);
     if (e != GS_E_OK)
         code = cli_fail(CLI_REFUSED, NULL, "cannot %s node %s: %s",
                         o.take_over ? "take over" : "start", c->node, why.text);

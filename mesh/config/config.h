@@ -193,6 +193,7 @@ struct config {
     const char *site;    /* SITE_DEFAULT if the mesh has no sites (site.h) */
     const char *ns, *root_namespace;
     const char *state_dir;
+    bool sandbox;
     struct {
         struct gs_addr bind;
         struct gs_addr advertise; /* family 0: determined at start */

@@ -2,6 +2,9 @@
  * Sources: cgroups(7) and pid_namespaces(7). */
 #include "mesh/host/container.h"
 
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <limits.h>
 #include <stdio.h>
 
@@ -81,4 +84,20 @@ container_ends_with(const char *root, int pid)
                                  ' ') == (uint64_t)pid;
 
     return pid == 1 || has_init;
+}
+
+/* The kernel gives the first namespace of each kind a fixed inode number (linux/nsfs.h). */
+static bool
+is_first_namespace(const char *path, ino_t first)
+{
+    struct stat st;
+
+    return stat(path, &st) != 0 || st.st_ino == first;
+}
+
+bool
+container_is_host_root(void)
+{
+    return geteuid() == 0 && is_first_namespace("/proc/self/ns/pid", 0xeffffffc) &&
+           is_first_namespace("/proc/self/ns/user", 0xeffffffd);
 }

@@ -136,6 +136,17 @@ on_panic(const char *file, int line, const char *what)
     has_panicked = true;
 }
 
+/* With GOSSAMER_ABORT, the sandbox raises SIGSYS for a system call that is not in its list. */
+static void
+note_refused_call(int number)
+{
+    char cause[CAUSE_BYTES];
+
+    (void)snprintf(cause, sizeof(cause), "crash: SIGSYS, the sandbox refused system call %d",
+                   number);
+    crashes_note(cause);
+}
+
 /* Records a fatal signal, and restores the previous handler so that the signal then ends the
  * process. After a fault, returning is enough, because the instruction faults again. Other signals
  * must be raised again. */
@@ -155,6 +166,8 @@ on_fatal(int number, siginfo_t *info, void *context GS_UNUSED)
         crashes_note("hang: the whole process did not run, as after SIGSTOP");
     else if (!is_own)
         crashes_note("kill: another process sent a signal that aborts");
+    else if (number == SIGSYS)
+        note_refused_call(info->si_syscall);
     else
         crashes_note(fatal[i].cause);
     if (is_own)

@@ -70,6 +70,17 @@ node_dir_check(const char *dir, struct gs_why *why)
 }
 
 gs_err
+node_dir_make(const char *dir, const char *socket, struct gs_why *why)
+{
+    gs_err e;
+
+    if ((e = node_dir_check(dir, why)) == GS_E_DENIED ||
+        (e = make_dir(dir, 0700, "state_dir", why)) != GS_E_OK)
+        return e;
+    return node_dir_for_socket(socket, why);
+}
+
+gs_err
 node_dir_open(const char *dir, int *fd, struct gs_why *why)
 {
     char path[DIR_PATH_MAX + 8];

@@ -694,7 +694,7 @@ running_new(struct config *c, const struct node_run_options *o)
 
 /* The fewest file descriptors that a node needs. They cover its loops, listeners and state files,
  * and a few connections. */
-#define DESCRIPTORS_MIN(workers) (52 + 11 * (workers))
+#define DESCRIPTORS_MIN(workers) (56 + 11 * (workers))
 
 /* Ends a start that has failed. It closes the parts that were already started, because their
  * handles must be removed from the loop before the loop is freed. */

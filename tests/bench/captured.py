@@ -85,6 +85,8 @@ def main(folder):
         with node(
             folder,
             1,
+            "env",
+            "GOSSAMER_SANDBOX=false",
             "valgrind",
             "--tool=callgrind",
             "--separate-threads=yes",

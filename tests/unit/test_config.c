@@ -30,6 +30,7 @@ static const struct refusal refusals[] = {
     { "namespace", "namespace: a.b\n", 1, 12, "namespace", "GS0013" },
     { "root_namespace", "root_namespace: _\n", 1, 17, "root_namespace", "GS0013" },
     { "state_dir", "state_dir: var/lib\n", 1, 12, "state_dir", "GS0013" },
+    { "sandbox", "sandbox: maybe\n", 1, 10, "sandbox", "GS0013" },
     { "gossip.bind", "gossip: { bind: 0.0.0.0 }\n", 1, 17, "gossip.bind", "GS0013" },
     { "gossip.bind", "gossip:\n  bind: 0.0.0.0:70000\n", 2, 9, "gossip.bind", "GS0013" },
     { "gossip.advertise", "gossip: { advertise: host:1 }\n", 1, 22, "gossip.advertise", "GS0013" },

@@ -23,6 +23,8 @@
 
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
+#include "mesh/host/confine.h"
+#include "mesh/host/container.h"
 #include "mesh/host/crashes.h"
 #include "mesh/host/notify.h"
 #include "mesh/host/log_level.h"
@@ -156,6 +158,54 @@ put_process(struct check_lines *l, const struct node *n)
     if (blocked.count > 0)
         check_put(l, "node", "faults", CHECK_WARNING, "gossamer debug unblock --all",
                   "gossamer debug block cuts this node off from %s", check_names_text(&blocked));
+}
+
+/* Shows which layers of the sandbox are active. A missing one is no warning, because most operators
+ * cannot change their kernel, and would learn to ignore warnings. */
+static void
+put_layers(struct check_lines *l, const struct confine_state *s)
+{
+    if (s->calls.is_active && s->files.is_active)
+        check_put(l, "security", "sandbox", CHECK_OK, NULL,
+                  "the sandbox is active: seccomp and Landlock");
+    else if (s->calls.is_active)
+        check_put(l, "security", "sandbox", CHECK_OK, NULL,
+                  "the sandbox has seccomp, but not Landlock: %s", s->files.why_not);
+    else if (s->files.is_active)
+        check_put(l, "security", "sandbox", CHECK_OK, NULL,
+                  "the sandbox has Landlock, but not seccomp: %s", s->calls.why_not);
+    else if (strcmp(s->calls.why_not, s->files.why_not) == 0)
+        check_put(l, "security", "sandbox", CHECK_OK, NULL, "the sandbox is off: %s",
+                  s->calls.why_not);
+    else
+        check_put(l, "security", "sandbox", CHECK_OK, NULL,
+                  "the sandbox is off. seccomp: %s. Landlock: %s", s->calls.why_not,
+                  s->files.why_not);
+}
+
+static void
+put_sandbox(struct check_lines *l, const struct node *n)
+{
+    const char *replaced = confine_replaced_folder();
+    /* A node that only this machine can reach is a trial, such as the demo. */
+    bool is_exposed = !gs_addr_is_loopback(&n->config->gossip.bind) ||
+                      (n->proxy && !gs_addr_is_loopback(&n->config->proxy.inbound));
+
+    if (!confine_state())
+        return;
+    put_layers(l, confine_state());
+    if (replaced)
+        check_put(
+            l, "node", "folder-replaced", CHECK_WARNING,
+            advice(n, "sudo systemctl reload gossamer",
+                   "repeat its gossamer run with --take-over, or restart its container"),
+            "%s was created after the node started, so its sandbox does not let it write there",
+            replaced);
+    if (container_is_host_root())
+        check_put(l, "security", "root", is_exposed ? CHECK_WARNING : CHECK_OK,
+                  is_exposed ? "run it as another user; sudo gossamer install sets that up" : NULL,
+                  "the node runs as root, so it could leave its sandbox through the socket of "
+                  "systemd or Docker");
 }
 
 /* Reports the recent crashes of the node, with one finding for each cause, the latest first. */
@@ -557,6 +607,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     registry_errors(n->registry, put_rejected_file, l);
     put_outdated(l, n);
     put_process(l, n);
+    put_sandbox(l, n);
     put_crashes(l, n);
     put_old_processes(l, n);
     put_state(l, n);

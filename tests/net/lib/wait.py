@@ -29,5 +29,6 @@ def wait_for(what, condition, pause_s=0.01):
 
 def environment(**more):
     """The environment for a program under test, without the GOSSAMER_* variables of the test run.
-    A node aborts on every failed assertion."""
-    return {**{k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}, "GOSSAMER_ABORT": "1", **more}
+    A node aborts on every failed assertion. In CI, it also aborts on a system call that its sandbox refuses."""
+    inherited = {k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}
+    return {**inherited, "GOSSAMER_ABORT": "1" if os.environ.get("GOSSAMER_THOROUGH") else "assertions", **more}

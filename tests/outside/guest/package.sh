@@ -30,6 +30,7 @@ check_units() {
         [ "$(property $unit ActiveState) $(property $unit NRestarts)" = 'active 0' ]
     done
     gossamer check --wait 60s
+    gossamer check -o json | grep -F 'the sandbox is active: seccomp and Landlock' >/dev/null
 }
 
 # The machine has no network card. Like a real address, this one appears late in each boot.

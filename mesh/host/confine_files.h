@@ -1,0 +1,17 @@
+/* confine_files.h - the layer of the sandbox that limits where the node can write. */
+#pragma once
+
+struct config;
+
+/* Finds and opens the folders that a node with this configuration writes to. They stay open until
+ * the process ends. */
+void confine_files_open(const struct config *c);
+/* Forbids the calling thread and its later ones to write anywhere else, and to execute any file. It
+ * needs no_new_privs.
+ * returns   0, or the errno of the call of Landlock that has failed */
+int confine_files_apply(void);
+/* Creates and deletes a file in each folder. Returns one bit for each folder that refuses that for
+ * lack of permission, so that the results before and after confine_files_apply() can be compared. */
+unsigned confine_files_try(void);
+/* See confine_replaced_folder(). */
+const char *confine_files_replaced(void);

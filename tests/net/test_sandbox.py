@@ -1,0 +1,156 @@
+"""The sandbox of a node: what it forbids, and that it never keeps a node from working."""
+
+import ctypes
+import errno
+import os
+import pathlib
+import platform
+import re
+import shutil
+import signal
+import struct
+
+import pytest
+from lib.gossamer import service
+from lib.wait import BIN, wait_for
+
+ESCAPE = pathlib.Path(BIN).parent / "tests" / "libescape.so"
+PROCESS = ["exec", "fork", "unshare", "mprotect", "kill", "socket"]
+FILES = ["create", "write", "truncate", "delete", "mkdir"]
+SECCOMP, LANDLOCK_CREATE, LANDLOCK_ADD_RULE = 317, 444, 445  # the numbers of these system calls
+KILL, FAIL = 0x80000000, 0x00050000  # what a filter can return; FAIL takes an errno
+BOTH = "the sandbox is active: seccomp and Landlock"
+libc = ctypes.CDLL(None)
+
+
+@pytest.fixture(autouse=True)
+def has_both_layers():
+    if platform.machine() != "x86_64" or libc.syscall(LANDLOCK_CREATE, None, 0, 1) < 1:
+        pytest.skip("this machine has no Landlock, or is not amd64: the sandbox was not tested")
+    if re.search(rb"__[at]san_init", pathlib.Path(BIN).read_bytes()):
+        pytest.skip("a build with sanitizers has no sandbox")
+
+
+def findings(node):
+    return {x["name"]: x for x in node.api("GET", "check")["check"]}
+
+
+def attacked(mesh, abort="assertions", **config):
+    """A node whose worker will try to escape at its first connection."""
+    folder = mesh.folder / "outside"
+    folder.mkdir()
+    for name in "written", "emptied", "deleted":
+        (folder / name).write_text("text")
+    (folder / "program").touch(0o755)
+    env = {"LD_PRELOAD": str(ESCAPE), "ESCAPE_FOLDER": str(folder), "GOSSAMER_ABORT": abort}
+    return mesh.node([service("tools", v1=mesh.app("a"))], env=env, **config)
+
+
+def escapes(node):
+    """What the worker was able to do. The node must serve the request all the same."""
+    assert node.ask().status == 200
+    results = dict(re.findall(r"^escape: (\w+): (\w+)$", node.log_file.read_text(), re.M))
+    assert results.pop("done") and sorted(results) == sorted(PROCESS + FILES)
+    return sorted(name for name, result in results.items() if result == "ok")
+
+
+def outer_filter(*calls, action):
+    """For preexec_fn: a filter like that of a container or a unit, which allows all other calls."""
+    code = [(0x20, 0, 0, 0)]  # load the number of the call
+    for call in calls:
+        code += [(0x15, 0, 1, call), (0x06, 0, 0, action)]  # if it is equal, return the action
+    code += [(0x06, 0, 0, 0x7FFF0000)]
+    instructions = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *x) for x in code))
+
+    def install():
+        program = struct.pack("HP", len(code), ctypes.addressof(instructions))
+        assert libc.prctl(38, 1, 0, 0, 0) == 0 and libc.prctl(22, 2, program, 0, 0) == 0  # no_new_privs, seccomp
+
+    return install
+
+
+def test_a_worker_cannot_get_out(mesh):
+    n = attacked(mesh)
+    assert escapes(n) == []
+    assert findings(n)["sandbox"]["message"] == BOTH
+    threads = list(pathlib.Path(f"/proc/{n.process.pid}/task").iterdir())
+    assert len(threads) > 3 and all("Seccomp:\t2" in (t / "status").read_text() for t in threads)
+
+
+def test_the_setting_turns_both_layers_off(mesh):
+    """This also shows that each attempt to escape can succeed."""
+    n = attacked(mesh, sandbox=False)
+    assert escapes(n) == sorted(PROCESS + FILES)
+    assert findings(n)["sandbox"]["message"] == "the sandbox is off: the configuration has sandbox: false"
+
+
+def test_the_process_of_a_take_over_has_the_sandbox_too(mesh):
+    n = attacked(mesh)
+    n.take_over()
+    n.retired[0].wait(20)
+    assert escapes(n) == []
+
+
+def test_a_refused_call_can_be_fatal(mesh):
+    n = attacked(mesh, abort="1")
+    with n.client():
+        n.wait(-signal.SIGSYS)
+    assert "the sandbox refused system call 56" in n.tail()  # clone(), from fork()
+
+
+@pytest.mark.parametrize(
+    "calls, action, message, can",
+    [
+        (
+            [SECCOMP],
+            FAIL | errno.ENOSYS,
+            "has Landlock, but not seccomp: the kernel or the container lacks",
+            PROCESS[1:],
+        ),
+        ([LANDLOCK_CREATE], FAIL | errno.EOPNOTSUPP, "has seccomp, but not Landlock: the kernel was started", FILES),
+        ([SECCOMP, LANDLOCK_CREATE], KILL, "is off: the node's unit or container forbids it", PROCESS + FILES),
+        # The call seems to succeed, but the rule has no effect, as on some file systems.
+        ([LANDLOCK_ADD_RULE], FAIL | 0, "has seccomp, but not Landlock: it does not work on the file system", FILES),
+    ],
+    ids=["no seccomp", "no landlock", "both kill", "rules are lost"],
+)
+def test_a_node_runs_without_the_layers_that_do_not_work(mesh, calls, action, message, can):
+    n = attacked(mesh, start=False)
+    n.spawn(preexec_fn=outer_filter(*calls, action=action))
+    wait_for("the node", n.is_ready)
+    mesh.wait_endpoints("tools", {mesh.apps[0].address: "healthy"})
+    # Which layer stops that one depends on the version of Linux.
+    assert set(escapes(n)) - {"truncate"} == set(can) - {"truncate"}
+    assert message in findings(n)["sandbox"]["message"] and n.logged("sandbox.inactive")
+    assert not list(mesh.folder.rglob(".gossamer-trial-*"))
+
+
+def test_the_access_log_may_be_a_link_into_another_folder(mesh):
+    link, target = mesh.folder / "logs" / "access", mesh.folder / "disk" / "access"
+    link.parent.mkdir()
+    target.parent.mkdir()
+    link.symlink_to(target)
+    n = attacked(mesh, access_log={"format": "text", "file": str(link)})
+    assert escapes(n) == []
+    wait_for("the log", lambda: target.exists() and "tools" in target.read_text())
+
+
+def test_a_replaced_folder_is_reported_and_works_after_a_take_over(mesh):
+    file = mesh.folder / "new" / "logs" / "access"
+    n = mesh.node([service("tools", v1=mesh.app("a"))], access_log={"format": "text", "file": str(file)})
+    assert n.ask().status == 200
+    wait_for("the log", file.exists)
+    assert "folder-replaced" not in findings(n)
+    shutil.rmtree(file.parent)
+    file.parent.mkdir()
+    assert n.ask().status == 200
+    assert findings(n)["folder-replaced"]["message"].startswith(f"{file.parent} was created after")
+    n.take_over()
+    assert n.ask().status == 200 and "folder-replaced" not in findings(n)
+    wait_for("the log", file.exists)
+
+
+def test_check_names_a_node_that_runs_as_root(mesh):
+    n = mesh.node()
+    first_namespaces = [os.stat(f"/proc/self/ns/{kind}").st_ino for kind in ("pid", "user")] == [0xEFFFFFFC, 0xEFFFFFFD]
+    assert ("root" in findings(n)) == (os.geteuid() == 0 and first_namespaces)
