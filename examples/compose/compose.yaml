@@ -5,6 +5,9 @@ x-gossamer: &gossamer
   image: gossamer:dev
   pull_policy: never
   restart: unless-stopped    # after a restart of the engine, which ignores depends_on
+  user: "61140:61140"        # the image's user gossamer, who owns the two volumes
+  read_only: true
+  security_opt: ["no-new-privileges:true"]
   cap_drop: [ALL]
   volumes: [socket:/run/gossamer]
 

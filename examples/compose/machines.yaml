@@ -11,7 +11,8 @@ services:
       # Other nodes cannot reach the container's own address, so the node gives them that of its machine.
       GOSSAMER_GOSSIP_ADVERTISE: ${ADDRESS:?the address of this machine}:4190
       GOSSAMER_PROXY_ADVERTISE: ${ADDRESS}:4143
-    secrets: [{ source: key, mode: 0400 }]
+    secrets: [{ source: key, uid: "61140", mode: 0400 }]
+    read_only: false    # Compose copies a secret from the environment into the container's root
 
 secrets:
   key: { environment: MESH_KEY }

@@ -121,6 +121,7 @@ def import_gossamer(engine):
         os.chmod(folder, 0o755)
         run("cp", "--parents", "--dereference", *re.findall(r"(/\S+) \(0x", run("ldd", BIN)), folder)
         run("install", "-D", BIN, f"{folder}/usr/bin/gossamer")
+        run("install", "-d", "-o", "61140", "-g", "61140", f"{folder}/run/gossamer", f"{folder}/var/lib/gossamer")
         import_image(engine, folder, "docker.io/library/gossamer:dev", 'ENTRYPOINT ["gossamer"]', "ENV PATH=/usr/bin")
 
 
@@ -255,6 +256,8 @@ def it_starts(p):
         *p.inside, "curl", "-sf", "--noproxy", "*", "-H", f"Authorization: Bearer {token}", f"{url}api/v1/members"
     )
     ok("the dashboard works at the URL that it prints")
+    assert "the sandbox is active: seccomp and Landlock" in (said := p.gossamer("check", "-o", "json")), said
+    ok("both layers of the sandbox are active")
 
 
 def only_triage_calls_the_specialists(p):
