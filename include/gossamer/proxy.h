@@ -71,7 +71,10 @@ struct proxy_options {
      * recorded. If it returns false, the node cannot record the invite now, and refuses the
      * peer. */
     bool (*on_invite)(void *arg, struct gs_slice grant);
-    void *identity_arg; /* of these two */
+    /* Called in the same way when the key service gives its key to a member that has connected from
+     * an address which is not that member's own. */
+    void (*on_key_fetched)(void *arg, const struct gs_id *by, const struct gs_addr *from);
+    void *identity_arg; /* of these three */
     const char *node;
     const struct corporate_proxies *corporate; /* must outlive the proxy; NULL: none */
     const char *access_file;                   /* of the access log; NULL: standard error */

@@ -59,6 +59,8 @@ static const struct {
     { "invite.full", "This node is refused: {why}" },
     { "invite.made", "An invite was made for {name}" },
     { "keys.conflict", "Node {with} rotated the mesh key at the same time" },
+    { "keys.fetched_elsewhere",
+      "Node {name} fetched the key from {from}, but its address is {address}" },
     { "keys.rotated", "The mesh key was rotated by {by}" },
     { "member.alive", "Node {name} responds again" },
     { "member.banned", "Node {name} was banned" },

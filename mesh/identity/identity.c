@@ -841,8 +841,12 @@ identity_new(const struct identity_options *o, struct identity **out, struct gs_
     i->level = levels[o->config->identity.mode];
     k->self = o->key;
     k->limited = terms_are_limited(&o->config->invite);
-    i->keydist = keydist_new(&(struct keydist_options){
-        .loop = loop_of(i), .keychain = k, .trust = &i->trust, .changed = on_keydist, .arg = i });
+    i->keydist = keydist_new(&(struct keydist_options){ .loop = loop_of(i),
+                                                        .keychain = k,
+                                                        .trust = &i->trust,
+                                                        .changed = on_keydist,
+                                                        .journal = o->journal,
+                                                        .arg = i });
     gs_list_init(&i->watches);
     gs_timer_init(&i->tick, on_tick);
     gs_defer_init(&i->update, on_update);

@@ -69,6 +69,9 @@ struct holder { /* another node, with what is known about its keys and its role 
     /* How long it has been missing from gossip. This counts hours in which this node was running,
      * so a jump of the clock expires nobody. */
     uint32_t absent_hours;
+    /* The last event `keys.fetched_elsewhere` about it was for this address and this key. */
+    struct gs_addr fetched_from;
+    uint64_t fetched_number;
 };
 
 /* The bits of keychain.changed. */

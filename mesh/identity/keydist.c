@@ -32,6 +32,8 @@
 #include <gossamer/base/log.h>
 #include <gossamer/limits/gossip.h>
 
+#include "mesh/history/journal.h"
+
 #define SESSION_MS 3000
 /* The most connections to members that are open at a time while a new key is handed out. */
 #define CLIENT_SESSIONS_MAX 64
@@ -66,6 +68,11 @@ struct letter { /* a copy of a received key bundle, in the inbox or as a vote */
     struct gs_id from;
     struct gs_buf bytes;
     struct key_bundle bundle; /* the decoded bytes; set only for a vote */
+};
+
+struct fetch { /* a member has got the key from an address that is not its own */
+    struct gs_id by;
+    struct gs_addr from;
 };
 
 struct client_session {
@@ -117,6 +124,9 @@ struct keydist {
     /* A grant whose invite is to be recorded; owned; empty: none. It has a place of its own under
      * inbox_lock, so that limited nodes cannot crowd out a key bundle. */
     struct gs_slice inbox_grant;
+    /* Also under inbox_lock. It has each member at most once, so the members bound its size, and
+     * none can crowd out the report about another. */
+    GS_VEC(struct fetch) inbox_fetches;
 };
 
 static bool
@@ -700,6 +710,39 @@ keydist_on_invite(void *keydist, struct gs_slice grant)
     return is_waiting;
 }
 
+void
+keydist_on_fetched(void *keydist, const struct gs_id *by, const struct gs_addr *from)
+{
+    struct keydist *d = keydist;
+
+    (void)pthread_mutex_lock(&d->inbox_lock);
+    if (!GS_ANY(i, d->inbox_fetches.count, gs_id_eq(&d->inbox_fetches.items[i].by, by)))
+        *GS_VEC_PUSH(&d->inbox_fetches) = (struct fetch){ *by, *from };
+    (void)pthread_mutex_unlock(&d->inbox_lock);
+    gs_wake_send(d->wake);
+}
+
+/* A member behind NAT comes from the same address again and again, so that is reported only once
+ * for each key. */
+static void
+report_fetch(struct keydist *d, const struct fetch *f)
+{
+    struct holder *h = holders_find(d->o.keychain, &f->by);
+    uint64_t number = keychain_number(d->o.keychain);
+
+    if (!h || (gs_addr_cmp_ip(&h->fetched_from, &f->from) == 0 && h->fetched_number == number))
+        return;
+    h->fetched_from = f->from;
+    h->fetched_number = number;
+    const struct journal_field fields[] = {
+        journal_text("name", gs_slice_str(h->name)),
+        journal_text("from", gs_slice_str(GS_ADDR_IP_TEXT_OF(&f->from))),
+        journal_text("address", gs_slice_str(GS_ADDR_IP_TEXT_OF(&h->member.inbound))),
+    };
+    journal_add(d->o.journal, gs_clock_wall_ms(), GS_LOG_WARN, "keys.fetched_elsewhere", fields,
+                GS_COUNT(fields));
+}
+
 /* Records an invite that was made offline. A worker has verified the grant, but the key may have
  * been rotated since. The machine does not count as having joined until it appears in gossip. */
 static void
@@ -725,7 +768,8 @@ on_inbox(void *arg)
     struct letter letters[INBOX_MAX];
     struct key_bundle o;
     struct gs_slice grant;
-    size_t count;
+    struct fetch *fetches;
+    size_t count, fetch_count;
 
     (void)pthread_mutex_lock(&d->inbox_lock);
     count = d->inbox_count;
@@ -733,7 +777,13 @@ on_inbox(void *arg)
     d->inbox_count = 0;
     grant = d->inbox_grant;
     d->inbox_grant = GS_SLICE_NONE;
+    fetches = d->inbox_fetches.items;
+    fetch_count = d->inbox_fetches.count;
+    memset(&d->inbox_fetches, 0, sizeof(d->inbox_fetches));
     (void)pthread_mutex_unlock(&d->inbox_lock);
+    for (size_t i = 0; i < fetch_count; i++)
+        report_fetch(d, &fetches[i]);
+    gs_free(fetches);
     record_invite(d, grant);
     gs_free((void *)(uintptr_t)grant.ptr);
     for (size_t i = 0; i < count; i++) {

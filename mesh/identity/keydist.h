@@ -6,6 +6,8 @@
 
 #include "mesh/identity/keychain.h"
 
+struct journal;
+
 struct keydist_options {
     struct gs_loop *loop;
     struct keychain *keychain;
@@ -13,6 +15,7 @@ struct keydist_options {
      * connect. The node replaces that struct at each change of keys or members. */
     struct trust *const *trust;
     void (*changed)(void *arg); /* a key bundle may have changed the keychain */
+    struct journal *journal;
     void *arg;
 };
 
@@ -44,6 +47,8 @@ void keydist_tick(struct keydist *d);
 void keydist_on_bundle(void *keydist, const struct gs_id *from, struct gs_slice bundle);
 /* The callback for proxy_options.on_invite. Any thread may call it. */
 bool keydist_on_invite(void *keydist, struct gs_slice grant);
+/* The callback for proxy_options.on_key_fetched. Any thread may call it. */
+void keydist_on_fetched(void *keydist, const struct gs_id *by, const struct gs_addr *from);
 /* Returns true while this node is asking members for their keys, and some have yet to respond. */
 bool keydist_is_asking(const struct keydist *d);
 /* Returns true if, when this node last asked the members for their keys, it got only refusals and

@@ -89,6 +89,7 @@ start(struct node_proxy *p, const struct node_proxy_options *options, const int 
                                .trust = n->identity->trust,
                                .on_key_bundle = keydist_on_bundle,
                                .on_invite = keydist_on_invite,
+                               .on_key_fetched = keydist_on_fetched,
                                .identity_arg = n->identity->keydist,
                                .node = c->node,
                                .corporate = c->corporate.http.host || c->corporate.https.host

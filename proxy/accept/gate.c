@@ -272,6 +272,27 @@ on_keydist_closed(struct keydist_session *d, struct gs_slice received)
     on_closed(a);
 }
 
+/* A node on 127.0.0.2 connects from 127.0.0.1, so all addresses of loopback count as one. */
+static bool
+is_same_machine(const struct gs_addr *a, const struct gs_addr *b)
+{
+    return gs_addr_cmp_ip(a, b) == 0 || (gs_addr_is_loopback(a) && gs_addr_is_loopback(b));
+}
+
+/* Whoever has a copy of a member's node.key gets every later key here, and the address is the only
+ * sign of that. It is no proof, because an honest member may be behind NAT. So the peer is served
+ * all the same, and the operator gets an event. */
+static void
+report_other_address(const struct arrival *a, const struct trust_peer *peer)
+{
+    const struct proxy_options *o = a->gate->worker->opts;
+    const struct trust_member *m = trust_find(a->gate->worker->secure.trust, &peer->node);
+
+    if (m && m->listing == TRUST_LISTED && !is_same_machine(&a->from, &m->inbound) &&
+        !is_same_machine(&a->from, &m->gossip))
+        o->on_key_fetched(o->identity_arg, &m->id, &a->from);
+}
+
 static void
 start_keydist(struct arrival *a, const struct trust_peer *peer)
 {
@@ -285,6 +306,7 @@ start_keydist(struct arrival *a, const struct trust_peer *peer)
         return;
     }
     move(a, KEYDIST);
+    report_other_address(a, peer);
     a->session = (struct keydist_session){ .trust = on_keydist_trust, .closed = on_keydist_closed };
     keydist_session_start(&a->session, a->stream);
 }

@@ -27,6 +27,8 @@ const KNOWN = new Map(Object.entries({
   'takeover.done': (e) => ['idle', `A new process took over on ${e.at}`],
   'mesh.ready': (e) => ['idle', `Node ${e.at} is ready`],
   'identity.enforced': () => ['idle', 'Mutual TLS is required'],
+  'keys.fetched_elsewhere': (e) => ['degraded',
+    `Node ${e.name} fetched the key from ${e.from}, but its address is ${e.address}`],
   'keys.rotated': (e) => ['idle', `The mesh key was rotated on ${e.by}`],
   'policy.arrived': (e) => ['idle', `${e.kind} ${e.ns}/${e.name} was changed on ${e.origin}`],
   'policy.conflict': (e) => ['degraded', `${e.key} was changed on two nodes at once`],

@@ -216,22 +216,35 @@ write_bundles(const struct mesh *m, uint32_t from, const uint8_t *key, struct tr
     keychain_fini(&k);
 }
 
-bool
-intruder_fetches_key(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key, bool is_news)
+static bool
+fetches_key(struct mesh *m, uint32_t as, uint32_t from, uint32_t to, const uint8_t *key,
+            bool is_news)
 {
     struct client_session v = { { on_trust, is_news ? KEY_BUNDLE_NEW : 0, on_closed },
                                 trust_in(m, to) };
     uint64_t before = refusals(m, to);
 
     v.trust->keydist_credentials =
-        credentials_self_signed(keys_of(m, from)->self->seed, GS_SLICE_NONE);
-    write_bundles(m, from, key, v.trust);
+        credentials_self_signed(keys_of(m, as)->self->seed, GS_SLICE_NONE);
+    write_bundles(m, as, key, v.trust);
     keydist_session_start(&v.session, mutual_connect_keydist(connect_to(m, from, to), v.trust));
     mesh_until(m, !v.session.stream);
     GS_ASSERT(!v.session.stream);
     expect(m, v.received > 0 || refusals(m, to) > before);
     trust_unref(v.trust);
     return v.received > 0;
+}
+
+bool
+intruder_fetches_key(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key, bool is_news)
+{
+    return fetches_key(m, from, from, to, key, is_news);
+}
+
+bool
+intruder_fetches_key_as(struct mesh *m, uint32_t victim, uint32_t from, uint32_t to)
+{
+    return fetches_key(m, victim, from, to, NULL, false);
 }
 
 void

@@ -653,6 +653,40 @@ only_a_full_node_responds_with_keys(struct mesh *m)
     wiretap_stop();
 }
 
+static size_t
+count_fetches_elsewhere(struct mesh *m)
+{
+    const char *events;
+    size_t count = 0;
+
+    mesh_run(m, SECOND);
+    events = operator_get(&m->nodes[0], "/api/v1/events");
+    while ((events = strstr(events, "\"keys.fetched_elsewhere\",\"name\":\"n1\""))) {
+        events++;
+        count++;
+    }
+    return count;
+}
+
+/* A thief has a copy of the node.key of n1, and uses it on the machine of n2. It gets each new key,
+ * as an honest node behind NAT must. But that leaves one event for each key, and a ban ends it. */
+static void
+a_copied_node_key_leaves_an_event(struct mesh *m)
+{
+    converge_within(m, 20 * SECOND);
+    post(m, 1, ROTATE);
+    expect(m, intruder_fetches_key(m, 1, 0, NULL, false) && count_fetches_elsewhere(m) == 0);
+    for (size_t keys = 1; keys <= 2; keys++) {
+        expect(m, intruder_fetches_key_as(m, 1, 2, 0) && count_fetches_elsewhere(m) == keys);
+        expect(m, intruder_fetches_key_as(m, 1, 2, 0) && count_fetches_elsewhere(m) == keys);
+        post(m, 0, ROTATE);
+        mesh_run(m, 15 * SECOND);
+    }
+    post(m, 0, ROTATE "?without=n1");
+    mesh_run(m, 15 * SECOND);
+    expect(m, !intruder_fetches_key_as(m, 1, 2, 0));
+}
+
 /* clang-format off */
 #define SCENARIO(run, count, limited_ones, in_tests)                                               \
     { "limited." #run, run, .where = ONLY_EVERYWHERE, .seeds = in_tests,                           \
@@ -673,6 +707,7 @@ const struct scenario_of_path limited_scenarios[] = {
     SCENARIO(a_stolen_invite_ends_with_the_ban, 5, 3, 1),
     SCENARIO(a_ban_needs_a_key_that_the_node_lacks, 2, 1, 1),
     SCENARIO(leaving_fails_no_rotation, 3, 2, 1),
+    SCENARIO(a_copied_node_key_leaves_an_event, 3, 0, 1),
     SCENARIO(two_bans_cross, 5, 0, 2),
     SCENARIO(a_full_node_becomes_limited, 4, 1, 1),
     INVITED(traffic_goes_on_without_full_nodes, "", 4, NULL, "n1 1 default/tools,default/agent",
