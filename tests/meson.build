@@ -27,7 +27,7 @@ net_groups = {
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
     'net_apis': ['apis'],
     'net_pods': ['pods'],
-    'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sandbox', 'sites'],
+    'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sandbox', 'sites', 'wiping'],
 }
 
 if is_variable('gossamer')

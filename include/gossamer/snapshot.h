@@ -392,6 +392,7 @@ struct header_value {
      * percent sign. */
     const struct value_part *parts;
     uint32_t part_count;
+    bool is_secret; /* it may be a provider's key, so copies of the value are wiped */
 };
 
 struct header_edits { /* changes to the headers of a request or a response, made in this order */

@@ -13,7 +13,7 @@
 
 struct gs_arena_chunk {
     struct gs_arena_chunk *next;
-    size_t bytes; /* after this header */
+    size_t secret_bytes; /* how many bytes after this header are wiped when it is freed */
 };
 
 _Static_assert(sizeof(struct gs_arena_chunk) % ARENA_ALIGN == 0, "allocations must be aligned");
@@ -39,6 +39,8 @@ gs_arena_reset(struct gs_arena *a)
     while (c) {
         struct gs_arena_chunk *next = c->next;
 
+        if (c->secret_bytes > 0)
+            explicit_bzero(c + 1, c->secret_bytes);
         gs_free(c);
         c = next;
     }
@@ -64,7 +66,7 @@ chunk_new(struct gs_arena *a, size_t bytes)
 
     GS_ASSERT(bytes <= SIZE_MAX / 8);
     c = gs_alloc(sizeof(*c) + bytes);
-    c->bytes = bytes;
+    c->secret_bytes = 0;
     c->next = a->chunks;
     a->chunks = c;
     return (char *)(c + 1);
@@ -122,6 +124,19 @@ gs_arena_copy(struct gs_arena *a, struct gs_slice s)
 {
     char *p = gs_arena_bytes(a, s.len + 1);
 
+    if (s.len > 0)
+        memcpy(p, s.ptr, s.len);
+    p[s.len] = '\0';
+    return gs_slice(p, s.len);
+}
+
+struct gs_slice
+gs_arena_copy_secret(struct gs_arena *a, struct gs_slice s)
+{
+    char *p = chunk_new(a, s.len + 1);
+
+    a->chunks->secret_bytes = s.len;
+    a->total += s.len + 1;
     if (s.len > 0)
         memcpy(p, s.ptr, s.len);
     p[s.len] = '\0';

@@ -35,8 +35,8 @@ parse_line(struct gs_slice value, struct gs_arena *arena, struct header_value *o
         if (gs_slice_control(gs_slice_from(value, i)))
             return "the value has a control character";
     }
-    *out =
-        (struct header_value){ .name = gs_slice_str(lower), .value = gs_arena_copy(arena, value) };
+    *out = (struct header_value){ .name = gs_slice_str(lower),
+                                  .value = gs_arena_copy_secret(arena, value) };
     return value.len == 0 ? "the value is missing" : NULL;
 }
 

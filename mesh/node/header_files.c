@@ -108,6 +108,19 @@ is_in_use(const struct header_files *h, const struct file *f)
     return true;
 }
 
+/* The configuration keeps the key that the file had at the last reload. Nothing uses that once the
+ * file has changed, because only the next reload empties `changed`. */
+static void
+wipe_configured(const struct header_files *h, const char *path)
+{
+    const struct config_target *t;
+
+    for (size_t at[2] = { 0 }; (t = next_target(h->node->config, at));) {
+        for (uint32_t i = 0; strcmp(t->headers_file, path) == 0 && i < t->header_count; i++)
+            explicit_bzero((void *)(uintptr_t)t->headers[i].value.ptr, t->headers[i].value.len);
+    }
+}
+
 static void
 read_files(struct gs_work *w)
 {
@@ -137,6 +150,7 @@ on_read(struct gs_work *w)
         place = find(&h->changed, f->target.headers_file);
         h->reading.items[i] = place ? *place : NULL;
         *(place ?: GS_VEC_PUSH(&h->changed)) = f;
+        wipe_configured(h, f->target.headers_file);
         has_changed = true;
     }
     clear(&h->reading);

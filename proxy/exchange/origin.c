@@ -2,6 +2,7 @@
 #include "proxy/exchange/origin.h"
 
 #include <gossamer/corporate.h>
+#include <gossamer/limits/http.h>
 
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
@@ -441,15 +442,22 @@ struct gs_slice
 origin_keys(struct exchange *x)
 {
     const struct origin *o = x->attempt.has_key ? x->attempt.endpoint->origin : NULL;
-    const char *keys = "";
+    struct gs_slice keys = GS_SLICE("");
+    struct gs_buf lines;
 
+    gs_buf_init_secret(&lines, HEAD_BYTES_MAX);
     for (uint32_t i = 0; o && i < o->header_count; i++) {
         struct gs_slice key = key_in(&o->headers[i]);
 
-        if (key.len > 0 && is_key(&o->headers[i]))
-            keys = gs_arena_printf(&x->arena, "%s%.*s\n", keys, (int)key.len, key.ptr);
+        if (key.len > 0 && is_key(&o->headers[i])) {
+            (void)gs_buf_put_slice(&lines, key);
+            (void)gs_buf_put_str(&lines, "\n");
+        }
     }
-    return gs_slice_str(keys);
+    if (lines.len > 0)
+        keys = gs_arena_copy_secret(&x->arena, gs_buf_slice(&lines));
+    gs_buf_fini(&lines);
+    return keys;
 }
 
 /* Removes the prefix if it ends with a whole segment of the URL. */

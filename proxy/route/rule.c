@@ -83,7 +83,9 @@ static void
 put_headers(struct head *h, const struct header_value *values, uint32_t count, struct editing *e)
 {
     GS_EACH(const struct header_value, v, values, count) {
-        struct gs_slice value = v->parts ? expand(e, v) : gs_arena_copy(e->arena, v->value);
+        struct gs_slice value = v->parts       ? expand(e, v)
+                                : v->is_secret ? gs_arena_copy_secret(e->arena, v->value)
+                                               : gs_arena_copy(e->arena, v->value);
 
         if (v->parts && value.len == 0)
             continue; /* an empty value adds no header, as in Envoy */

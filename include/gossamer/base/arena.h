@@ -32,6 +32,8 @@ void *gs_arena_zalloc(struct gs_arena *a, size_t bytes); /* cleared */
 char *gs_arena_bytes(struct gs_arena *a, size_t bytes);  /* unaligned */
 /* Copies s into the arena. A NUL follows the copy, and is not counted in its length. */
 struct gs_slice gs_arena_copy(struct gs_arena *a, struct gs_slice s);
+/* The same for a key. The copy is wiped when the arena is freed or reset. */
+struct gs_slice gs_arena_copy_secret(struct gs_arena *a, struct gs_slice s);
 const char *gs_arena_strdup(struct gs_arena *a, struct gs_slice s);
 const char *gs_arena_printf(struct gs_arena *a, const char *fmt, ...) GS_PRINTF(2, 3);
 /* gs_arena_printf() for a caller that needs a slice. */

@@ -130,6 +130,8 @@ keydist_session_start(struct keydist_session *d, struct stream *s)
     static const struct stream_sink_ops ops = { on_room,    on_data,      on_ended,
                                                 on_drained, on_connected, on_closed };
 
+    tls_find(s)->has_secrets = true;
+    (void)SSL_set_options(tls_find(s)->ssl, SSL_OP_CLEANSE_PLAINTEXT); /* its own copies */
     d->stream = s;
     d->complete = false;
     gs_buf_init_secret(&d->received, KEY_BUNDLE_MAX);

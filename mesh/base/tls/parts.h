@@ -35,7 +35,8 @@ struct tls {
      * error. */
     int read_error;
     const char *failure;
-    bool mutual; /* this is a connection between nodes (mutual.c) */
+    bool mutual;      /* this is a connection between nodes (mutual.c) */
+    bool has_secrets; /* the plaintext has keys, so each copy of it is wiped after use */
     bool owes_drained;
     bool starved;     /* OpenSSL's last read found no more input */
     bool fatal_alert; /* the last alert of the peer was not close_notify */

@@ -293,6 +293,8 @@ read_records(struct tls *t)
         charge(t, before);
     if (total > 0) {
         t->base.sink_ops->data(t->base.sink, gs_slice(plain, total));
+        if (t->has_secrets)
+            explicit_bzero(plain, total);
         return true;
     }
     on_stalled(t, t->read_error == SSL_ERROR_NONE ? SSL_ERROR_WANT_READ : t->read_error);
@@ -377,13 +379,24 @@ on_connected(void *sink)
     pump(sink);
 }
 
+/* Removes the first piece of the plaintext that waits to be encrypted. */
+static void
+drop_plain(struct tls *t, const struct iovec *first)
+{
+    if (t->has_secrets)
+        explicit_bzero(first->iov_base, first->iov_len);
+    gs_blocks_consume(&t->base.queue, &t->base.loop->blocks, first->iov_len);
+}
+
 static void
 on_closed(void *sink)
 {
     struct tls *t = sink;
+    struct iovec first;
 
     gs_blocks_clear(&t->unread, &t->base.loop->blocks);
-    gs_blocks_clear(&t->base.queue, &t->base.loop->blocks);
+    while (gs_blocks_iov(&t->base.queue, &first, 1) > 0)
+        drop_plain(t, &first);
     SSL_free(t->ssl);
     t->library.bytes = 0;
     charge(t, allocated);
@@ -431,7 +444,7 @@ encrypt_queue(struct tls *t)
 
     while (gs_blocks_iov(&s->queue, &first, 1) > 0 && can_encrypt(t)) {
         encrypt_piece(t, &first);
-        gs_blocks_consume(&s->queue, &s->loop->blocks, first.iov_len);
+        drop_plain(t, &first);
     }
 }
 

@@ -67,7 +67,8 @@ external_copy_origin(const struct origin *from, struct gs_arena *a)
     o.service = gs_arena_copy(a, o.service);
     for (uint32_t i = 0; i < o.header_count; i++) {
         headers[i].name = gs_arena_copy(a, o.headers[i].name);
-        headers[i].value = gs_arena_copy(a, o.headers[i].value);
+        headers[i].value = gs_arena_copy_secret(a, o.headers[i].value);
+        headers[i].is_secret = true;
     }
     o.headers = headers;
     o.tls = o.tls ? external_copy_tls(o.tls, a) : NULL;
