@@ -61,7 +61,24 @@ if sanitized or get_option('fuzz') or optimization == '0'
     add_project_arguments('-DGS_DEBUG', language: 'c') # GS_DEBUG_ASSERT: checks that walk something
 elif optimization != 'plain'
     # Needs an optimiser, and would hide calls from the sanitizers' interceptors.
-    add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=2', language: 'c')
+    add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3', language: 'c')
+endif
+
+# These checks turn some memory errors into a crash, or into a zero. They cover arrays and
+# allocations whose size the compiler can see, but not the length of a slice. A build with sanitizers
+# goes without them, because they would hide the errors that it is meant to report.
+if not sanitized and not get_option('fuzz')
+    add_project_arguments(
+        '-fno-delete-null-pointer-checks',
+        '-fno-strict-aliasing',
+        '-fno-strict-overflow',
+        cc.get_supported_arguments('-ftrivial-auto-var-init=zero',
+            host_machine.cpu_family() == 'aarch64' ? '-mbranch-protection=standard' : '-fcf-protection=full'),
+        '-fsanitize=bounds,object-size',
+        '-fsanitize-undefined-trap-on-error', # a trap needs no library, unlike meson's own b_sanitize
+        language: 'c')
+    # With link-time optimization, the linker generates the code.
+    add_project_link_arguments('-fsanitize=bounds,object-size', '-fsanitize-undefined-trap-on-error', language: 'c')
 endif
 
 # A release is built with a profile (mesh/install/README.md). By default, gcc then optimizes for size
@@ -114,14 +131,13 @@ if is_variable('mesh_dep')
     # The CNI plugin runs on the hosts of a cluster, whatever C library they have. It has its own
     # objects, because sanitizers do not work in a static program.
     gossamer_cni = []
-    if cc.links('int main(void) { return 0; }', args: '-static', name: 'a static C library')
+    if cc.links('int main(void) { return 0; }', args: ['-fPIE', '-static-pie'], name: 'a static C library')
         gossamer_cni = executable('gossamer-cni', 'mesh/features/kubernetes/parent/plugin.c', 'mesh/features/kubernetes/parent/cni.c',
             'mesh/features/kubernetes/parent/entry.c', cni_base_sources,
             implicit_include_directories: false,
             include_directories: inc,
-            c_args: ['-ffunction-sections', '-fdata-sections', '-fno-sanitize=all'],
-            link_args: ['-static', '-Wl,--gc-sections'],
-            pie: false,
+            c_args: ['-ffunction-sections', '-fdata-sections', sanitized or get_option('fuzz') ? '-fno-sanitize=all' : []],
+            link_args: ['-static-pie', '-Wl,--gc-sections'],
             override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lto=false', 'b_pgo=off'])
     endif
 

@@ -8,6 +8,11 @@
 
 #include "mesh/cli/command.h"
 
+/* The flags of a distribution come after ours, and could lower the level without a word. */
+#if (defined(GS_PORTABLE) || defined(GS_PACKAGE)) && __USE_FORTIFY_LEVEL < 3
+#error "a release must be built with _FORTIFY_SOURCE=3"
+#endif
+
 extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_ban, cmd_capture, cmd_check,
     cmd_compare, cmd_config, cmd_dashboard, cmd_debug, cmd_delete, cmd_demo, cmd_deregister,
     cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_exec, cmd_explain, cmd_forget, cmd_get,

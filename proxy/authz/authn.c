@@ -588,7 +588,7 @@ is_login_path(struct gs_slice path)
 static bool
 is_for_login(const struct head *h)
 {
-    struct path_readings all;
+    struct path_readings all GS_UNINITIALIZED;
     struct gs_slice path;
 
     if (!gs_slice_starts(h->path, GS_SLICE("/.well-known/")) || !is_login_path(h->path))

@@ -90,7 +90,7 @@ lists_path(const struct authz_condition *c, bool blocks, const struct request *r
 {
     size_t last = (size_t)(gs_slice_rfind(r->path, '/') + 1);
     ptrdiff_t name_len = blocks ? gs_slice_find(gs_slice_from(r->path, last), ';') : -1;
-    char decoded[PATH_READ_MAX];
+    char decoded[PATH_READ_MAX] GS_UNINITIALIZED;
 
     for (uint32_t i = 0; i < c->count; i++) {
         struct authz_value v = c->values[i];
@@ -254,7 +254,7 @@ lists_line(const struct authz_condition *c, bool blocks, struct gs_slice line, e
 static bool
 lists_lines(const struct authz_condition *c, bool blocks, const struct head *h, equal_fn same_name)
 {
-    char joined[AUTHZ_JOINED_MAX];
+    char joined[AUTHZ_JOINED_MAX] GS_UNINITIALIZED;
     size_t lines = 0, len = 0;
 
     GS_EACH(const struct field, f, h->fields, h->count) {
@@ -464,7 +464,7 @@ decide_reading(const struct request *r, struct authz_decision *d)
 static void
 decide_all_readings(struct request r, struct authz_decision *d)
 {
-    struct path_readings all;
+    struct path_readings all GS_UNINITIALIZED;
 
     path_readings_init(&all, r.head->path);
     while (path_next_reading(&all, &r.path)) {

@@ -131,7 +131,7 @@ log_verdict(const struct exchange *x, enum authz_result result, const char *why)
 static bool
 is_ambiguous(struct gs_slice path)
 {
-    struct path_readings all;
+    struct path_readings all GS_UNINITIALIZED;
 
     path_readings_init(&all, path);
     return path_next_reading(&all, &path) && (!path.ptr || path_next_reading(&all, &path));

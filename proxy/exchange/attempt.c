@@ -123,7 +123,7 @@ leaves_unencrypted(const struct exchange *x, const struct upstream *conn)
 static inline struct side *
 open_upstream(struct exchange *x, struct upstream *conn, const struct head *h)
 {
-    char identity[ENFORCE_IDENTITY_MAX];
+    char identity[ENFORCE_IDENTITY_MAX] GS_UNINITIALIZED;
     struct upstream_request request = { h, enforce_identity(x, identity) };
 
     return conn ? upstream_open(conn, &request, agents_response_side(x))
@@ -135,8 +135,8 @@ open_upstream(struct exchange *x, struct upstream *conn, const struct head *h)
 static struct side *
 open_with_own_head(struct exchange *x, struct upstream *conn)
 {
-    _Alignas(16) char bytes[EXCHANGE_ARENA_BYTES];
-    struct request_of_attempt r;
+    _Alignas(16) char bytes[EXCHANGE_ARENA_BYTES] GS_UNINITIALIZED;
+    struct request_of_attempt r GS_UNINITIALIZED;
     struct gs_arena scratch;
     struct side *upstream;
 

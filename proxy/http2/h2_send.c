@@ -363,7 +363,7 @@ h2_wire_respond(struct h2_stream *hs, const struct head *h)
     nghttp2_session *session = hs->h2->session;
     _Alignas(16) char memory[FIELDS_BYTES];
     struct gs_arena arena;
-    struct fields f;
+    struct fields f GS_UNINITIALIZED;
 
     if (!hs->in_session || !h2_running(hs->h2))
         return;
@@ -387,7 +387,7 @@ submit_request(struct h2_stream *hs, const struct head *h, const struct field *e
     nghttp2_data_provider body = { .source.ptr = hs, .read_callback = on_read };
     _Alignas(16) char memory[FIELDS_BYTES];
     struct gs_arena arena;
-    struct fields f;
+    struct fields f GS_UNINITIALIZED;
     int32_t id;
 
     gs_arena_init(&arena, memory, sizeof(memory), FIELDS_BYTES);

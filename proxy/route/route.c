@@ -36,7 +36,7 @@ route_text_matches(const struct text_match *m, struct gs_slice value)
 __attribute__((noinline)) static bool
 query_text_matches(const struct text_match *m, struct gs_slice sent)
 {
-    char plain[HEAD_LINE_MAX];
+    char plain[HEAD_LINE_MAX] GS_UNINITIALIZED;
     size_t len = 0, i = 0;
 
     if (route_text_matches(m, sent))
@@ -254,7 +254,7 @@ is_literal(const struct text_match *m)
 static bool
 decoded_uri_matches(struct text_match m, const struct subject *path)
 {
-    char decoded[POLICY_URL_MAX];
+    char decoded[POLICY_URL_MAX] GS_UNINITIALIZED;
 
     if (m.kind != MATCH_REGEX && m.text.len <= sizeof(decoded))
         m.text = path_decode(m.text, path->reading, decoded);
@@ -310,7 +310,7 @@ route_match(const struct route_table *t, const struct caller *from, const struct
 {
     struct gs_slice sent = path_without_query(h->path);
     struct subject path = { sent, sent, PATH_NORMAL };
-    char normal[PATH_READ_MAX + 1];
+    char normal[PATH_READ_MAX + 1] GS_UNINITIALIZED;
     unsigned matters = 0;
     bool has_conditions = t->rule_count > 0 && t->rules[0].match_count > 0;
 
@@ -395,7 +395,7 @@ route_may_match(const struct route_table *t, struct gs_slice name, const struct 
 {
     struct gs_slice sent = path_without_query(h->path);
     struct subject path = { sent, sent, PATH_NORMAL, .any_spelling = name.len == 0 };
-    struct path_readings all;
+    struct path_readings all GS_UNINITIALIZED;
     int rule, match;
 
     if (finds_named_rule(t, name, from, h, &path))

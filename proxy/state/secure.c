@@ -43,7 +43,7 @@ secure_adopt(struct worker *w)
 struct gs_slice
 secure_principal(struct worker *w, uint32_t caller)
 {
-    char id[SPIFFE_ID_MAX + 1];
+    char id[SPIFFE_ID_MAX + 1] GS_UNINITIALIZED;
 
     if (!credentials_of(w))
         return GS_SLICE("");

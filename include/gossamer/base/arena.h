@@ -5,6 +5,7 @@
 
 #include <stdarg.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
 #include <gossamer/base/slice.h>
 
@@ -27,9 +28,9 @@ void gs_arena_fini(struct gs_arena *a);
 /* Declares an empty arena that is freed at the end of the enclosing block. */
 #define GS_ARENA_LOCAL(a, n) struct gs_arena a GS_CLEANUP(gs_arena_fini) = { .chunk_bytes = (n) }
 void gs_arena_reset(struct gs_arena *a); /* frees all pieces; the arena can be used again */
-void *gs_arena_alloc(struct gs_arena *a, size_t bytes);  /* aligned to 16, not cleared */
-void *gs_arena_zalloc(struct gs_arena *a, size_t bytes); /* cleared */
-char *gs_arena_bytes(struct gs_arena *a, size_t bytes);  /* unaligned */
+void *gs_arena_alloc(struct gs_arena *a, size_t bytes) GS_ALLOC_SIZE(2);  /* aligned to 16 */
+void *gs_arena_zalloc(struct gs_arena *a, size_t bytes) GS_ALLOC_SIZE(2); /* also cleared */
+char *gs_arena_bytes(struct gs_arena *a, size_t bytes) GS_ALLOC_SIZE(2);  /* unaligned */
 /* Copies s into the arena. A NUL follows the copy, and is not counted in its length. */
 struct gs_slice gs_arena_copy(struct gs_arena *a, struct gs_slice s);
 /* The same for a key. The copy is wiped when the arena is freed or reset. */

@@ -11,6 +11,14 @@
  * it. */
 #define GS_CLEANUP(fini) __attribute__((cleanup(fini)))
 
+/* The compiler clears every local variable, so that a forgotten one leaks nothing. This exempts a
+ * large buffer on the path of each request. Use it only if a length says which part was written. */
+#if __has_attribute(uninitialized)
+#define GS_UNINITIALIZED __attribute__((uninitialized))
+#else
+#define GS_UNINITIALIZED
+#endif
+
 /* Prints the location, the condition, the last state transitions of this thread and a backtrace,
  * then aborts. Safe to call with a corrupt heap. */
 GS_NORETURN void gs_panic(const char *file, int line, const char *what);

@@ -145,7 +145,7 @@ end_slice(struct gs_loop_uv *uv, struct epoll_event *rest, int count)
 static int
 poll_once(struct gs_loop_uv *uv, int wait_ms, bool *for_libuv)
 {
-    struct epoll_event events[EVENTS_MAX];
+    struct epoll_event events[EVENTS_MAX] GS_UNINITIALIZED;
     struct gs_loop *l = &uv->loop;
     int count = epoll_wait(uv->epoll_fd, events, EVENTS_MAX, wait_ms);
     uint64_t woke_ms;

@@ -160,7 +160,7 @@ tcp_flush(struct stream *s)
 
     while (s->queue.bytes > 0 && !t->connecting) {
         struct iovec iov[WRITE_PIECES];
-        char joined[JOINED_BYTES_MAX];
+        char joined[JOINED_BYTES_MAX] GS_UNINITIALIZED;
         struct msghdr m = { .msg_iov = iov };
         /* If a FIN follows, MSG_MORE lets the kernel send it in the same packet as the data. */
         int flags = MSG_NOSIGNAL | (t->shut_asked ? MSG_MORE : 0);

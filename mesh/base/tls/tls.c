@@ -275,7 +275,7 @@ static bool
 read_records(struct tls *t)
 {
     size_t room = t->base.sink_ops->room(t->base.sink), total = 0, before = allocated, len;
-    char plain[LOOP_SCRATCH_BYTES];
+    char plain[LOOP_SCRATCH_BYTES] GS_UNINITIALIZED;
 
     if (room == 0)
         return false;
@@ -453,7 +453,7 @@ encrypt_queue(struct tls *t)
 __attribute__((noinline)) static void
 encrypt_batch(struct tls *t, const struct iovec *iov, int count)
 {
-    struct tls_batch batch;
+    struct tls_batch batch GS_UNINITIALIZED;
 
     batch.len = 0;
     t->batch = &batch;

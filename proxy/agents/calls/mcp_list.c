@@ -64,7 +64,7 @@ static bool
 is_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
 {
     struct mcp_call c = { .values[MCP_METHOD] = gs_slice_str(k->use), .unread = READS_MODEL };
-    char text[MCP_NAME_BYTES_MAX];
+    char text[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     unsigned names = 0;
 
     for (struct mcp_part p = { item }; item.ptr[0] == '{' && next(l, &p);) {
@@ -80,7 +80,7 @@ is_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
 static bool
 is_model_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
 {
-    char text[MCP_NAME_BYTES_MAX];
+    char text[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     struct named_model m = model_list_name(item, k->name, text);
 
     return l->allows(

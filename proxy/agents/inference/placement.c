@@ -81,7 +81,7 @@ static void
 read_request(struct exchange *x, struct placement *p)
 {
     struct gs_slice body = gs_buf_slice(&x->body.kept), name = GS_SLICE_NONE, json;
-    char plain[MCP_NAME_BYTES_MAX];
+    char plain[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
 
     p->is_read = true;
     if (!head_has_body(&x->head)) {

@@ -95,7 +95,7 @@ enum list_content
 model_list_content(struct gs_slice json)
 {
     bool is_empty = false, has_name = false, has_sign = false;
-    char text[MCP_NAME_BYTES_MAX];
+    char text[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
 
     json.len = GS_MIN(json.len, (size_t)START_BYTES);
     for (struct mcp_part p = { json }; mcp_read_next(&p);) {
@@ -182,7 +182,7 @@ put_items(const struct model_list *lists, size_t count, const char *key, uint64_
           struct gs_buf *out)
 {
     bool is_data = strcmp(key, "data") == 0, has_key = false;
-    char text[MCP_NAME_BYTES_MAX];
+    char text[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     struct merging m = { out };
 
     gs_map_init(&m.seen, seed);

@@ -529,7 +529,7 @@ mcp_read_name(struct gs_slice json, char out[static MCP_NAME_BYTES_MAX], struct 
 static struct gs_slice
 text_of(struct reader *r, struct gs_slice json, struct gs_arena *arena)
 {
-    char plain[MCP_NAME_BYTES_MAX];
+    char plain[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     struct gs_slice text;
     const char *flaw = mcp_read_name(json, plain, &text);
 

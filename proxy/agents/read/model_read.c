@@ -54,7 +54,7 @@ model_read_path(struct gs_slice path, struct gs_arena *arena)
 static unsigned
 names_in_path(struct gs_slice path)
 {
-    char plain[PATH_READ_MAX];
+    char plain[PATH_READ_MAX] GS_UNINITIALIZED;
     struct gs_slice segment;
     unsigned count = 0;
 
@@ -73,7 +73,7 @@ names_in_path(struct gs_slice path)
 static const struct api_path *
 lenient_row(struct gs_slice path)
 {
-    char plain[PATH_READ_MAX + 1];
+    char plain[PATH_READ_MAX + 1] GS_UNINITIALIZED;
     unsigned matters = 0;
 
     GS_ASSERT(path.len <= PATH_READ_MAX);
@@ -144,7 +144,7 @@ static void
 read_body(struct named_model *m, unsigned traits, const struct prompt_facts *body,
           struct gs_arena *arena)
 {
-    char plain[MCP_NAME_BYTES_MAX];
+    char plain[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     struct gs_slice name, json = !body               ? GS_SLICE_NONE
                                  : traits & API_NAME ? body->model_or_name_json
                                                      : body->model_json;

@@ -56,7 +56,7 @@ find_user(const struct mcp_part *member, struct user *u)
 struct gs_slice
 prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena)
 {
-    char plain[MCP_NAME_BYTES_MAX];
+    char plain[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     struct gs_slice name;
 
     if (mcp_read_name(f->user_json, plain, &name) || api_has_path(API_NO_USER, name))
