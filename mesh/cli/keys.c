@@ -470,7 +470,9 @@ static const struct command rotate_command = {
     .help = "Replace the mesh key and the CA that is derived from it, without a restart.\n"
             "Nodes that are away fetch the new key when they return, for up to 90 days.\n"
             "Nodes that have left, or were removed with gossamer node forget, do not get it.\n"
-            "Invites stay valid, unless a full node is left out.",
+            "Invites stay valid, unless a full node is left out.\n\n"
+            "If the disk or the memory of a node has leaked, use gossamer keys ban instead,\n"
+            "because a copy of its node.key fetches every later key.",
     CLI_OPTIONS(options),
     .run = rotate,
 };
@@ -481,6 +483,8 @@ const struct command cmd_ban = {
     .help = "Cut off a node, by name or id: close its connections, and give all other nodes\n"
             "a new mesh key. Read the list of nodes first, because a compromised node may\n"
             "have joined under further names.\n\n"
+            "Also ban a node whose disk, snapshot or memory has leaked. Delete its node.key\n"
+            "before you give it the new mesh key, or the leaked copy works again.\n\n"
             "The name of an invite bans all its nodes and ends it, also if none has joined yet.\n"
             "For one node of a group, add --group or --only. Both end the invite of that group.\n"
             "Other invites stay valid, unless the banned node is a full one.",
