@@ -62,6 +62,21 @@ def test_the_readme_has_at_most_1000_words():
     assert len((ROOT / "README.md").read_text().split()) <= 1000
 
 
+def test_the_security_policy_has_at_most_900_words():
+    text = (ROOT / ".github/SECURITY.md").read_text()
+    assert sum(any(map(str.isalpha, word)) for word in text.split()) <= 900
+
+
+def test_each_promise_of_security_names_a_test_that_exists():
+    promises = re.findall(r"^(\d+)\. ", (ROOT / ".github/SECURITY.md").read_text(), re.M)
+    rows = re.findall(r"^\| (\d+) \| `(.*?)` \|(.*?)\|", (EXAMPLES / "security/tests.md").read_text(), re.M)
+    assert promises == [str(number + 1) for number in range(len(promises))]
+    assert {promise for promise, _, test in rows if test.strip()} == set(promises)
+    for _, path, test in rows:
+        source, function = (ROOT / "tests" / path).read_text(), test.strip(" `")
+        assert not function or re.search(rf"^(def )?{function}\(", source, re.M), (path, function)
+
+
 def test_the_readme_puts_an_agent_on_the_mesh_and_releases_a_canary(tmp_path):
     """Its commands as printed, without root and on the default ports. Only the provider's URL differs."""
     if not shutil.which("curl"):

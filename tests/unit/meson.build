@@ -204,6 +204,7 @@ unit_tests = {
     'spending': proxy_dep,
     'cost': mesh_dep,
     'traffic': [config_dep, model_dep],
+    'vectors': mesh_dep,
     'wire': gossip_dep,
     'workload': base_dep,
     'yaml': config_dep,
