@@ -105,6 +105,7 @@ unit_tests = {
     'h1': proxy_dep,
     'h2': proxy_dep,
     'hang': mesh_dep,
+    'hardening': base_dep,
     'health': mesh_dep,
     'kube': mesh_dep,
     'hlc': gossip_dep,
