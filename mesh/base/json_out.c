@@ -119,11 +119,11 @@ json_utf8_len(const unsigned char *s, size_t left)
 }
 
 static void
-put_escape(struct json_out *j, unsigned char c)
+put_escape(struct json_out *j, uint16_t c)
 {
     static const char from[] = "\"\\\b\f\n\r\t";
     static const char to[] = "\"\\bfnrt";
-    const char *at = c ? strchr(from, c) : NULL;
+    const char *at = c > 0 && c < 0x80 ? strchr(from, c) : NULL;
     char text[8];
 
     if (at) {
@@ -154,7 +154,9 @@ put_quoted(struct json_out *j, struct gs_slice s)
         }
         if (i > done)
             put(j, s.ptr + done, i - done);
-        if (n > 0)
+        if (control == 3)
+            put_escape(j, at[2] == 0xa8 ? 0x2028 : 0x2029);
+        else if (n > 0)
             /* C1 control characters have two bytes; the second one is the code. */
             put_escape(j, at[n - 1]);
         else

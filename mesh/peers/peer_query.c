@@ -274,7 +274,9 @@ reply_data(struct side *to, struct gs_slice bytes)
 
 /* Sets c->why, the reason why the request has failed. If our own worker could not forward the
  * request, it has made the response itself, with a body such as "gossamer: upstream refused the
- * connection\n". Otherwise the status comes from the other node. */
+ * connection\n". Otherwise the status comes from the other node. A limited node can send such a
+ * body too, and commands print the reason among their own lines. So it must stay within one
+ * line. */
 static void
 explain(struct peer_query *c)
 {
@@ -282,8 +284,7 @@ explain(struct peer_query *c)
     struct gs_slice prefix = GS_SLICE("gossamer: ");
 
     if (c->plain && gs_slice_starts(text, prefix) && text.ptr[text.len - 1] == '\n') {
-        text = gs_slice_from(text, prefix.len);
-        text.len--;
+        text = gs_slice_printable(gs_slice_from(text, prefix.len));
         text.len = text.len < sizeof(c->why) ? text.len : sizeof(c->why) - 1;
         (void)snprintf(c->why, sizeof(c->why), "could not be reached on port %u/tcp: %.*s",
                        c->mesh.port, GS_SLICE_FMT(text));

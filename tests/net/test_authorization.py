@@ -7,6 +7,7 @@ import pathlib
 import re
 import socket
 import struct
+import subprocess
 
 import pytest
 
@@ -14,7 +15,7 @@ from lib import http1
 from lib.addresses import new_address
 from lib.gossamer import documents, manifest, note, service
 from lib.tokens import Key, bearer, key_set
-from lib.wait import wait_for
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
 
 MESH = {"identity": {"mode": "mesh", "trust_domain": "example.org"}}
 CERT = "X-Forwarded-Client-Cert"
@@ -438,3 +439,19 @@ def test_held_bodies_eject_no_instance(mesh):
                 clients.enter_context(near.client()).send(http1.request("POST", body=b" " * 4_000_000)[:-1])
         wait_for("the resets", lambda: near.stat("tools").get("503", 0) >= 12)
     assert far.logged("proxy.buffers_full") and not near.logged("endpoint.ejected")
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r", "\x85", "\u2028", "\u2029"])
+def test_a_note_of_a_suggestion_stays_a_comment(mesh, line_end):
+    """A note can quote a limited node, and the operator applies the output. A scripted node sends such a note."""
+    body = json.dumps({"suggestion": "", "objects": 1, "notes": [f"it said{line_end}kind: Forged"]})
+    with socket.create_server(str(mesh.folder / "admin"), family=socket.AF_UNIX) as server:
+        server.settimeout(DEADLINE_S)
+        command = [BIN, "authz", "suggest", "--socket", server.getsockname()]
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=environment()) as p:
+            with server.accept()[0] as c:
+                c.recv(65536)
+                head = f"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n"
+                c.sendall((head + body).encode())
+            lines = p.communicate(timeout=DEADLINE_S)[0].decode().splitlines()  # at each of those line ends
+    assert lines[-1].endswith("kind: Forged") and all(line.startswith("# ") for line in lines)

@@ -85,6 +85,11 @@ test_escapes(void **state)
     /* Control characters for terminals too. */
     json_slice(&j, GS_SLICE("\xc2\x80\xc2\x9b\xc2\x9f\xc2\xa0"));
     assert_string_equal(gs_buf_cstr(&out), "\"\\u0080\\u009b\\u009f\xc2\xa0\"");
+    gs_buf_clear(&out);
+    json_init(&j, &out);
+    /* These two end a line in YAML, whose strings we also write in this way. */
+    json_slice(&j, GS_SLICE("\xe2\x80\xa7\xe2\x80\xa8\xe2\x80\xa9"));
+    assert_string_equal(gs_buf_cstr(&out), "\"\xe2\x80\xa7\\u2028\\u2029\"");
 }
 
 static void

@@ -18,7 +18,7 @@
 #define DEADLINE_MS 50
 #define PATIENCE_MS 20000 /* of the test itself */
 
-enum script { WHOLE, TEXT, REFUSAL, SILENT, HEAD_ONLY, HALF, TOO_MUCH, JUST_ENOUGH };
+enum script { WHOLE, TEXT, FORGED_TEXT, REFUSAL, SILENT, HEAD_ONLY, HALF, TOO_MUCH, JUST_ENOUGH };
 
 struct request {
     struct peer_query call;
@@ -86,8 +86,11 @@ play(struct side *to)
         side_end(to);
         break;
     case TEXT:
+    case FORGED_TEXT:
         put_head(to, 503, GS_SLICE("text/plain; charset=utf-8"));
-        side_data(to, GS_SLICE("gossamer: upstream refused the connection\n"));
+        side_data(to, b.script == TEXT
+                          ? GS_SLICE("gossamer: upstream refused the connection\n")
+                          : GS_SLICE("gossamer: no\xe2\x80\xa8kind: Policy\nhint: run this\n"));
         b.answer = NULL;
         side_end(to);
         break;
@@ -329,6 +332,11 @@ a_failure_has_a_reason(void **state)
     assert_int_equal(a.call.status, 503);
     assert_string_equal(a.call.why,
                         "could not be reached on port 4143/tcp: upstream refused the connection");
+    peer_query_fini(&a.call);
+    b.script = FORGED_TEXT;
+    ask(&a, PATIENCE_MS);
+    until(&a.done, 1);
+    assert_string_equal(a.call.why, "could not be reached on port 4143/tcp: no");
     peer_query_fini(&a.call);
     b.script = REFUSAL; /* not from a worker, so its text is not used */
     ask(&a, PATIENCE_MS);

@@ -40,12 +40,16 @@ gs_slice_from(struct gs_slice s, size_t at) /* at <= s.len */
 }
 
 /* Length of the control character at the start of s: 1 for C0 and DEL, 2 for C1 in UTF-8, 0 if it
- * is none. Terminals interpret all of them. s must not be empty. */
+ * is none. Terminals interpret all of them. It is 3 for the separators U+2028 and U+2029, which
+ * look like nothing in a terminal, but end a line in YAML. s must not be empty. */
 static inline size_t
 gs_slice_control(struct gs_slice s)
 {
     unsigned char c = (unsigned char)s.ptr[0];
 
+    if (c == 0xe2)
+        return s.len > 2 && s.ptr[1] == '\x80' && (s.ptr[2] == '\xa8' || s.ptr[2] == '\xa9') ? 3
+                                                                                             : 0;
     if (c != 0xc2)
         return c < 0x20 || c == 0x7f;
     return s.len > 1 && (unsigned char)s.ptr[1] >= 0x80 && (unsigned char)s.ptr[1] <= 0x9f ? 2 : 0;
@@ -55,6 +59,18 @@ static inline struct gs_slice
 gs_slice_head(struct gs_slice s, size_t n) /* n <= s.len */
 {
     return (struct gs_slice){ s.ptr, n };
+}
+
+/* The start of s, up to its first byte that is not printable ASCII. Use it to quote a peer within a
+ * line of our own. */
+static inline struct gs_slice
+gs_slice_printable(struct gs_slice s)
+{
+    size_t len = 0;
+
+    while (len < s.len && s.ptr[len] >= ' ' && s.ptr[len] <= '~')
+        len++;
+    return gs_slice_head(s, len);
 }
 
 static inline int

@@ -26,12 +26,13 @@ print_notes(const struct tree *notes, FILE *to)
 
             if (line.len < rest.len && gs_slice_rfind(line, ' ') > 0)
                 line.len = (size_t)gs_slice_rfind(line, ' ');
-            /* A note may quote another node, whose line ends must not end the comment. */
-            line = gs_slice_before(line, '\n');
+            /* A note may quote another node. YAML has several line ends, also beyond ASCII, and
+             * what followed one would be applied as policy. */
+            line = gs_slice_printable(line);
             (void)fprintf(to, "# %s%.*s\n", rest.ptr == note->text.ptr ? "" : "  ",
                           GS_SLICE_FMT(line));
             rest = gs_slice_from(rest, line.len);
-            if (rest.len > 0 && (rest.ptr[0] == ' ' || rest.ptr[0] == '\n'))
+            if (rest.len > 0 && (rest.ptr[0] == ' ' || gs_slice_printable(rest).len == 0))
                 rest = gs_slice_from(rest, 1);
         }
     }

@@ -254,7 +254,8 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
     else if (predict_is_denied(&s->predictor, c))
         return;
     else if (is_plaintext ? !gs_addr_parse_ip(&ip, caller)
-                          : !gs_slice_starts(caller, GS_SLICE("spiffe://")) ||
+                          : !seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED) ||
+                                !gs_slice_starts(caller, GS_SLICE("spiffe://")) ||
                                 !is_literal(seen_principal(c)))
         note_call(s, "Not allowed, because no rule could name the caller: the calls of", c, "");
     else if (!add_permits(s, to, c))
