@@ -3,12 +3,13 @@
 import codecs
 import contextlib
 import json
+import pathlib
 
 import pytest
 
 from lib import http1
 from lib.gossamer import manifest, routes, service
-from lib.wait import wait_for
+from lib.wait import BIN, wait_for
 from test_budgets import budget
 from test_external import entry
 from test_providers import JSON, USAGE as USAGE_DOCUMENT, response
@@ -665,6 +666,22 @@ def test_a_caller_that_leaves_a_socket_pays_an_estimate(mesh, path):
         turn(c, *(events := [CREATED, {**ERROR, "prompt": "a " * 4000}, DELTA, DELTA]))
     estimate = 120 + tokens_of(*events) + 2
     wait_for("the estimate", lambda: used(n) == [(240 + estimate, estimate)])
+
+
+def test_the_messages_of_a_socket_leave_no_memory_behind(mesh):
+    """Each message of another tier once left its model's name in the node, for as long as the socket was open."""
+    if b"__asan_init" in pathlib.Path(BIN).read_bytes():
+        pytest.skip("AddressSanitizer keeps memory that was freed")
+    n = external(mesh, echoing_model(mesh))
+    mesh.apply(n, manifest("Pricing", "p", {"models": [{"names": ["m*"], "input": 1, "output": 2}]}))
+    billed = {"model": "m" * 90, "service_tier": "flex", "usage": {"input_tokens": 1, "output_tokens": 1}}
+    with model_socket(n) as c:
+        sizes = []
+        for _ in range(130):
+            turn(c, *[billed] * 300)
+            sizes.append(n.counter("process_resident_memory_bytes"))
+    assert sizes[-1] - sizes[29] < 1 << 20  # the names alone would take 3 MB
+    assert n.json("cost")["tiers"]
 
 
 def test_a_socket_that_is_never_idle_is_stopped(mesh):

@@ -2,6 +2,8 @@
  * The result goes to the access log, the metrics, the daily totals and the budgets. */
 #include "proxy/agents/budgets/cost.h"
 
+#include <stdio.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/spending.h>
 
@@ -166,12 +168,14 @@ count_tier(struct exchange *x, struct gs_slice model, enum billed_tier tier)
                                          [BILLED_FLEX] = "flex",
                                          [BILLED_BATCH] = "batch",
                                          [BILLED_OTHER] = "other" };
+    char name[sizeof(TOTALS_TIER "priority ") + MODEL_NAME_MAX];
 
-    add_to_totals(
-        x, GS_ARENA_SLICE(&x->arena, TOTALS_TIER "%s %.*s", names[tier], GS_SLICE_FMT(model)),
-        &(struct model_use){ "" }, NULL, (struct priced){ 0 });
+    (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", names[tier], GS_SLICE_FMT(model));
+    add_to_totals(x, gs_slice_str(name), &(struct model_use){ "" }, NULL, (struct priced){ 0 });
 }
 
+/* On a WebSocket, this runs for each message that has a usage. So it must not allocate in the
+ * exchange's arena, which lives as long as the socket. */
 void
 cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 {
