@@ -71,8 +71,8 @@ struct proxy_options {
      * recorded. If it returns false, the node cannot record the invite now, and refuses the
      * peer. */
     bool (*on_invite)(void *arg, struct gs_slice grant);
-    /* Called in the same way when the key service gives its key to a member that has connected from
-     * an address which is not that member's own. */
+    /* Called in the same way when the key service gives the mesh key to a full node that has
+     * connected from an address which is not that member's own. */
     void (*on_key_fetched)(void *arg, const struct gs_id *by, const struct gs_addr *from);
     void *identity_arg; /* of these three */
     const char *node;

@@ -279,16 +279,17 @@ is_same_machine(const struct gs_addr *a, const struct gs_addr *b)
     return gs_addr_cmp_ip(a, b) == 0 || (gs_addr_is_loopback(a) && gs_addr_is_loopback(b));
 }
 
-/* Whoever has a copy of a member's node.key gets every later key here, and the address is the only
- * sign of that. It is no proof, because an honest member may be behind NAT. So the peer is served
- * all the same, and the operator gets an event. */
+/* Whoever has a copy of a full node's node.key gets every later key here, and the address is the
+ * only sign of that. It is no proof, because an honest member may be behind NAT. So the peer is
+ * served all the same, and the operator gets an event. A limited node does not get the mesh key,
+ * and must not be able to displace that event with many of its own. */
 static void
 report_other_address(const struct arrival *a, const struct trust_peer *peer)
 {
     const struct proxy_options *o = a->gate->worker->opts;
     const struct trust_member *m = trust_find(a->gate->worker->secure.trust, &peer->node);
 
-    if (m && m->listing == TRUST_LISTED && !is_same_machine(&a->from, &m->inbound) &&
+    if (m && m->listing == TRUST_LISTED && !m->limited && !is_same_machine(&a->from, &m->inbound) &&
         !is_same_machine(&a->from, &m->gossip))
         o->on_key_fetched(o->identity_arg, &m->id, &a->from);
 }

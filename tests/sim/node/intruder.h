@@ -22,7 +22,8 @@ uint32_t intruder_holds_links(struct mesh *m, uint32_t from, enum intruder_ids i
  * key: its own key bundle rotates to this key, as a vote or as news; NULL: that is empty. */
 bool intruder_fetches_key(struct mesh *m, uint32_t from, uint32_t to, const uint8_t *key,
                           bool is_news);
-/* The same with an empty key bundle, but the node key of `victim` is used on the machine of `from`. */
+/* The same with an empty key bundle, but the node key of `victim` is used on the machine of
+ * `from`. */
 bool intruder_fetches_key_as(struct mesh *m, uint32_t victim, uint32_t from, uint32_t to);
 /* Node 0 connects to its key service, and gets a key bundle that rotates to this key. */
 void intruder_serves_key(struct mesh *m, uint32_t node, const uint8_t *key);

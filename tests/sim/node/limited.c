@@ -661,7 +661,8 @@ count_fetches_elsewhere(struct mesh *m)
 
     mesh_run(m, SECOND);
     events = operator_get(&m->nodes[0], "/api/v1/events");
-    while ((events = strstr(events, "\"keys.fetched_elsewhere\",\"name\":\"n1\""))) {
+    while ((events = strstr(events, "\"keys.fetched_elsewhere\""))) {
+        expect(m, gs_slice_starts(gs_slice_str(strchr(events, ',')), GS_SLICE(",\"name\":\"n1\"")));
         events++;
         count++;
     }
@@ -676,6 +677,8 @@ a_copied_node_key_leaves_an_event(struct mesh *m)
     converge_within(m, 20 * SECOND);
     post(m, 1, ROTATE);
     expect(m, intruder_fetches_key(m, 1, 0, NULL, false) && count_fetches_elsewhere(m) == 0);
+    /* The limited node n2 does not get the mesh key, so it causes no event. */
+    expect(m, intruder_fetches_key_as(m, 2, 1, 0) && count_fetches_elsewhere(m) == 0);
     for (size_t keys = 1; keys <= 2; keys++) {
         expect(m, intruder_fetches_key_as(m, 1, 2, 0) && count_fetches_elsewhere(m) == keys);
         expect(m, intruder_fetches_key_as(m, 1, 2, 0) && count_fetches_elsewhere(m) == keys);
@@ -707,7 +710,7 @@ const struct scenario_of_path limited_scenarios[] = {
     SCENARIO(a_stolen_invite_ends_with_the_ban, 5, 3, 1),
     SCENARIO(a_ban_needs_a_key_that_the_node_lacks, 2, 1, 1),
     SCENARIO(leaving_fails_no_rotation, 3, 2, 1),
-    SCENARIO(a_copied_node_key_leaves_an_event, 3, 0, 1),
+    SCENARIO(a_copied_node_key_leaves_an_event, 3, 1, 1),
     SCENARIO(two_bans_cross, 5, 0, 2),
     SCENARIO(a_full_node_becomes_limited, 4, 1, 1),
     INVITED(traffic_goes_on_without_full_nodes, "", 4, NULL, "n1 1 default/tools,default/agent",
