@@ -64,7 +64,7 @@ elif optimization != 'plain'
     add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3', language: 'c')
 endif
 
-# These checks turn some memory errors into a crash, or into a zero. They cover arrays and
+# These checks turn some memory errors into a crash. They cover arrays and
 # allocations whose size the compiler can see, but not the length of a slice. A build with sanitizers
 # goes without them, because they would hide the errors that it is meant to report.
 if not sanitized and not get_option('fuzz')
@@ -72,11 +72,16 @@ if not sanitized and not get_option('fuzz')
         '-fno-delete-null-pointer-checks',
         '-fno-strict-aliasing',
         '-fno-strict-overflow',
-        cc.get_supported_arguments('-ftrivial-auto-var-init=zero',
+        cc.get_supported_arguments(
             host_machine.cpu_family() == 'aarch64' ? '-mbranch-protection=standard' : '-fcf-protection=full'),
         '-fsanitize=bounds,object-size',
         '-fsanitize-undefined-trap-on-error', # a trap needs no library, unlike meson's own b_sanitize
         language: 'c')
+    # An older gcc clears the wrong bytes of an initialized struct that has a large array of structs
+    # before its padding, and so corrupts memory (gcc's bug 115527). Debian 12 has such a version.
+    if cc.get_id() != 'gcc' or cc.version().version_compare('>=14.2')
+        add_project_arguments(cc.get_supported_arguments('-ftrivial-auto-var-init=zero'), language: 'c')
+    endif
     # With link-time optimization, the linker generates the code.
     add_project_link_arguments('-fsanitize=bounds,object-size', '-fsanitize-undefined-trap-on-error', language: 'c')
 endif

@@ -28,7 +28,7 @@ gs_fsm_init(struct gs_fsm *f, const struct gs_fsm_def *def, unsigned state)
     f->state = (uint8_t)state;
 }
 
-void
+GS_UNCHECKED void
 gs_fsm_move(struct gs_fsm *f, unsigned to)
 {
     GS_ASSERT(f->def);

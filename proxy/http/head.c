@@ -53,7 +53,7 @@ field_is_identity(struct gs_slice name)
            is_spelling_of(name, GS_SLICE("l5d-client-id"));
 }
 
-enum field_id
+GS_UNCHECKED enum field_id
 field_id_of(struct gs_slice name)
 {
     /* Compare the length and the first letter first, because most fields are not in the table.

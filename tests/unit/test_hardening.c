@@ -1,5 +1,5 @@
-/* test_hardening.c - the checks that meson.build asks of the compiler are in the build. Each test
- * makes a memory error on purpose, in a child process. */
+/* test_hardening.c - the checks that meson.build asks of the compiler are in the build. To see a
+ * check work, a child process makes a memory error on purpose. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -60,8 +60,9 @@ copy_beyond_a_piece(void)
 {
     static const char text[16] = "0123456789";
     GS_ARENA_LOCAL(arena, 1024);
+    size_t size = eight;
 
-    kept = memcpy(gs_arena_bytes(&arena, eight), text, nine);
+    kept = memcpy(gs_arena_bytes(&arena, size), text, nine);
 }
 
 /* The size is known only at run time, so this needs level 3 of _FORTIFY_SOURCE. */
@@ -71,12 +72,44 @@ a_copy_into_an_arena_is_checked(void **state GS_UNUSED)
     assert_stopped(copy_beyond_a_piece);
 }
 
+struct padded {
+    struct gs_slice texts[11];
+    uint16_t port;
+    uint32_t after_padding;
+};
+
+struct outer {
+    struct padded padded;
+    size_t more;
+};
+
+static __attribute__((noinline)) struct padded
+make_padded(void)
+{
+    return (struct padded){ { { kept, eight } } };
+}
+
+static __attribute__((noinline)) void
+assert_first_text(const struct outer *o)
+{
+    assert_ptr_equal(o->padded.texts[0].ptr, kept);
+}
+
+/* With -ftrivial-auto-var-init, gcc 12.2 writes the zeros for the padding into the first text. */
+static void
+clearing_locals_corrupts_no_struct(void **state GS_UNUSED)
+{
+    kept = (void *)UINTPTR_MAX;
+    assert_first_text(&(struct outer){ make_padded(), nine });
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_index_is_checked),
         cmocka_unit_test(a_copy_into_an_arena_is_checked),
+        cmocka_unit_test(clearing_locals_corrupts_no_struct),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

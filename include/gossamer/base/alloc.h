@@ -16,7 +16,8 @@
 #define GS_ASAN 0
 #endif
 
-/* Names the parameters that give the size of the result, so that the compiler can check its uses. */
+/* Names the parameters that give the size of the result, so that the compiler can check its
+ * uses. */
 #define GS_ALLOC_SIZE(...) __attribute__((alloc_size(__VA_ARGS__)))
 
 void *gs_alloc(size_t bytes) GS_ALLOC_SIZE(1);  /* not cleared */

@@ -11,12 +11,21 @@
  * it. */
 #define GS_CLEANUP(fini) __attribute__((cleanup(fini)))
 
-/* The compiler clears every local variable, so that a forgotten one leaks nothing. This exempts a
- * large buffer on the path of each request. Use it only if a length says which part was written. */
+/* A recent compiler clears every local variable, so that a forgotten one leaks nothing (see
+ * meson.build). This exempts a large buffer on the path of each request. Use it only if a length
+ * says which part was written. */
 #if __has_attribute(uninitialized)
 #define GS_UNINITIALIZED __attribute__((uninitialized))
 #else
 #define GS_UNINITIALIZED
+#endif
+
+/* Exempts a small, hot function from the compiler's checks of bounds (see meson.build). Use it only
+ * if no input can choose an index. Builds with sanitizers still check the function. */
+#ifdef GS_DEBUG
+#define GS_UNCHECKED
+#else
+#define GS_UNCHECKED __attribute__((no_sanitize("bounds", "object-size")))
 #endif
 
 /* Prints the location, the condition, the last state transitions of this thread and a backtrace,
