@@ -23,7 +23,7 @@ net_groups = {
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances',
                   'agents', 'usage', 'cost', 'targets', 'inference'],
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',
-                    'wire_attacks', 'messages', 'reference'],
+                    'wire_attacks', 'messages', 'protocol', 'reference'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
     'net_apis': ['apis'],
     'net_pods': ['pods'],

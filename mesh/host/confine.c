@@ -2,8 +2,9 @@
  * others do not.
  *
  * The sandbox must never keep a node from running, but merely asking for it can. For example, a
- * systemd unit with SystemCallFilter=@system-service kills a process that calls seccomp(). So a child
- * process tries each layer first, and the node applies the layer only if the child has survived. */
+ * systemd unit with SystemCallFilter=@system-service kills a process that calls seccomp(). So a
+ * child process tries each layer first, and the node applies the layer only if the child has
+ * survived. */
 #include "mesh/host/confine.h"
 
 #include <errno.h>
@@ -21,7 +22,8 @@
 #include "mesh/host/confine_files.h"
 #include "mesh/host/dir.h"
 
-/* A sanitizer writes reports anywhere, and its check for leaks starts a process that uses ptrace. */
+/* A sanitizer writes reports anywhere, and its check for leaks starts a process that uses
+ * ptrace. */
 #ifndef GS_SANITIZED
 #define GS_SANITIZED 0
 #endif
@@ -59,8 +61,9 @@ in_child(int (*trial)(void))
     return result;
 }
 
-/* Landlock recognizes a folder by its inode. A file system that makes up its inodes, such as one that
- * shares a folder with a virtual machine, can thus lose a rule, and the node could save nothing. */
+/* Landlock recognizes a folder by its inode. A file system that makes up its inodes, such as one
+ * that shares a folder with a virtual machine, can thus lose a rule, and the node could save
+ * nothing. */
 static int
 try_files(void)
 {

@@ -1,11 +1,11 @@
 /* confine_calls.c - the system calls that a node may make, and the seccomp filter that enforces
- * that list. Most of all, the list lacks the calls that start a program, read another process, enter
- * a namespace, or reach the parts of the kernel that attackers like: BPF, io_uring, keyrings, and
- * rare protocols.
+ * that list. Most of all, the list lacks the calls that start a program, read another process,
+ * enter a namespace, or reach the parts of the kernel that attackers like: BPF, io_uring, keyrings,
+ * and rare protocols.
  *
- * The node's libraries make most calls, and each version of them chooses other variants. We test only
- * Debian. So the list also has the harmless variants that we have never seen, such as both stat()
- * and statx(). To find a call that is missing, run the node with GOSSAMER_ABORT=1. */
+ * The node's libraries make most calls, and each version of them chooses other variants. We test
+ * only Debian. So the list also has the harmless variants that we have never seen, such as both
+ * stat() and statx(). To find a call that is missing, run the node with GOSSAMER_ABORT=1. */
 #include "mesh/host/confine_calls.h"
 
 #include <errno.h>
@@ -64,7 +64,7 @@ static const uint16_t allowed[] = {
     SYS_pread64, SYS_lseek, SYS_fstat, SYS_stat, SYS_lstat, SYS_newfstatat, SYS_statx, SYS_statfs,
     SYS_fstatfs, SYS_access, SYS_faccessat, SYS_faccessat2, SYS_readlink, SYS_readlinkat,
     SYS_getdents64, SYS_getcwd, SYS_fadvise64,
-    /* changing files; Landlock decides where */
+    /* changing files; Landlock decides where, except for modes and owners */
     SYS_pwrite64, SYS_fsync, SYS_fdatasync, SYS_fallocate, SYS_ftruncate, SYS_flock, SYS_mkdir,
     SYS_mkdirat, SYS_rmdir, SYS_unlink, SYS_unlinkat, SYS_rename, SYS_renameat, SYS_renameat2,
     SYS_link, SYS_linkat, SYS_chmod, SYS_fchmod, SYS_fchmodat, SYS_fchown,
@@ -219,7 +219,8 @@ confine_calls_apply(enum confine_refusal refusal)
     /* abort() and the watchdog signal a thread of this process. */
     emit_rule(&f, &(struct rule){ SYS_tgkill, { IS(0, (uint32_t)getpid()) } });
     emit(&f, RETURN, refuse, 0);
-    /* Without the flag, kernels before 5.16 also turn off speculation, which slows the node down. */
+    /* Without the flag, kernels before 5.16 also turn off speculation, which slows the node
+     * down. */
     if (syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_SPEC_ALLOW,
                 &(struct sock_fprog){ f.length, f.code }) != 0)
         return errno;

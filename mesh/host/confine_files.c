@@ -1,5 +1,5 @@
-/* confine_files.c - lets the node write only in state_dir, and in the folders of its admin socket and
- * its access log. Reading stays free, because a reload or a DestinationRule can name any file.
+/* confine_files.c - lets the node write only in state_dir, and in the folders of its admin socket
+ * and its access log. Reading stays free, because a reload or a DestinationRule can name any file.
  *
  * source    landlock(7). glibc has no wrappers for these calls. */
 #include "mesh/host/confine_files.h"
@@ -78,7 +78,9 @@ allow_log(const char *path)
     /* A log that cannot be written does not stop the node, and `check` reports it. */
     (void)!gs_dir_make(folder_of(path, folder), 0750, &ignored);
     allow(folder_of(path, folder), FOR_A_FOLDER);
-    if (lstat(path, &st) != 0 || !S_ISLNK(st.st_mode))
+    /* The log may be a link to another disk. But in a folder such as /tmp, any user could make that
+     * link, and so choose another folder that the node may write to. */
+    if (lstat(path, &st) != 0 || !S_ISLNK(st.st_mode) || !gs_user_trusted(st.st_uid))
         return;
     /* If only the target itself is missing, glibc fails, but still leaves its path there. */
     if (realpath(path, target) || errno == ENOENT)

@@ -11,7 +11,8 @@ void confine_files_open(const struct config *c);
  * returns   0, or the errno of the call of Landlock that has failed */
 int confine_files_apply(void);
 /* Creates and deletes a file in each folder. Returns one bit for each folder that refuses that for
- * lack of permission, so that the results before and after confine_files_apply() can be compared. */
+ * lack of permission, so that the results before and after confine_files_apply() can be
+ * compared. */
 unsigned confine_files_try(void);
 /* See confine_replaced_folder(). */
 const char *confine_files_replaced(void);

@@ -72,10 +72,12 @@ node_dir_check(const char *dir, struct gs_why *why)
 gs_err
 node_dir_make(const char *dir, const char *socket, struct gs_why *why)
 {
-    gs_err e;
+    gs_err e = node_dir_check(dir, NULL);
 
-    if ((e = node_dir_check(dir, why)) == GS_E_DENIED ||
-        (e = make_dir(dir, 0700, "state_dir", why)) != GS_E_OK)
+    /* The start refuses such a folder later. A take-over may have a better reason to give first. */
+    if (e == GS_E_DENIED)
+        return GS_E_OK;
+    if ((e = make_dir(dir, 0700, "state_dir", why)) != GS_E_OK)
         return e;
     return node_dir_for_socket(socket, why);
 }

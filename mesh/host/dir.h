@@ -17,7 +17,8 @@ gs_err node_dir_open(const char *dir, int *fd, struct gs_why *why)
  * checked. If that is safe, the result is GS_E_NOT_FOUND. */
 gs_err node_dir_check(const char *dir, struct gs_why *why) GS_MUST_CHECK;
 /* Creates state_dir and the directory of the admin socket at `socket`, without locking anything.
- * returns   GS_E_DENIED as node_dir_check() does, or GS_E_IO */
+ * It creates nothing if node_dir_check() refuses state_dir.
+ * returns   GS_E_IO if a directory cannot be created */
 gs_err node_dir_make(const char *dir, const char *socket, struct gs_why *why) GS_MUST_CHECK;
 /* Has a node saved mesh.state here before? */
 bool node_dir_had_state(const char *dir);

@@ -362,7 +362,7 @@ def test_no_descriptors_left(mesh):
     n = mesh.node([service("tools", v1=mesh.app("a"))])
     with n.client() as c:
         assert c.ask().status == 200
-        resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE, (74, 74))
+        resource.prlimit(n.process.pid, resource.RLIMIT_NOFILE, (78, 78))  # the least with two workers
         others = [n.client() for _ in range(100)]
         assert n.api("GET", "members") and c.ask().status == 200
         for o in others:

@@ -37,9 +37,11 @@ def test_check_reports_files_that_are_not_in_effect(mesh, monkeypatch):
 
     program, log = shutil.copy(BIN, mesh.folder), mesh.folder / "logs" / "access"
     monkeypatch.setattr("lib.gossamer.BIN", program)
-    n = mesh.node(access_log={"format": "json", "file": str(log)})
-    assert warnings() == {"access-log"}
     log.parent.mkdir()
+    n = mesh.node(access_log={"format": "json", "file": str(log)})
+    moved = log.parent.rename(mesh.folder / "moved")
+    assert warnings() == {"access-log"}
+    moved.rename(log.parent)
     n.config["access_log"]["percent"] = 50
     n.write()
     assert warnings() == {"file-changed"} and not log.exists()

@@ -135,6 +135,15 @@ def test_the_access_log_may_be_a_link_into_another_folder(mesh):
     wait_for("the log", lambda: target.exists() and "tools" in target.read_text())
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a link of another user")
+def test_the_link_of_another_user_opens_no_folder(mesh):
+    link = mesh.folder / "logs" / "access"
+    link.parent.mkdir()
+    link.symlink_to(mesh.folder / "outside" / "access")
+    os.lchown(link, 12345, 12345)
+    assert escapes(attacked(mesh, access_log={"format": "text", "file": str(link)})) == []
+
+
 def test_a_replaced_folder_is_reported_and_works_after_a_take_over(mesh):
     file = mesh.folder / "new" / "logs" / "access"
     n = mesh.node([service("tools", v1=mesh.app("a"))], access_log={"format": "text", "file": str(file)})

@@ -60,6 +60,7 @@ static const struct {
     { "node", "node: b\n" },
     { "zone", "zone: eu\n" },
     { "site", "site: eu\n" },
+    { "sandbox", "sandbox: false\n" },
     { "namespace", "namespace: ai\n" },
     { "root_namespace", "root_namespace: ai\n" },
     { "state_dir", "state_dir: /tmp/x\n" },
