@@ -393,6 +393,36 @@ test_broken_connection(void **state)
     pair_free(p);
 }
 
+/* A node that knows only version 1 would ignore the account, and so miss a DENY of it. */
+static void
+test_a_stream_with_an_account_has_version_2(void **state GS_UNUSED)
+{
+/* The name gossamer-stream in the Huffman code of HPACK, and then the length of its value. */
+#define VERSION_FIELD "\x8b\x98\xe8\x40\xe9\x2d\x8b\x21\x36\x14\x74\xff\x01"
+    const char *const accounts[] = { "", "ai/agent" };
+    const char *const fields[] = { VERSION_FIELD "1", VERSION_FIELD "2" };
+
+    for (size_t i = 0; i < GS_COUNT(accounts); i++) {
+        struct mux_request r = { GS_SLICE("a"), GS_SLICE("b/c:1"), GS_SLICE("d"),
+                                 .account = gs_slice_str(accounts[i]) };
+        struct pair *p = pair_new(NULL);
+        struct iovec sent;
+        struct tap t;
+
+        pair_run(p);
+        tap_init(&t);
+        t.s = mux_open(p->client.mux, &r, &tap_ops, &t);
+        mem_loop_turn(&p->loop);
+        assert_int_equal(gs_blocks_iov(&p->client.end->base.queue, &sent, 1), 1);
+        assert_non_null(memmem(sent.iov_base, sent.iov_len, fields[i], strlen(fields[i])));
+        pair_run(p);
+        assert_int_equal(p->opened, 1);
+        tap_close(&t);
+        pair_free(p);
+        gs_buf_fini(&t.got);
+    }
+}
+
 /* ---- limits and time ---- */
 
 static void
@@ -671,6 +701,7 @@ main(void)
         cmocka_unit_test(test_a_writer_does_not_prolong_a_reset),
         cmocka_unit_test(test_a_reset_does_not_wait_while_memory_is_tight),
         cmocka_unit_test(test_streams_are_shed_before_their_connection),
+        cmocka_unit_test(test_a_stream_with_an_account_has_version_2),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
