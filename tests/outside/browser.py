@@ -238,6 +238,47 @@ def test_a_gap_in_cost_is_a_remark_and_no_missing_node(page, mesh):
         page.wait("#notices:empty")
 
 
+def edit_responses(page, script):
+    """From now on, the script can change each response of the API. It gets `url` and `data`."""
+    page.evaluate(
+        """{ const real = fetch; window.fetch = async (path, options) => {
+            const url = new URL(path, location), data = await (await real(path, options)).json();
+            %s;
+            return Response.json(data);
+        }; }"""
+        % script
+    )
+
+
+def test_a_page_does_not_mix_the_figures_of_two_periods(page, mesh):
+    """The page asks for its total, its versions and its failed requests separately, so their periods can differ."""
+    app = mesh.app("v1")
+    node = mesh.node([service("tools", v1=app)])
+    mesh.apply(node, subsets("tools", "v1"), routes("tools", v1=1))
+    assert node.ask(host="tools").status == 200
+    app.status = 500
+    assert node.ask("POST", host="tools").status == 500
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        edit_responses(
+            page,
+            "if (!url.searchParams.has('by')) data.history?.forEach((r) => Object.assign(r, { requests: 50, failed: 0 }))",
+        )
+        page.go("#/service/default/tools")
+        page.wait(".causes.degraded tbody tr", app.address)
+        assert "No caller got a failure" not in page.texts(".causes")[0]
+        versions = next(text for text in page.texts(".panel") if text.startswith("Versions"))
+        assert versions.split()[-1].endswith("100%"), versions
+
+
+def test_a_node_that_responds_again_gets_a_sentence(page, mesh):
+    with dashboard_of(mesh.node(), page) as dashboard:
+        page.open(dashboard.url)
+        edit_responses(page, "data.events?.push({ ...data.events[0], event: 'member.alive', name: 'n7' })")
+        page.go("#/nodes")
+        page.wait(".panel", "Node n7 responds again")
+
+
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
     good, bad = mesh.app("v1"), mesh.app("v2")
     node = mesh.node(
