@@ -114,9 +114,9 @@ if cmocka_dep.found()
             link_args: wraps),
         suite: ['sim', 'oracles'],
         timeout: 600)
-    test('sim_node',
-        executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep]),
-        suite: 'sim',
-        priority: 3,
-        timeout: 900)
+    # In one process, it would run alone for minutes after all other tests have ended.
+    sim_node = executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep])
+    foreach part : ['1', '2', '3']
+        test('sim_node_' + part, sim_node, args: [part, '3'], suite: 'sim', priority: 1, timeout: 900)
+    endforeach
 endif

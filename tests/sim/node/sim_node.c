@@ -3,7 +3,7 @@
 #include "tests/sim/path/cases.h"
 
 int
-main(void)
+main(int argc GS_UNUSED, char **argv)
 {
-    return run_cases("node", whole_scenarios);
+    return run_cases("node", whole_scenarios, argv + 1);
 }

@@ -57,13 +57,21 @@ add_case(const struct path_run *r)
 }
 
 int
-run_cases(const char *name, const struct scenario_of_path *const *lists)
+run_cases(const char *name, const struct scenario_of_path *const *lists, char **arguments)
 {
     struct path_run r = { .lists = lists };
+    uint64_t part = 1, parts = 1;
 
-    while (path_next(&r)) {
+    if (arguments[0]) {
+        GS_ASSERT(gs_slice_to_u64(gs_slice_str(arguments[0]), &part));
+        GS_ASSERT(gs_slice_to_u64(gs_slice_str(arguments[1]), &parts));
+        GS_ASSERT(part >= 1 && part <= parts);
+    }
+    for (uint64_t i = 0; path_next(&r); i++) {
         uint64_t seeds = getenv("GOSSAMER_THOROUGH") ? r.scenario->seeds : 1;
 
+        if (i % parts != part - 1)
+            continue;
         r.seed = 1;
         do {
             add_case(&r);

@@ -2,7 +2,7 @@
 #include "tests/sim/path/cases.h"
 
 int
-main(void)
+main(int argc GS_UNUSED, char **argv)
 {
-    return run_cases("path", path_scenarios);
+    return run_cases("path", path_scenarios, argv + 1);
 }
