@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/poison.h>
 
 #include "gossip/core.h"
 #include "gossip/sync/floor.h"
@@ -464,6 +465,7 @@ gossip_recv(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, const struct gs
         return;
     }
     o = session_decrypt(g->sessions, bytes, NULL, plain);
+    GS_POISON_REST_LOCAL(plain, o.body.len);
     if (o.verdict == PACKET_REJECTED) {
         senders_refuse(g, now_ms, from, &o);
         if (o.refusal == GOSSIP_REFUSAL_OWN)

@@ -165,6 +165,7 @@ receive(struct datagrams *d)
 {
     int n = -1;
 
+    (void)gs_loop_scratch(d->io->loop, 0, BATCH * SLOT_BYTES); /* d->iov points there */
     for (int i = 0; i < RETRIES && n < 0; i++) {
         for (int k = 0; k < BATCH; k++)
             d->messages[k].msg_hdr.msg_namelen = sizeof(d->from[k]);
@@ -190,6 +191,7 @@ feed(struct datagrams *d, int count)
         struct gs_slice packet = gs_slice(d->iov[i].iov_base, d->messages[i].msg_len);
         struct gs_addr from;
 
+        GS_POISON(packet.ptr + packet.len, SLOT_BYTES - packet.len);
         if (gs_addr_from_sockaddr(&from, (const struct sockaddr *)&d->from[i]) == GS_E_OK)
             gossip_recv(io->core, io->loop->now_ms, wall_ms, &from, packet);
     }

@@ -267,7 +267,7 @@ discard(struct frame_stream *s, size_t bytes)
 static void
 on_readable(struct frame_stream *s)
 {
-    char *scratch = s->io->loop->scratch;
+    char *scratch = gs_loop_scratch(s->io->loop, 0, READ_BYTES);
     ssize_t n;
 
     do {
@@ -278,7 +278,7 @@ on_readable(struct frame_stream *s)
     if (n <= 0)
         stream_ended(s, false);
     else if (gs_fsm_is(&s->fsm, OPEN))
-        on_bytes(s, gs_slice(scratch, (size_t)n));
+        on_bytes(s, gs_loop_received(s->io->loop, (size_t)n));
     else
         discard(s, (size_t)n);
 }

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/poison.h>
 #include <gossamer/base/vec.h>
 
 #include "gossip/core.h"
@@ -623,6 +624,7 @@ gossip_stream_frame(struct gossip *g, uint64_t now_ms, uint64_t wall_ms, uint32_
     }
     plain = gs_alloc(bytes.len + 1);
     o = session_decrypt(g->sessions, bytes, &s->session, plain);
+    GS_POISON(plain + o.body.len, bytes.len + 1 - o.body.len);
     if (o.verdict == PACKET_REJECTED) {
         senders_refuse(g, now_ms, &s->address, &o);
         streams_fail(g, now_ms, s);

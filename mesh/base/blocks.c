@@ -4,6 +4,7 @@
 #include <gossamer/base/blocks.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/poison.h>
 #include <gossamer/base/trim.h>
 #include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
@@ -137,6 +138,7 @@ block_take(struct gs_block_pool *p, unsigned int size)
         b = gs_cache_alloc(&p->cache, size);
     }
     *b = (struct gs_block){ .size = size };
+    GS_POISON(b->bytes + b->end, room_of(b));
     set_held(p, p->held_bytes + size);
     return b;
 }
@@ -190,6 +192,7 @@ gs_blocks_put(struct gs_blocks *q, struct gs_block_pool *p, const void *bytes, s
         }
         n = room_of(b);
         n = GS_MIN(n, len);
+        GS_UNPOISON(b->bytes + b->end, n);
         memcpy(b->bytes + b->end, from, n);
         b->end += (unsigned short)n;
         from += n;

@@ -1,10 +1,14 @@
 /* buf.c - a buffer of bytes that grows as needed, up to a maximum. It allocates one byte more than
- * `cap`, so gs_buf_cstr() always has room for the NUL. */
+ * `cap`, so gs_buf_cstr() always has room for the NUL.
+ *
+ * Under AddressSanitizer, the room after the content is poisoned (poison.h). The exceptions are
+ * what gs_buf_reserve() has handed out, and a NUL that was written after the content. */
 #include <gossamer/base/buf.h>
 
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/poison.h>
 
 #define BUF_FIRST_BYTES 64
 #define BUF_LARGE_BYTES (256 * 1024)
@@ -34,8 +38,10 @@ gs_buf_fini(struct gs_buf *b)
 {
     if (!b)
         return;
-    if (b->is_secret && b->ptr)
+    if (b->is_secret && b->ptr) {
+        GS_UNPOISON(b->ptr, b->cap);
         explicit_bzero(b->ptr, b->cap);
+    }
     gs_free(b->ptr);
     *b = (struct gs_buf){ .max = b->max, .is_secret = b->is_secret };
 }
@@ -50,6 +56,8 @@ gs_buf_wipe(struct gs_buf *b)
 void
 gs_buf_clear(struct gs_buf *b)
 {
+    if (b->ptr)
+        GS_POISON(b->ptr, b->len + 1);
     b->len = 0;
     b->failed = false;
 }
@@ -70,8 +78,10 @@ next_cap(size_t cap, size_t max)
 static char *
 move_secret(const struct gs_buf *b, size_t cap)
 {
-    char *moved = memcpy(gs_alloc(cap + 1), b->ptr, b->cap);
+    char *moved = gs_alloc(cap + 1);
 
+    GS_UNPOISON(b->ptr, b->cap);
+    memcpy(moved, b->ptr, b->cap);
     explicit_bzero(b->ptr, b->cap);
     gs_free(b->ptr);
     return moved;
@@ -94,8 +104,10 @@ gs_buf_reserve(struct gs_buf *b, size_t len)
         cap = GS_MIN(cap, b->max);
         b->ptr = b->is_secret && b->ptr ? move_secret(b, cap) : gs_realloc(b->ptr, cap + 1);
         b->cap = cap;
+        GS_POISON(b->ptr + b->len, cap + 1 - b->len);
     }
     GS_ASSERT(b->cap - b->len >= len);
+    GS_UNPOISON(b->ptr + b->len, len);
     return b->ptr + b->len;
 }
 
@@ -104,6 +116,8 @@ gs_buf_commit(struct gs_buf *b, size_t len)
 {
     GS_ASSERT(len <= b->cap - b->len);
     b->len += len;
+    if (b->ptr)
+        GS_POISON(b->ptr + b->len, b->cap + 1 - b->len);
 }
 
 gs_err
@@ -158,6 +172,7 @@ gs_buf_vprintf(struct gs_buf *b, const char *fmt, va_list ap)
     at = gs_buf_reserve(b, (size_t)n);
     if (!at)
         return GS_E_LIMIT;
+    GS_UNPOISON(at, (size_t)n + 1);
     (void)vsnprintf(at, (size_t)n + 1, fmt, ap);
     b->len += (size_t)n;
     return GS_E_OK;
@@ -173,6 +188,7 @@ gs_buf_consume(struct gs_buf *b, size_t len)
     memmove(b->ptr, b->ptr + len, b->len);
     if (b->is_secret)
         explicit_bzero(b->ptr + b->len, len);
+    GS_POISON(b->ptr + b->len, len + 1);
 }
 
 const char *
@@ -180,6 +196,7 @@ gs_buf_cstr(struct gs_buf *b)
 {
     if (!b->ptr)
         b->ptr = gs_alloc(b->cap + 1);
+    GS_UNPOISON(b->ptr + b->len, 1);
     b->ptr[b->len] = '\0';
     return b->ptr;
 }

@@ -164,7 +164,7 @@ stream_read_rest(struct stream *s, struct gs_slice *bytes)
 {
     if (s->closing || s->failed || !s->ops->rest)
         return false;
-    *bytes = gs_slice(s->loop->scratch, s->ops->rest(s));
+    *bytes = gs_loop_received(s->loop, s->ops->rest(s));
     if (bytes->len > 0 && s->loop->blocks.pressure != GS_PRESSURE_NONE) {
         dropped_count(DROPPED_MEMORY);
         return false;

@@ -97,7 +97,7 @@ append_output(struct h2 *m, const void *bytes, size_t len)
     if (m->output_bytes + len > LOOP_SCRATCH_BYTES)
         write_output(m);
     GS_ASSERT(len <= LOOP_SCRATCH_BYTES);
-    memcpy(m->loop->scratch + m->output_bytes, bytes, len);
+    memcpy(gs_loop_scratch(m->loop, m->output_bytes, len), bytes, len);
     m->output_bytes += len;
 }
 

@@ -155,7 +155,7 @@ take_input(struct h2_stream *hs, size_t most)
 
         (void)gs_blocks_iov(&hs->in, &iov, 1);
         n = GS_MIN(n, iov.iov_len);
-        memcpy(hs->base.loop->scratch + len, iov.iov_base, n);
+        memcpy(gs_loop_scratch(hs->base.loop, len, n), iov.iov_base, n);
         gs_blocks_consume(&hs->in, pool_of(hs), n);
         len += n;
     }
@@ -171,11 +171,11 @@ deliver(struct h2_stream *hs)
 
     while (hs->in.bytes > 0 && !s->closing && !s->failed) {
         size_t room = s->sink_ops->room(s->sink);
-        struct gs_slice bytes = gs_slice(s->loop->scratch, 0);
+        struct gs_slice bytes;
 
         if (room == 0)
             return; /* the sink calls resume when it has room */
-        bytes.len = take_input(hs, room < LOOP_SCRATCH_BYTES ? room : LOOP_SCRATCH_BYTES);
+        bytes = gs_loop_received(s->loop, take_input(hs, GS_MIN(room, LOOP_SCRATCH_BYTES)));
         hs->moved_ms = s->loop->now_ms;
         h2_wire_consumed(hs, bytes.len);
         s->sink_ops->data(s->sink, bytes);

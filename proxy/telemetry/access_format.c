@@ -3,6 +3,7 @@
 #include "proxy/telemetry/access.h"
 
 #include <gossamer/base/path.h>
+#include <gossamer/base/poison.h>
 
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/inference/placement.h"
@@ -140,6 +141,7 @@ put_both(struct gs_buf *out, const char *before, struct gs_slice s)
 
     if (!at)
         return;
+    GS_UNPOISON(at, len); /* as gs_buf_reserve() does */
     memcpy(mempcpy(at, before, strlen(before)), s.ptr, s.len);
     out->len += len;
 }

@@ -4,6 +4,7 @@ When and how often is tested in simulated time. Here the node does each of it at
 """
 
 import concurrent.futures
+import contextlib
 import json
 import pathlib
 import re
@@ -241,6 +242,27 @@ def buggy(monkeypatch):
         pytest.skip(f"{program} is not built")
     monkeypatch.setattr("lib.gossamer.BIN", str(program))
     monkeypatch.setattr("lib.gossamer.COMPLAINT", re.compile(r"\w+Sanitizer|runtime error:"))
+
+
+@pytest.mark.parametrize("place", ["http1", "tls", "datagram", "decrypted datagram", "frame", "decrypted frame"])
+def test_asan_reports_a_read_of_one_byte_past_received_data(buggy, mesh, place):
+    """The read is in over_read.c. Its report goes to the node's log, because one in CI's folder fails the stage."""
+    if b"__asan_init" not in pathlib.Path(BIN).read_bytes():
+        pytest.skip("the program was built without AddressSanitizer")
+    options = "log_path=stderr:symbolize=0:abort_on_error=0:exitcode=9"
+    if place != "http1":
+        mesh.node([service("tools", v1=mesh.app("a"))])
+    n = mesh.node(start=False, env={"OVER_READ": place, "ASAN_OPTIONS": options, "UBSAN_OPTIONS": options}).spawn()
+
+    def has_ended():
+        with contextlib.suppress(OSError, Cut):
+            n.ask(target="/over-read" if place == "http1" else "/")
+        return not n.runs()
+
+    wait_for("the read", has_ended)
+    mesh.nodes.remove(n)  # otherwise its report fails this test, like any other
+    assert n.process.returncode == 9 and n.complaints(), n.tail()
+    assert re.search(r"reading (\w+)\n.*AddressSanitizer: \S+ on address \1", n.log_file.read_text(), re.S)
 
 
 def test_a_failed_assertion_ends_only_its_connection(buggy, mesh):

@@ -175,11 +175,11 @@ mem_carry(struct mem_end *from)
         (void)gs_blocks_iov(&s->queue, &iov, 1);
         n = iov.iov_len < room ? iov.iov_len : room;
         n = n < from->window ? n : from->window;
-        memcpy(s->loop->scratch, iov.iov_base, n);
+        memcpy(gs_loop_scratch(s->loop, 0, n), iov.iov_base, n);
         gs_blocks_consume(&s->queue, &s->loop->blocks, n);
         s->sent += n;
         from->window -= from->window == SIZE_MAX ? 0 : n;
-        to->sink_ops->data(to->sink, gs_slice(s->loop->scratch, n));
+        to->sink_ops->data(to->sink, gs_loop_received(s->loop, n));
         mem_loop_turn(s->loop);
         moved = true;
         if (before > STREAM_LOW_BYTES && s->queue.bytes <= STREAM_LOW_BYTES && !s->closing)

@@ -12,7 +12,9 @@
 #include <gossamer/base/vec.h>
 #include <gossamer/base/arena.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/blocks.h>
 #include <gossamer/base/map.h>
+#include <gossamer/base/poison.h>
 #include <gossamer/base/thread.h>
 #include <gossamer/base/trim.h>
 
@@ -113,6 +115,7 @@ test_buf_leaves_no_copy_of_a_secret(void **state)
             assert_int_equal(gs_buf_put(&b, "0123456789", 10), GS_E_OK);
         gs_buf_consume(&b, 5);
         assert_memory_equal(b.ptr, "567890", 6);
+        GS_UNPOISON(b.ptr + b.len, 5);
         assert_memory_equal(b.ptr + b.len, "\0\0\0\0\0", 5);
         gs_buf_fini(&b);
     }
@@ -160,6 +163,42 @@ test_buf_reserve(void **state)
     assert_true(b.failed);
     gs_buf_fini(&b);
 }
+
+#if GS_ASAN
+/* Are the bytes readable, and is the next one not? */
+static bool
+ends_in_poison(void *bytes, size_t len)
+{
+    return __asan_region_is_poisoned(bytes, len + 1) == (char *)bytes + len;
+}
+
+static void
+test_the_room_after_the_content_is_poisoned(void **state)
+{
+    struct gs_block_pool pool;
+    struct gs_blocks queue = { NULL };
+    GS_BUF_LOCAL(b, 1000);
+
+    (void)state;
+    gs_block_pool_init(&pool);
+    for (size_t len = 3; len < 200; len += 3) {
+        (void)gs_buf_put(&b, "abc", 3);
+        gs_blocks_put(&queue, &pool, "abc", 3);
+        assert_true(ends_in_poison(b.ptr, len) && ends_in_poison(queue.head->bytes, len));
+    }
+    gs_buf_consume(&b, b.len - 11);
+    assert_true(ends_in_poison(b.ptr, 11));
+    memset(gs_buf_reserve(&b, 600), 'r', 600);
+    gs_buf_commit(&b, 10);
+    assert_true(ends_in_poison(b.ptr, 21));
+    assert_int_equal(strlen(gs_buf_cstr(&b)), 21);
+    gs_buf_clear(&b);
+    (void)gs_buf_put(&b, "0123456789abcdefg", 17);
+    assert_true(ends_in_poison(b.ptr, 17));
+    gs_blocks_clear(&queue, &pool);
+    gs_block_pool_fini(&pool);
+}
+#endif
 
 static void
 test_a_large_buf_grows_by_a_quarter(void **state)
@@ -371,6 +410,9 @@ main(void)
         cmocka_unit_test(test_buf_leaves_no_copy_of_a_secret),
         cmocka_unit_test(test_buf_printf_at_the_edge),
         cmocka_unit_test(test_buf_reserve),
+#if GS_ASAN
+        cmocka_unit_test(test_the_room_after_the_content_is_poisoned),
+#endif
         cmocka_unit_test(test_a_large_buf_grows_by_a_quarter),
         cmocka_unit_test(test_buf_grows_by_single_bytes),
         cmocka_unit_test(test_large_buffers_leave_no_unused_memory),

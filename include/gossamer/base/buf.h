@@ -36,7 +36,8 @@ gs_err gs_buf_put_slice(struct gs_buf *b, struct gs_slice s);
 gs_err gs_buf_put_str(struct gs_buf *b, const char *s);
 gs_err gs_buf_printf(struct gs_buf *b, const char *fmt, ...) GS_PRINTF(2, 3);
 gs_err gs_buf_vprintf(struct gs_buf *b, const char *fmt, va_list ap) GS_PRINTF(2, 0);
-/* Get room for `len` more bytes, or NULL. gs_buf_commit() then adds the bytes that were written. */
+/* Get room for `len` more bytes, or NULL. gs_buf_commit() then adds the bytes that were written.
+ * Do not write after the content in any other way, because that room may be poisoned (poison.h). */
 char *gs_buf_reserve(struct gs_buf *b, size_t len);
 void gs_buf_commit(struct gs_buf *b, size_t len);
 void gs_buf_consume(struct gs_buf *b, size_t len); /* drop from the front */

@@ -8,8 +8,10 @@
 
 #include <gossamer/base/blocks.h>
 #include <gossamer/base/list.h>
+#include <gossamer/base/poison.h>
 #include <gossamer/base/rng.h>
 #include <gossamer/base/timers.h>
+#include <gossamer/limits/shared.h>
 
 /* A call that the loop makes later. Scheduling it again before it has run changes nothing. */
 struct gs_defer {
@@ -72,6 +74,25 @@ void gs_wake_send(struct gs_wake *w);  /* any thread, async-signal-safe */
 void gs_wake_close(struct gs_wake *w); /* on the loop's thread; the memory is freed later */
 
 /* ---- during a turn ---- */
+
+/* Returns the place in the scratch buffer at offset `at`, into which the caller may then write
+ * `len` bytes. Always write through this function, because that room may be poisoned (poison.h). */
+static inline char *
+gs_loop_scratch(struct gs_loop *l, size_t at, size_t len)
+{
+    GS_UNPOISON(l->scratch + at, len);
+    return l->scratch + at;
+}
+
+/* Returns the first `len` bytes of the scratch buffer, which were just received, and poisons the
+ * rest. */
+static inline struct gs_slice
+gs_loop_received(struct gs_loop *l, size_t len)
+{
+    if (len > 0) /* otherwise the former content is intact, and a sink may still be reading it */
+        GS_POISON(l->scratch + len, LOOP_SCRATCH_BYTES - len);
+    return gs_slice(l->scratch, len);
+}
 
 void gs_loop_clock(struct gs_loop *l); /* updates now_ms and now_ns from the clock */
 /* Writes the pending output of streams. This is called at the end of each event, and not only at

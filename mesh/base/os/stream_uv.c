@@ -365,7 +365,8 @@ tcp_abort(struct stream *s)
 static size_t
 tcp_rest(struct stream *s)
 {
-    ssize_t n = recv(tcp_of(s)->poll.fd, s->loop->scratch, LOOP_SCRATCH_BYTES, 0);
+    char *scratch = gs_loop_scratch(s->loop, 0, LOOP_SCRATCH_BYTES);
+    ssize_t n = recv(tcp_of(s)->poll.fd, scratch, LOOP_SCRATCH_BYTES, 0);
 
     return n > 0 ? (size_t)n : 0;
 }
@@ -572,7 +573,7 @@ on_readable(struct tcp *t)
         return; /* over the memory limit: the next poll reports the input again */
     room = GS_MIN(room, LOOP_SCRATCH_BYTES);
     do {
-        n = recv(t->poll.fd, s->loop->scratch, room, 0);
+        n = recv(t->poll.fd, gs_loop_scratch(s->loop, 0, room), room, 0);
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
         GS_ASSERT((size_t)n <= room);
@@ -580,7 +581,7 @@ on_readable(struct tcp *t)
          * empty. Its memory then need not be measured. */
         if ((size_t)n == room || n > OVERLOAD_SMALL_BYTES)
             socket_memory_moved(s->loop, &t->memory, (size_t)n);
-        s->sink_ops->data(s->sink, gs_slice(s->loop->scratch, (size_t)n));
+        s->sink_ops->data(s->sink, gs_loop_received(s->loop, (size_t)n));
         return;
     }
     if (n < 0 && errno == EAGAIN)

@@ -15,6 +15,7 @@
 #include <malloc.h>
 #include <pthread.h>
 
+#include <gossamer/base/poison.h>
 #include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
@@ -292,6 +293,7 @@ read_records(struct tls *t)
     if (allocated != before)
         charge(t, before);
     if (total > 0) {
+        GS_POISON_REST_LOCAL(plain, total);
         t->base.sink_ops->data(t->base.sink, gs_slice(plain, total));
         if (t->has_secrets)
             explicit_bzero(plain, total);

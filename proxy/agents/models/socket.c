@@ -12,6 +12,7 @@
 
 #include <gossamer/base/cursor.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/base/poison.h>
 #include <gossamer/spending.h>
 
 #include "proxy/agents/budgets/billing.h"
@@ -174,6 +175,7 @@ read_from_caller(struct model_socket *s, struct gs_slice payload)
     char plain[1024];
 
     for (size_t len; (len = payload.len < sizeof(plain) ? payload.len : sizeof(plain)) > 0;) {
+        GS_POISON_REST_LOCAL(plain, len);
         unframe_unmask(&s->caller.frames, gs_slice_head(payload, len), plain);
         (void)tokens_feed(&s->caller.message, gs_slice(plain, len));
         estimate_feed(&s->estimate, s->message_bytes, gs_slice(plain, len));

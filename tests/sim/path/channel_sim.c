@@ -89,8 +89,9 @@ look(struct news *n)
         return;
     }
     while (c->end->unread > 0)
-        gs_buf_put(&c->input, c->loop->scratch,
-                   end_read(c->end, c->loop->scratch, LOOP_SCRATCH_BYTES));
+        gs_buf_put(
+            &c->input, c->loop->scratch,
+            end_read(c->end, gs_loop_scratch(c->loop, 0, LOOP_SCRATCH_BYTES), LOOP_SCRATCH_BYTES));
     if (!killed && deliver(c))
         loop_news(c->loop, n);
     else if (killed || c->end->fin_came || c->end->reset_came)

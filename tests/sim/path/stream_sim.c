@@ -161,7 +161,7 @@ static void
 read_some(struct tcp_stream *t)
 {
     struct stream *s = &t->base;
-    size_t room;
+    size_t room, len;
 
     if (t->end->unread == 0) {
         read_end(t);
@@ -181,8 +181,8 @@ read_some(struct tcp_stream *t)
     if (room > LOOP_SCRATCH_BYTES)
         room = LOOP_SCRATCH_BYTES;
     look_again(t); /* there may be more data */
-    s->sink_ops->data(s->sink,
-                      gs_slice(s->loop->scratch, end_read(t->end, s->loop->scratch, room)));
+    len = end_read(t->end, gs_loop_scratch(s->loop, 0, room), room);
+    s->sink_ops->data(s->sink, gs_loop_received(s->loop, len));
 }
 
 /* ---- news ---- */

@@ -9,6 +9,7 @@
 #include <sys/socket.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/poison.h>
 
 #define REQUEST_BYTES_MAX (16u << 20)
 #define DATAGRAM_BYTES 32768 /* the kernel sends no larger datagrams */
@@ -192,6 +193,7 @@ receive(int fd, struct netlink_request *r, netlink_reply_cb each, void *arg)
         struct nlmsghdr h;
         int32_t code;
 
+        GS_POISON(datagram + rest.len, DATAGRAM_BYTES - rest.len);
         lost = n < 0 ? ENOBUFS : lost;
         while (netlink_next_message(&rest, &h, &payload)) {
             if (h.nlmsg_type != NLMSG_ERROR && h.nlmsg_type != NLMSG_DONE) {
@@ -202,6 +204,7 @@ receive(int fd, struct netlink_request *r, netlink_reply_cb each, void *arg)
                 r->failed = h.nlmsg_seq < r->labels.count ? r->labels.items[h.nlmsg_seq] : NULL;
             }
         }
+        GS_UNPOISON(datagram, DATAGRAM_BYTES);
     }
     gs_free(datagram);
     return error ? error : lost;
