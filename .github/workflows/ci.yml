@@ -1,6 +1,6 @@
 # This workflow has not been run on GitHub yet. Its stages have been run on Debian 12, on one machine.
 #
-# Each job runs some stages of .ci/run. A pull request gets the tests, lint, ASan and ten seconds for
+# Each job runs some stages of .ci/run. A pull request gets the tests, lint, ASan and a few seconds for
 # each fuzz target. A merge and a release get all stages.
 name: CI
 

@@ -1,6 +1,6 @@
-# A target is one line: fuzz_NAME.c, and what it links. Its seeds are the files of corpus/NAME, at
-# least one. With -Dfuzz=true (clang; ./run fuzz) a libFuzzer program, else one that replays the
-# seeds; the seeds are a test either way.
+# A target is one line: fuzz_NAME.c, and what it links. With -Dfuzz=true (clang; ./run fuzz) it is a
+# libFuzzer program, and otherwise one that only replays inputs. Either way, a test feeds it its
+# seeds and its saved inputs.
 fuzz_targets = {
     'h1': proxy_dep,
     'http2': proxy_dep,
@@ -59,18 +59,18 @@ fuzz_targets = {
     'workload': mesh_dep,
 }
 
-replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, build_by_default: false)
+replay_lib = static_library('replay', 'replay.c', include_directories: inc, build_by_default: false)
 
 foreach name, dependencies : fuzz_targets
-    corpus = meson.current_source_dir() / 'corpus' / name
-    source = 'fuzz_@0@.c'.format(name)
-    if get_option('fuzz')
-        program = executable('fuzz_' + name, source,
-            dependencies: dependencies,
-            link_args: '-fsanitize=fuzzer')
-        test('fuzz_' + name, program, args: ['-runs=0', corpus], suite: 'fuzz', timeout: 120)
-    else
-        program = executable('fuzz_' + name, source, link_whole: replay_lib, dependencies: dependencies)
-        test('fuzz_' + name, program, args: corpus, suite: 'fuzz', timeout: 120)
-    endif
+    program = executable('fuzz_' + name, 'fuzz_@0@.c'.format(name),
+        dependencies: dependencies,
+        link_whole: get_option('fuzz') ? [] : replay_lib,
+        link_args: get_option('fuzz') ? '-fsanitize=fuzzer' : [])
+    test('fuzz_' + name, python,
+        args: ['-B', files('fuzz.py'), 'replay', name, program, get_option('fuzz') ? '-runs=0' : []],
+        suite: 'fuzz',
+        timeout: 120)
 endforeach
+
+test('fuzz-files', python, args: ['-B', files('fuzz.py'), 'check'], suite: 'lint')
+test('fuzz-self-test', python, args: ['-B', files('fuzz.py'), 'self-test'], suite: 'lint')
