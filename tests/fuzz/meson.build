@@ -57,7 +57,24 @@ fuzz_targets = {
     'traffic': mesh_dep,
     'usage': proxy_dep,
     'workload': mesh_dep,
+    'dashboard': [
+        declare_dependency(
+            link_with: [path_lib, machines_lib],
+            link_args: '-Wl,--wrap=gs_loop_run,--wrap=gs_listener_new,--wrap=h1_pool_new'),
+        mesh_portable_dep,
+    ],
+    'handshake': [mesh_dep, ssl_dep, crypto_dep,
+        declare_dependency(link_args: '-Wl,--wrap=credentials_present,--wrap=SSL_CTX_add_custom_ext')],
+    'peers': node_dep,
+    'socket': node_dep,
 }
+if cmocka_dep.found() # these use headers of the unit tests
+    fuzz_targets += {
+        'cards': [config_dep, model_dep, proxy_dep, jansson_dep, cmocka_dep,
+            declare_dependency(link_args: '-Wl,--wrap=mcp_filter_edit')],
+        'gossip': [gossip_dep, cmocka_dep, declare_dependency(link_args: '-Wl,--wrap=transmit_encrypt')],
+    }
+endif
 
 replay_lib = static_library('replay', 'replay.c', include_directories: inc, build_by_default: false)
 
