@@ -64,9 +64,9 @@ elif optimization != 'plain'
     add_project_arguments('-U_FORTIFY_SOURCE', '-D_FORTIFY_SOURCE=3', language: 'c')
 endif
 
-# These checks turn some memory errors into a crash. They cover arrays and
-# allocations whose size the compiler can see, but not the length of a slice. A build with sanitizers
-# goes without them, because they would hide the errors that it is meant to report.
+# These checks turn an index beyond an array into a crash. They do not know the length of a slice.
+# A build with sanitizers goes without them, because they would hide the errors that it is meant to
+# report. The check `object-size` is left out, because it costs a model's call 5 % more CPU.
 if not sanitized and not get_option('fuzz')
     add_project_arguments(
         '-fno-delete-null-pointer-checks',
@@ -74,7 +74,7 @@ if not sanitized and not get_option('fuzz')
         '-fno-strict-overflow',
         cc.get_supported_arguments(
             host_machine.cpu_family() == 'aarch64' ? '-mbranch-protection=standard' : '-fcf-protection=full'),
-        '-fsanitize=bounds,object-size',
+        '-fsanitize=bounds',
         '-fsanitize-undefined-trap-on-error', # a trap needs no library, unlike meson's own b_sanitize
         language: 'c')
     # An older gcc clears the wrong bytes of an initialized struct that has a large array of structs
@@ -83,7 +83,7 @@ if not sanitized and not get_option('fuzz')
         add_project_arguments(cc.get_supported_arguments('-ftrivial-auto-var-init=zero'), language: 'c')
     endif
     # With link-time optimization, the linker generates the code.
-    add_project_link_arguments('-fsanitize=bounds,object-size', '-fsanitize-undefined-trap-on-error', language: 'c')
+    add_project_link_arguments('-fsanitize=bounds', '-fsanitize-undefined-trap-on-error', language: 'c')
 endif
 
 # A release is built with a profile (mesh/install/README.md). By default, gcc then optimizes for size

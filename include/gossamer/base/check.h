@@ -25,7 +25,7 @@
 #ifdef GS_DEBUG
 #define GS_UNCHECKED
 #else
-#define GS_UNCHECKED __attribute__((no_sanitize("bounds", "object-size")))
+#define GS_UNCHECKED __attribute__((no_sanitize("bounds")))
 #endif
 
 /* Prints the location, the condition, the last state transitions of this thread and a backtrace,
