@@ -2,6 +2,8 @@
  * most 3/4 of the cells are used or deleted, so each search ends at an empty cell. */
 #include <gossamer/base/map.h>
 
+#include <sys/auxv.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
 
@@ -9,6 +11,24 @@
 
 /* Value of `hash` in cells without a key. */
 enum { MAP_EMPTY = 0, MAP_DELETED = 1 };
+
+/* A map whose seed is 0, such as a zeroed one, uses this seed instead. Otherwise whoever chooses
+ * its keys could make them all collide. Simulators stay repeatable, because nothing depends on the
+ * order of the cells. */
+static uint64_t default_seed;
+
+static __attribute__((constructor)) void
+draw_default_seed(void)
+{
+    /* The kernel gives each process these random bytes. glibc uses them too, so we hash them. */
+    default_seed = gs_hash((const void *)getauxval(AT_RANDOM), 16, 0);
+}
+
+static uint64_t
+hash_of(const struct gs_map *m, struct gs_slice key)
+{
+    return gs_hash(key.ptr, key.len, m->seed ?: default_seed);
+}
 
 static void
 check(const struct gs_map *m)
@@ -94,7 +114,7 @@ gs_map_find(const struct gs_map *m, struct gs_slice key)
     struct gs_map_cell *c;
 
     key = usable(key);
-    c = cell_find(m, key, gs_hash(key.ptr, key.len, m->seed));
+    c = cell_find(m, key, hash_of(m, key));
     return c ? c->value : NULL;
 }
 
@@ -106,7 +126,7 @@ gs_map_put(struct gs_map *m, struct gs_slice key, void *value)
 
     GS_ASSERT(value); /* NULL would mean absent */
     key = usable(key);
-    hash = gs_hash(key.ptr, key.len, m->seed);
+    hash = hash_of(m, key);
     c = cell_find(m, key, hash);
     if (c) {
         void *former = c->value;
@@ -133,7 +153,7 @@ gs_map_remove(struct gs_map *m, struct gs_slice key)
     void *former;
 
     key = usable(key);
-    c = cell_find(m, key, gs_hash(key.ptr, key.len, m->seed));
+    c = cell_find(m, key, hash_of(m, key));
     if (!c)
         return NULL;
     GS_ASSERT(m->count > 0);

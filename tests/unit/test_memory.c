@@ -318,6 +318,17 @@ test_map_against_an_array(void **state)
     gs_map_fini(&m);
 }
 
+/* An attacker can compute the hashes for the seed 0, and search for keys that collide. */
+static void
+test_a_zeroed_map_has_a_secret_seed(void **state GS_UNUSED)
+{
+    GS_MAP_LOCAL(m, 0);
+
+    (void)gs_map_put(&m, GS_SLICE("key"), &m);
+    assert_ptr_equal(gs_map_find(&m, GS_SLICE("key")), &m);
+    assert_false(GS_ANY(i, m.cap, m.cells[i].hash == gs_hash("key", 3, 0)));
+}
+
 static void
 test_map_basics(void **state)
 {
@@ -420,6 +431,7 @@ main(void)
         cmocka_unit_test(test_arena_must_be_initialised),
         cmocka_unit_test(test_map_against_an_array),
         cmocka_unit_test(test_map_basics),
+        cmocka_unit_test(test_a_zeroed_map_has_a_secret_seed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
