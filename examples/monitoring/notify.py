@@ -29,6 +29,7 @@ def is_sent(sent, key, event):
 def post(text):
     """Callers choose the names of users, so a name must not become a link or a mention."""
     text = text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;").replace("@", "@\u200b")
+    text = " ".join(text.replace("](", "] (").split())
     request = urllib.request.Request(
         os.environ["WEBHOOK_URL"], json.dumps({"text": text}).encode(), {"Content-Type": "application/json"}
     )
@@ -44,8 +45,12 @@ def main(state):
     for event in sorted(json.loads(listed.stdout)["events"], key=lambda e: e["time"]):
         if event["event"] not in TEXTS:
             continue
-        text = TEXTS[event["event"]].format(who=event.get("value") or event.get("caller") or "The mesh", **event)
-        key = event.get("id", text)
+        try:
+            text = TEXTS[event["event"]].format(who=event.get("value") or event.get("caller") or "The mesh", **event)
+        except (KeyError, TypeError):  # a limited node can send anything, which must not hide later events
+            print(f"notify.py: skipped a malformed event from {event.get('at')!r}", file=sys.stderr)
+            continue
+        key = str(event.get("id", text))
         if not is_sent(sent, key, event):
             post(text)  # If this fails, the next run tries again.
             sent[key] = event["time"]

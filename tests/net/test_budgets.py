@@ -91,6 +91,21 @@ def test_the_manuals_script_sends_each_event_to_a_chat_once(mesh):
     assert "The budget each of default/llm is used up until" in b.cli("events")[0]
 
 
+def test_a_forged_event_hides_no_other_from_the_chat(mesh):
+    """A script stands in for gossamer, and lists what a limited node could send."""
+    chat, program = mesh.app("chat"), mesh.folder / "gossamer"
+    rollback = {"event": "rollout.rolled_back", "version": "v2", "ns": "a", "service": "b", "why": "x\n[y](http://z/)"}
+    events = [{"event": "budget.used_up", "time": 1}, {**rollback, "time": 2}]
+    program.write_text(f"#!/bin/sh\ncat <<'END'\n{json.dumps({'events': events})}\nEND\n")
+    program.chmod(0o755)
+    env = environment(WEBHOOK_URL=f"http://{chat.address}/", PATH=f"{mesh.folder}:/usr/bin")
+    command = [ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"]
+    subprocess.run(command, check=True, timeout=DEADLINE_S, env=env)
+    assert [json.loads(r.body)["text"] for r in chat.requests] == [
+        "Version v2 of a/b was rolled back: x [y] (http://z/)"
+    ]
+
+
 def test_only_an_error_is_free(mesh):
     app, n = start(mesh, 1)
     mesh.apply(n, budget(tokens=10**10, per={"caller": True}))
