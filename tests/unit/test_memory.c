@@ -21,13 +21,17 @@
 static void
 overflowing_calloc(void)
 {
-    gs_free(gs_calloc(SIZE_MAX / 2, 4));
+    volatile size_t count = SIZE_MAX / 2; /* otherwise the compiler reports it */
+
+    gs_free(gs_calloc(count, 4));
 }
 
 static void
 underflowed_alloc(void)
 {
-    gs_free(gs_alloc((size_t)-16));
+    volatile size_t bytes = (size_t)-16;
+
+    gs_free(gs_alloc(bytes));
 }
 
 static void
