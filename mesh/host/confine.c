@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -127,15 +128,28 @@ log_if_off(const char *name, const struct confine_layer *layer)
         LOG_INFO("sandbox.inactive", "layer=%s why=\"%s\"", name, layer->why_not);
 }
 
+/* Returns the reason why the node goes without both layers, or NULL. */
+static const char *
+reason_to_skip(const struct config *c)
+{
+    if (!c->sandbox)
+        return "the configuration has sandbox: false";
+    if (GS_SANITIZED)
+        return "this build has a sanitizer";
+    /* valgrind writes files and makes system calls of its own, in the node's process. */
+    if (strstr(getenv("LD_PRELOAD") ?: "", "/vgpreload_core"))
+        return "the node runs under valgrind";
+    return NULL;
+}
+
 gs_err
 confine_start(const struct config *c, enum confine_refusal refusal, struct gs_why *why)
 {
     gs_err e;
 
     GS_ASSERT(!has_started);
-    if (!c->sandbox || GS_SANITIZED) {
-        leave_off(&state.calls, c->sandbox ? "this build has a sanitizer"
-                                           : "the configuration has sandbox: false");
+    if (reason_to_skip(c)) {
+        leave_off(&state.calls, reason_to_skip(c));
         state.files = state.calls;
     } else if ((e = node_dir_make(c->state_dir, c->admin.socket, why)) != GS_E_OK) {
         return e;

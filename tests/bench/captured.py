@@ -85,8 +85,6 @@ def main(folder):
         with node(
             folder,
             1,
-            "env",
-            "GOSSAMER_SANDBOX=false",
             "valgrind",
             "--tool=callgrind",
             "--separate-threads=yes",

@@ -250,8 +250,6 @@ class Process:
 
 def callgrind():
     return [
-        "env",
-        "GOSSAMER_SANDBOX=false",  # valgrind writes files, and makes system calls of its own
         "valgrind",
         "--tool=callgrind",
         "--collect-systime=yes",

@@ -12,7 +12,7 @@ import struct
 
 import pytest
 from lib.gossamer import service
-from lib.wait import BIN, wait_for
+from lib.wait import BIN, CLOCK_SHIFT, wait_for
 
 ESCAPE = pathlib.Path(BIN).parent / "tests" / "libescape.so"
 PROCESS = ["exec", "fork", "unshare", "mprotect", "kill", "socket"]
@@ -82,6 +82,13 @@ def test_the_setting_turns_both_layers_off(mesh):
     n = attacked(mesh, sandbox=False)
     assert escapes(n) == sorted(PROCESS + FILES)
     assert findings(n)["sandbox"]["message"] == "the sandbox is off: the configuration has sandbox: false"
+
+
+def test_valgrind_gets_no_sandbox(mesh):
+    """valgrind preloads a library of this name. Any library will do, so the test needs no valgrind."""
+    (library := mesh.folder / "vgpreload_core.so").symlink_to(CLOCK_SHIFT)
+    n = mesh.node(env={"LD_PRELOAD": str(library), "CLOCK_SHIFT_MS": "0"})
+    assert findings(n)["sandbox"]["message"] == "the sandbox is off: the node runs under valgrind"
 
 
 def test_the_process_of_a_take_over_has_the_sandbox_too(mesh):
