@@ -105,7 +105,6 @@ unit_tests = {
     'h1': proxy_dep,
     'h2': proxy_dep,
     'hang': mesh_dep,
-    'hardening': base_dep,
     'health': mesh_dep,
     'kube': mesh_dep,
     'hlc': gossip_dep,
@@ -236,3 +235,7 @@ foreach name, dependencies : unit_tests
         suite: name in threaded ? ['unit', 'threads'] : 'unit',
         timeout: 120)
 endforeach
+
+# This one tests the compiler's flags, so it gets those of the product.
+test('hardening', executable('test_hardening', 'test_hardening.c', dependencies: [base_dep, cmocka_dep]),
+    suite: 'unit')
