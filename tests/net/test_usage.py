@@ -4,6 +4,7 @@ import codecs
 import contextlib
 import json
 import pathlib
+import re
 
 import pytest
 
@@ -670,18 +671,21 @@ def test_a_caller_that_leaves_a_socket_pays_an_estimate(mesh, path):
 
 def test_the_messages_of_a_socket_leave_no_memory_behind(mesh):
     """Each message of another tier once left its model's name in the node, for as long as the socket was open."""
-    if b"__asan_init" in pathlib.Path(BIN).read_bytes():
-        pytest.skip("AddressSanitizer keeps memory that was freed")
-    n = external(mesh, echoing_model(mesh))
+    if re.search(rb"__[at]san_init", pathlib.Path(BIN).read_bytes()):
+        pytest.skip("a sanitizer keeps memory that was freed")
+    app = echoing_model(mesh)
+    n = external(mesh, app)
     mesh.apply(n, manifest("Pricing", "p", {"models": [{"names": ["m*"], "input": 1, "output": 2}]}))
     billed = {"model": "m" * 90, "service_tier": "flex", "usage": {"input_tokens": 1, "output_tokens": 1}}
-    with model_socket(n) as c:
+    with model_socket(n, "/v1/realtime") as c:
         sizes = []
-        for _ in range(130):
-            turn(c, *[billed] * 300)
+        for _ in range(4):
+            for _ in range(32):
+                app.socket.sendall(frame(billed) * 300)
+                assert [read_frame(c) for _ in range(300)][-1] == billed
             sizes.append(n.counter("process_resident_memory_bytes"))
-    assert sizes[-1] - sizes[29] < 1 << 20  # the names alone would take 3 MB
-    assert n.json("cost")["tiers"]
+    assert sizes[-1] - sizes[0] < 1 << 20  # the names alone would take 3 MB
+    wait_for("the calls of that tier", lambda: n.json("cost", "--since", "2d")["tiers"])
 
 
 def test_a_socket_that_is_never_idle_is_stopped(mesh):
