@@ -1,5 +1,5 @@
 /* remote.h - a client or server on a simulated machine (../sim/path/machine.h) that sends whatever
- * a target tells it to, and keeps what it receives. */
+ * bytes a fuzz target gives it, and keeps what it receives. */
 #pragma once
 
 #include <gossamer/base/listener.h>
