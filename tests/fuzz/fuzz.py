@@ -17,7 +17,6 @@ import concurrent.futures
 import contextlib
 import hashlib
 import io
-import json
 import os
 import pathlib
 import random
@@ -27,9 +26,18 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import threading
+import time
 
 HERE = pathlib.Path(__file__).resolve().parent
-RELEASE_SECONDS = {"network": 600, "local": 120}
+RELEASE_SECONDS = {"network": 600, "local": 120}  # of CPU time
+CAMPAIGN_HEAD = """\
+# What `./run fuzz release` has done; see README.md. The seconds are CPU time. The edges are those of the
+# code that the seeds and the saved inputs reach. To run a target again, delete its line.
+#
+"""
+CAMPAIGN_COLUMNS = ["# target", "version", "seconds", "runs", "edges before", "edges after", "saved inputs"]
+CAMPAIGN_LOCK = threading.Lock()
 CORPUS_BYTES_MAX = 5_000_000  # the seeds and the archives together, as they are in the repository
 LIMITS = ["-timeout=20", "-rss_limit_mb=2048"]
 # A slow target runs so much code for each input that libFuzzer's default schedule would take almost half
@@ -104,18 +112,25 @@ def folder_with(inputs):
 # ---- one target ----
 
 
+def cpu_seconds(pid):
+    user, system = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
 class Target:
     def __init__(self, build, name):
         self.name, self.build = name, pathlib.Path(build)
         self.source, self.dictionaries, self.is_slow = read_table()[name]
         self.seeds, self.archive = HERE / "corpus" / name, archive_of(name)
         self.found, self.log = self.build / "found" / name, self.build / "fuzz-logs" / f"{name}.log"
+        self.stop_file = self.log.with_suffix(".stop")
         for folder in self.found, self.log.parent, self.build / "crashes":
             folder.mkdir(parents=True, exist_ok=True)
         self.log.write_text("")
 
-    def call(self, *args):
-        """Runs libFuzzer, and returns its output."""
+    def call(self, *args, cpu_limit=None):
+        """Runs libFuzzer, and returns its output. It is asked to stop after cpu_limit seconds of CPU time."""
+        self.stop_file.unlink(missing_ok=True)
         program = self.build / "tests" / "fuzz" / f"fuzz_{self.name}"
         command = [
             program,
@@ -126,7 +141,12 @@ class Target:
         ]
         with open(self.log, "a+", errors="replace") as log:
             start = log.tell()
-            status = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log).returncode
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            while cpu_limit and process.poll() is None:
+                if cpu_seconds(process.pid) >= cpu_limit:
+                    self.stop_file.write_text("stop")
+                time.sleep(0.2)
+            status = process.wait()
             log.seek(start)
             output = log.read()
         if status != 0:
@@ -139,17 +159,19 @@ class Target:
         with folder_with(read_archive(self.archive)) as saved:
             return int(re.search(r"INITED cov: (\d+)", self.call("-runs=0", saved, self.seeds))[1])
 
-    def fuzz(self, seconds):
+    def fuzz(self, seconds, is_cpu_time=False):
         """Returns the edges at the start and at the end, and the number of runs. libFuzzer draws a new
-        seed each time, and writes new inputs only to the first folder."""
+        seed each time, and writes new inputs only to the first folder. Its own limit follows the wall
+        clock, so that a busy machine would fuzz less; is_cpu_time gives every machine the same work."""
         words = "".join((HERE / "dictionaries" / f"{name}.dict").read_text() for name in self.dictionaries)
         self.log.with_suffix(".dict").write_text(words)
-        options = [f"-max_total_time={seconds}", *([f"-dict={self.log.with_suffix('.dict')}"] if words else [])]
+        limit = f"-stop_file={self.stop_file}" if is_cpu_time else f"-max_total_time={seconds}"
+        options = [limit, *([f"-dict={self.log.with_suffix('.dict')}"] if words else [])]
         inputs = list(read_archive(self.archive))
         if self.is_slow:  # libFuzzer loads all inputs first, however long that takes
             inputs = random.sample(inputs, min(len(inputs), int(seconds)))
         with folder_with(inputs) as saved:
-            output = self.call(*options, self.found, saved, self.seeds)
+            output = self.call(*options, self.found, saved, self.seeds, cpu_limit=seconds if is_cpu_time else None)
         runs, end = re.search(r"#(\d+)\s+DONE +cov: (\d+)", output).groups()
         return int(re.search(r"INITED cov: (\d+)", output)[1]), int(end), int(runs)
 
@@ -210,30 +232,41 @@ def save(build, *names):
     return for_each(build, names, work) + check()
 
 
+def read_campaign():
+    """Returns {name: [version, seconds, ...]}, in the order of CAMPAIGN_COLUMNS."""
+    path = HERE / "campaign.txt"
+    lines = path.read_text().splitlines() if path.exists() else []
+    return {name: rest for name, *rest in (line.split() for line in lines if line and not line.startswith("#"))}
+
+
+def add_to_campaign(name, *row):
+    line = "{:15} {:>8} {:>8} {:>12} {:>13} {:>12} {:>13}\n".format
+    with CAMPAIGN_LOCK:
+        rows = read_campaign() | {name: row}
+        table = "".join(line(name, *rows[name]) for name in sorted(rows))
+        (HERE / "campaign.txt").write_text(CAMPAIGN_HEAD + line(*CAMPAIGN_COLUMNS) + table)
+
+
 def release(build, *names):
-    """Each target that has passed leaves a file, and is skipped the next time. The folder of those files
-    has the version in its name, so the next release starts again."""
+    """Each target that has passed gets a line in campaign.txt, and is skipped the next time. That file is
+    committed, so the hours of a campaign can be spread over several machines. Each line has the version,
+    so the next release starts again."""
     version = re.search(r"version: '(.*?)'", (HERE.parents[1] / "meson.build").read_text())[1]
-    folder = pathlib.Path(build, f"release-{version}")
-    folder.mkdir(exist_ok=True)
 
     def work(target):
         seconds, before = RELEASE_SECONDS[target.source], target.coverage()
-        runs = target.fuzz(seconds)[2]
+        runs = target.fuzz(seconds, is_cpu_time=True)[2]
         target.save()
-        row = {"seconds": seconds, "runs": runs, "before": before, "after": target.coverage()}
-        (folder / target.name).write_text(json.dumps(row | {"inputs": len(read_archive(target.archive))}))
-        return f"from {before} to {row['after']} edges"
+        after = target.coverage()
+        add_to_campaign(target.name, version, seconds, runs, before, after, len(read_archive(target.archive)))
+        return f"from {before} to {after} edges, in {runs} runs"
 
-    left = [name for name in names if not (folder / name).exists()]
+    done = {name for name, row in read_campaign().items() if row[0] == version}
+    left = [name for name in names if name not in done]
     minutes = sum(RELEASE_SECONDS[read_table()[name][0]] for name in left) // 60
     say(f"{len(left)} of {len(names)} targets are left, which need {minutes} minutes of one core")
     failed = for_each(build, left, work)
-    line = "{:15} {:>8} {:>12} {:>13} {:>12} {:>13}".format
-    print(line("target", "seconds", "runs", "edges before", "edges after", "saved inputs"))
-    for name in names:
-        print(line(name, *json.loads((folder / name).read_text()).values()) if (folder / name).exists() else name)
-    say(f"commit tests/fuzz/saved. To run a target again, delete its file in {folder}")
+    say("the results are in tests/fuzz/campaign.txt. Commit that, and tests/fuzz/saved")
     return failed + check()
 
 
@@ -273,12 +306,19 @@ def check():
 
 # ---- the test of this script ----
 
-# Each input is one edge. Fuzzing finds the input "new", unless the file "crash" exists.
+# Each input is one edge. Fuzzing finds the input "new", unless the file "crash" exists. With a stop file, it
+# first idles, as on a busy machine, then works until that file appears, and notes its CPU time in ticks.
 FAKE_TARGET = """#!/bin/sh
-echo "$*" >>"$0.calls"
 for folder in "$@"; do [ -d "$folder" ] && break; done
 case $* in
-*-max_total_time*) [ ! -e "$0.crash" ] || exit 1; printf new >"$folder/n" ;;
+*-max_total_time*) printf new >"$folder/n" ;;
+*-stop_file*)
+    [ ! -e "$0.crash" ] || exit 1
+    for word in "$@"; do case $word in -stop_file=*) stop=${word#*=} ;; esac; done
+    sleep 0.5
+    until [ -s "$stop" ]; do :; done
+    awk '{ print $14 + $15 }' /proc/$$/stat >>"$0.ticks"
+    printf new >"$folder/n" ;;
 *_merge=1*) for from in "$@"; do [ ! -d "$from" ] || [ "$from" = "$folder" ] || cp -r "$from/." "$folder"; done ;;
 esac
 edges=$(for from in "$@"; do [ ! -d "$from" ] || ls "$from"; done | wc -l)
@@ -300,13 +340,17 @@ def self_test():
         pathlib.Path(root, "meson.build").write_text("version: '1'")
 
         def fuzzed(name):
-            return re.findall(r"max_total_time=(\d+)", (HERE / f"fuzz_{name}.calls").read_text())
+            return [int(n) / os.sysconf("SC_CLK_TCK") for n in (HERE / f"fuzz_{name}.ticks").read_text().split()]
 
+        RELEASE_SECONDS.update(network=0.4, local=0.1)
         (HERE / "fuzz_b.crash").touch()
         assert release(root, "a", "b") == 1 and not archive_of("b").exists()
         (HERE / "fuzz_b.crash").unlink()
-        assert release(root, "a", "b") == 0 and (fuzzed("a"), fuzzed("b")) == (["600"], ["120", "120"])
-        assert re.search(r"^a +600 +9 +1 +2 +1$", output.getvalue(), re.M), output.getvalue()
+        assert release(root, "a", "b") == 0 and len(fuzzed("a")) == len(fuzzed("b")) == 1
+        assert fuzzed("a")[0] >= 0.4 and fuzzed("b")[0] >= 0.1
+        assert read_campaign() == {"a": "1 0.4 9 1 2 1".split(), "b": "1 0.1 9 1 2 1".split()}, read_campaign()
+        pathlib.Path(root, "meson.build").write_text("version: '2'")
+        assert release(root, "b") == 0 and len(fuzzed("b")) == 2 and read_campaign()["a"][0] == "1"
         assert read_archive(archive_of("a")) == {b"new"}
         assert archive_of("a").read_bytes() == archive_of("b").read_bytes()
         shutil.rmtree(pathlib.Path(root, "found"))
