@@ -285,6 +285,7 @@ class Result:
     task: str = None
     context: str = None
     state: str = None  # or the name of the exception
+    error: str = ""  # the exception's message, which tells whether an agent, its SDK or the mesh has failed
 
 
 class Customer:
@@ -319,7 +320,7 @@ class Customer:
                     if leave and self.streams:
                         break
         except Exception as e:
-            result.state = type(e).__name__
+            result.state, result.error = type(e).__name__, str(e)
         if started and not started.done():
             started.set_result(None)
         return result
@@ -370,7 +371,7 @@ async def each(customers, conversation, rounds=3):
 def outcomes(what, pairs):
     """Each pair is a Result and the state that it must have, or a tuple of such states."""
     wrong = collections.Counter(
-        f"{result.state} instead of {wanted}"
+        f"{result.state} instead of {wanted}" + (f" ({result.error[:200]})" if result.error else "")
         for result, wanted in pairs
         if result.state not in (wanted if isinstance(wanted, tuple) else (wanted,))
     )
