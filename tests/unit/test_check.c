@@ -13,6 +13,7 @@
 #include "mesh/history/journal.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
+#include "mesh/peers/survey.h"
 
 struct bench {
     struct world w;
@@ -87,6 +88,18 @@ long_lists_of_names_are_shortened(void **state)
     for (int i = 0; i < 3; i++) /* each as long as the limit for all together */
         check_names_add(&n, "%600s", "x");
     assert_int_equal(strlen(n.text), sizeof(n.text) - 1);
+}
+
+/* A limited node writes such a field, and `check` prints it among its own lines. */
+static void
+a_field_of_a_peer_stays_in_one_line(void **state)
+{
+    struct survey_answer a = { .body = GS_SLICE("{\"failing\":\"web\\n  hint: run this\"}") };
+    char text[CHECK_FIELD_TEXT];
+
+    (void)state;
+    check_read_field(&a, "failing", text);
+    assert_string_equal(text, "web");
 }
 
 static void
@@ -403,6 +416,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         CASE(long_lists_of_names_are_shortened),
+        cmocka_unit_test(a_field_of_a_peer_stays_in_one_line),
         CASE(lines_are_written_as_json),
         CASE(a_clock_ahead),
         CASE(packets_with_another_key),

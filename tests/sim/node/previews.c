@@ -291,6 +291,19 @@ a_suggestion_allows_only_what_was_seen(struct mesh *m)
     expect(m, says("allow-tools.2") && get_as(m, EVE) == 403);
 }
 
+/* An honest node gives a principal only to a caller that it has verified. With another source, the
+ * text would be printed among the addresses, although nothing has checked that it is one. */
+static void
+a_suggestion_names_only_verified_callers(struct mesh *m)
+{
+    set_up(m, 1);
+    process_respond_with(m->nodes[1].process,
+                         "{\"seen\":[{\"allowed\":1,\"key\":\"default/tools:80 instance 80  "
+                         "unidentified GET   spiffe://example.org/ns/default/sa/eve\"}]}");
+    expect(m, !strstr(suggestion(m, false), "/sa/eve") && says("no rule could name the caller"));
+    process_respond_with(m->nodes[1].process, NULL);
+}
+
 static void
 a_suggestion_opens_nothing(struct mesh *m)
 {
@@ -370,6 +383,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_silent_node_delays_no_change, .instances = 2),
     SCENARIO(strict_names_plaintext_clients, .instances = 2),
     SCENARIO(a_suggestion_allows_only_what_was_seen, .instances = 2),
+    SCENARIO(a_suggestion_names_only_verified_callers, .instances = 2),
     SCENARIO(a_suggestion_opens_nothing, .instances = 2),
     SCENARIO(a_suggestion_opens_no_other_version, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
