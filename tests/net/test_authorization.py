@@ -441,17 +441,27 @@ def test_held_bodies_eject_no_instance(mesh):
     assert far.logged("proxy.buffers_full") and not near.logged("endpoint.ejected")
 
 
-@pytest.mark.parametrize("line_end", ["\n", "\r", "\x85", "\u2028", "\u2029"])
-def test_a_note_of_a_suggestion_stays_a_comment(mesh, line_end):
-    """A note can quote a limited node, and the operator applies the output. A scripted node sends such a note."""
-    body = json.dumps({"suggestion": "", "objects": 1, "notes": [f"it said{line_end}kind: Forged"]})
+def print_suggestion(mesh, objects, note):
+    """Runs `authz suggest` against a scripted node that sends this note. Returns its stdout and stderr."""
+    body = json.dumps({"suggestion": "", "objects": objects, "notes": [note]})
     with socket.create_server(str(mesh.folder / "admin"), family=socket.AF_UNIX) as server:
         server.settimeout(DEADLINE_S)
         command = [BIN, "authz", "suggest", "--socket", server.getsockname()]
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=environment()) as p:
+        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment()) as p:
             with server.accept()[0] as c:
                 c.recv(65536)
                 head = f"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n"
                 c.sendall((head + body).encode())
-            lines = p.communicate(timeout=DEADLINE_S)[0].decode().splitlines()  # at each of those line ends
+            return [output.decode() for output in p.communicate(timeout=DEADLINE_S)]
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r", "\x85", "\u2028", "\u2029"])
+def test_a_note_of_a_suggestion_stays_a_comment(mesh, line_end):
+    """A note can quote a limited node, and the operator applies the output."""
+    lines = print_suggestion(mesh, 1, f"it said{line_end}kind: Forged")[0].splitlines()  # at each of those line ends
     assert lines[-1].endswith("kind: Forged") and all(line.startswith("# ") for line in lines)
+
+
+def test_a_service_that_is_left_open_is_not_called_missing(mesh):
+    error = print_suggestion(mesh, 0, "Left open, because no call was seen: default/web.")[1]
+    assert "default/web" in error and "for the reasons above" in error and "there is no" not in error

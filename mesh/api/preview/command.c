@@ -38,6 +38,13 @@ print_notes(const struct tree *notes, FILE *to)
     }
 }
 
+/* Does a note name a service that exists, but gets no policy? */
+static bool
+leaves_open(const struct tree *notes)
+{
+    return GS_ANY(i, notes->count, gs_slice_starts(notes->items[i]->text, GS_SLICE("Left open")));
+}
+
 static int
 suggest(struct invocation *in)
 {
@@ -52,6 +59,9 @@ suggest(struct invocation *in)
         return code;
     if (tree_number(a->root, "objects") == 0) {
         print_notes(tree_list(a->root, "notes"), stderr);
+        if (leaves_open(tree_list(a->root, "notes")))
+            return cli_fail(CLI_REFUSED, "gossamer check shows the nodes that do not respond",
+                            "no policy is suggested, for the reasons above");
         return cli_fail(CLI_REFUSED, "gossamer services", "there is no %s to suggest a policy for",
                         service ? "such service" : "service");
     }
