@@ -226,7 +226,10 @@ def rollouts():
     expect("an Event explains why a Rollout cannot start", lambda: events("good"), "^Pending: .*v9", 30)
     apply(ns, *map(rollout, APPLIED))
     expect(
-        "the command starts one", lambda: lab.gossamer(*START, "-n", ns), "^The rollout of labelled to v2 continues", 0
+        "the command starts one",
+        lambda: lab.gossamer(*START, "-n", ns),
+        f"^The rollout to v2 has started.* rollout status labelled.{ns}$",
+        0,
     )
     try:
         check_cases(status, kill, lambda: pressure(*caller.enter(), python, "/app.py"))
