@@ -1,14 +1,14 @@
 apiVersion: gateway.networking.k8s.io/v1
-date: "2026-12-26T07:21:31Z"
+date: "2027-01-03T15:23:31Z"
 gatewayAPIChannel: standard
-gatewayAPIVersion: v1.4.1
+gatewayAPIVersion: v1.6.3
 implementation:
   contact:
   - README.md
   organization: gossamer
   project: gossamer
   url: README.md
-  version: 0.2.0
+  version: 0.5.0
 kind: ConformanceReport
 mode: default
 profiles:
@@ -44,5 +44,3 @@ profiles:
     - MeshHTTPRouteSchemeRedirect
   name: MESH-HTTP
   summary: Core tests succeeded. Extended tests succeeded.
-succeededProvisionalTests:
-- MeshHTTPRouteNamedRule

@@ -7,12 +7,14 @@ import shlex
 import counterparts
 from kube import lab
 
-MODULE = "sigs.k8s.io/gateway-api"
+MODULE = "sigs.k8s.io/gateway-api"  # go/conformance pins 1.6.3, because 1.7 needs Go 1.27
+SUITE = f"{MODULE}/conformance"  # a module of its own
 ECHO = "istio.io/istio/pkg/test/echo/cmd"
 # Every feature that has a mesh test.
 FEATURES = """Mesh HTTPRoute GRPCRoute HTTPRouteParentRefPort HTTPRouteResponseHeaderModification MeshClusterIPMatching MeshConsumerRoute
     MeshHTTPRouteBackendRequestHeaderModification MeshHTTPRouteNamedRouteRule MeshHTTPRouteQueryParamMatching MeshHTTPRouteRedirectPath
-    MeshHTTPRouteRedirectPort MeshHTTPRouteRewritePath MeshHTTPRouteSchemeRedirect""".split()
+    MeshHTTPRouteRedirectPort MeshHTTPRouteRewritePath MeshHTTPRouteSchemeRedirect
+    HTTPRoute303RedirectStatusCode HTTPRoute307RedirectStatusCode HTTPRoute308RedirectStatusCode""".split()
 
 
 def install_crds():
@@ -76,12 +78,12 @@ def backends():
 
 def conformance():
     """Gateway API's mesh profiles HTTP and gRPC; needs Go, and leaves conformance.yaml and .log in the build's folder `outside`"""
-    suite = counterparts.go("conformance", f"{MODULE}/conformance", ("test", "-c"))
+    suite = counterparts.go("conformance", SUITE, ("test", "-c"))
     programs = [
         f"{counterparts.go('echo', f'{ECHO}/{name}', CGO_ENABLED='0')}=/bin/{name}" for name in ("client", "server")
     ]
-    source = counterparts.go_source("conformance", MODULE)
-    image = re.search(r"image: (\S+)", (source / "conformance/mesh/manifests.yaml").read_text())[1]
+    source = counterparts.go_source("conformance", SUITE)
+    image = re.search(r"image: (\S+)", (source / "mesh/manifests.yaml").read_text())[1]
     lab.import_image(image, *programs, f"{lab.HOME}/api.crt=/cert.crt", f"{lab.HOME}/api.key=/cert.key", "--", "server")
     install_crds()
 
@@ -112,6 +114,7 @@ def conformance():
         0,
         pathlib.Path(suite).resolve(),
         "-test.v",
+        "-test.run=^TestConformance$",  # the others test the suite itself
         "-conformance-profiles=MESH-HTTP,MESH-GRPC",
         f"-supported-features={','.join(FEATURES)}",
         f"-namespace-labels={lab.LABEL}=enabled",
@@ -127,7 +130,7 @@ def conformance():
     outcomes = re.findall(r"^    --- (PASS|FAIL): TestConformance/(\w+) ", output, re.MULTILINE)
     for outcome, name in outcomes:
         lab.report(name, outcome == "PASS")
-    total = sum(path.read_text().count("ShortName:") for path in (source / "conformance/tests/mesh").glob("*.go"))
+    total = sum(path.read_text().count("ShortName:") for path in (source / "tests/mesh").glob("*.go"))
     lab.report(
         "the suite passes",
         status == 0 and len(outcomes) == total,
