@@ -342,6 +342,9 @@ def attack(spire, release):
     spire.ask("entry", "delete", "-entryID", billing)
     expect("deleting an entry ends the pod's calls", lambda: p["billing-2"].count(VAULT), {403: 1}, 30)
 
+    # The thief that was refused could not hand over the totals of cost, so it has stayed a member. The
+    # Nodes would wait for it to get an SVID, and `check` advises to forget it.
+    lab.gossamer("node", "forget", "--dead")
     upgrade(release, "spire.enabled=false,apiPolicyOnly=true")
     with thief(ns) as (call, _):
         expect("without SPIRE, the mesh key is enough again", call, " 200$", 30)
