@@ -23,7 +23,6 @@ from servers import Hostile, Server
 
 BUFFER_MB = 64
 ALLOWANCE_MB = 12  # for code, policy, statistics and logs, and for the time between two measurements
-INVITE_MB = 2 * 8  # SURVEY_INVITE_BYTES, for the responses of an invite and for what is parsed from them
 TURN_MAX_MS = 250  # of processor time, for one turn of the control thread
 TURN_SAMPLE_S = 2
 WORKERS = {"n1": 2, "n2": 1, "n3": 3}

@@ -25,7 +25,7 @@ from behaviours import BYTES, HTTP, KINDS  # noqa: E402
 from ledger import deck, fault, faults, log, offered, spawn  # noqa: E402
 from lib.addresses import new_address  # noqa: E402
 from lib.wait import BIN  # noqa: E402
-from nodes import ALLOWANCE_MB, BUFFER_MB, CHANGES, INVITE_MB, TURN_MAX_MS, Cluster  # noqa: E402
+from nodes import ALLOWANCE_MB, BUFFER_MB, CHANGES, TURN_MAX_MS, Cluster  # noqa: E402
 from servers import Dealer  # noqa: E402
 
 CHECKED, WITNESSES, HOSTILE = 24, 16, 40  # clients at a time
@@ -173,11 +173,10 @@ async def run(args, cluster):
     if args.is_sanitized:
         return {"turns", "memory"}
     judge_turns(cluster)
-    limits = [BUFFER_MB, ALLOWANCE_MB, *([INVITE_MB] if chosen(args, "node") else [])]
     for name, (heap, sockets) in cluster.peaks.items():
         text = f"{name} grew by {heap:.1f} MiB while its sockets held {sockets:.1f} MiB"
-        log(f"{text}; the limit is {' + '.join(map(str, limits))} MiB")
-        if heap + sockets > sum(limits):
+        log(f"{text}; the limit is {BUFFER_MB} + {ALLOWANCE_MB} MiB")
+        if heap + sockets > BUFFER_MB + ALLOWANCE_MB:
             fault("memory", f"{name} has exceeded its memory limit", text)
     return set()
 
