@@ -18,13 +18,6 @@
 #include "mesh/features/rollout/judge.h"
 
 #define SEEDS 1000
-/* Whole rollouts take most of the time. A sanitizer sees nothing new in further seeds, because they
- * only sharpen the rates, which the normal build checks. */
-#ifdef GS_SANITIZED
-#define ROLLOUT_SEEDS 200
-#else
-#define ROLLOUT_SEEDS SEEDS
-#endif
 #define TICK_S 2
 #define REPORT(...) (getenv("JUDGE_REPORT") ? (void)printf(__VA_ARGS__) : (void)0)
 
@@ -147,20 +140,20 @@ bad_versions_are_rolled_back_and_good_ones_are_not(void **state)
 
     (void)state;
     for (const struct row *r = rows; r < rows + GS_COUNT(rows); r++) {
-        uint64_t harm[ROLLOUT_SEEDS];
+        uint64_t harm[SEEDS];
         double rolled_back = 0;
 
-        for (uint64_t seed = 0; seed < ROLLOUT_SEEDS; seed++) {
+        for (uint64_t seed = 0; seed < SEEDS; seed++) {
             gs_rng_init(&rng, seed);
             rolled_back += roll_out(r, &harm[seed]);
         }
-        rolled_back /= ROLLOUT_SEEDS;
-        qsort(harm, ROLLOUT_SEEDS, sizeof(*harm), compare_numbers);
+        rolled_back /= SEEDS;
+        qsort(harm, SEEDS, sizeof(*harm), compare_numbers);
         REPORT("%-15s %3u/s %5.1f %% %5.1f %%: rolled back %5.1f %%, median harm %llu\n", r->name,
                r->rps, 100 * r->stable, 100 * r->canary, 100 * rolled_back,
-               (unsigned long long)harm[ROLLOUT_SEEDS / 2]);
+               (unsigned long long)harm[SEEDS / 2]);
         assert_true(rolled_back >= r->rolled_back_min && rolled_back <= r->rolled_back_max);
-        assert_true(r->harm_max == 0 || harm[ROLLOUT_SEEDS / 2] <= r->harm_max);
+        assert_true(r->harm_max == 0 || harm[SEEDS / 2] <= r->harm_max);
     }
 }
 
