@@ -132,6 +132,7 @@ node_proxy_configure(struct node *n)
 {
     const struct config *c = n->config;
 
+    n->peers.buffer_mb = c->proxy.buffer_mb > 0 ? c->proxy.buffer_mb : n->buffer_mb;
     (void)snapshot_configure(
         n->hub, &(struct snapshot_settings){
                     .connect_ms = c->timeouts.connect_ms,
@@ -148,7 +149,7 @@ node_proxy_configure(struct node *n)
                     .access_max_mb = c->access_log.max_mb,
                     .access_keep = c->access_log.keep,
                     .address = n->gossip_addr,
-                    .buffer_mb = c->proxy.buffer_mb > 0 ? c->proxy.buffer_mb : n->buffer_mb,
+                    .buffer_mb = n->peers.buffer_mb,
                     .traces = c->tracing.endpoint != NULL,
                     .trace_share = config_trace_share(c->tracing.sample),
                     .llm_ignored = !c->metrics.llm,

@@ -16,4 +16,5 @@ struct peers {
     struct gs_list confirming;  /* running confirmations (confirm.c) */
     struct gs_list reading;     /* surveys whose responses wait to be parsed (survey.c) */
     struct gs_timer read_turn;  /* armed while `reading` is not empty */
+    uint32_t buffer_mb;         /* the node's memory limit; 0: it is unknown */
 };

@@ -21,6 +21,7 @@
 #define FULL_BYTES (SURVEY_BYTES_MAX - SURVEY_LIMITED_BYTES)
 #define TOO_LATE "was left out, because the other nodes took too long"
 #define TOO_MUCH "has sent more than fits into one response; ask for less, such as one service"
+#define TOO_MUCH_HERE TOO_MUCH ", or raise proxy.buffer_mb"
 
 /* The part of the survey's memory quota that one group of nodes uses. The limited nodes that
  * joined with the same invite form a group, and all full nodes form another. */
@@ -56,6 +57,7 @@ struct survey {
     struct gs_list waiting, arrived;
     size_t open, window;       /* how many nodes are in the window, and how many may be */
     size_t limited_bytes;      /* of the shares of all invites */
+    size_t invite_max;         /* the quota of one invite, in bytes */
     uint64_t limited_until_ms; /* when the asking of limited nodes ends; 0: it has not begun */
     bool reads_limited;        /* all requests have ended, and all full nodes are parsed */
     struct gs_defer step;
@@ -72,6 +74,24 @@ is_limited(const struct asked *a)
     return a->share->invite != 0;
 }
 
+/* Any limited node can fill its quota, in several surveys at once, and buffer_mb does not count
+ * that memory. In a container of 64 MiB, the usual quota would leave too little for traffic. */
+static size_t
+invite_max_of(const struct peers *peers)
+{
+    size_t part = ((size_t)peers->buffer_mb << 20) / 32;
+
+    if (peers->buffer_mb == 0 || part > SURVEY_INVITE_BYTES)
+        return SURVEY_INVITE_BYTES;
+    return GS_MAX(part, SURVEY_INVITE_BYTES_MIN);
+}
+
+static const char *
+why_too_much(const struct asked *a)
+{
+    return is_limited(a) && a->survey->invite_max < SURVEY_INVITE_BYTES ? TOO_MUCH_HERE : TOO_MUCH;
+}
+
 /* Adds `by` bytes to the quota that a's node has used. To give bytes back, pass a negated value:
  * the unsigned sums wrap around. */
 static void
@@ -84,9 +104,12 @@ charge(struct asked *a, size_t by)
 static bool
 is_over_quota(const struct asked *a)
 {
+    const struct survey *s = a->survey;
+
     if (!is_limited(a))
         return a->share->bytes > FULL_BYTES;
-    return a->survey->limited_bytes > SURVEY_LIMITED_BYTES || a->share->bytes > SURVEY_INVITE_BYTES;
+    return a->share->bytes > s->invite_max ||
+           s->limited_bytes > s->invite_max * (SURVEY_LIMITED_BYTES / SURVEY_INVITE_BYTES);
 }
 
 static void
@@ -126,7 +149,7 @@ on_grown(struct peer_query *c)
             victim->state = ASKED_POSTPONED;
             s->window--;
         }
-        peer_query_drop(&victim->call, TOO_MUCH);
+        peer_query_drop(&victim->call, why_too_much(victim));
         recount(victim);
     }
 }
@@ -161,7 +184,7 @@ read_piece(struct survey *s)
         return cost;
     if (piece != SURVEY_END)
         peer_query_drop(&a->call,
-                        piece == SURVEY_PIECE ? TOO_MUCH : "has sent an invalid response");
+                        piece == SURVEY_PIECE ? why_too_much(a) : "has sent an invalid response");
     gs_buf_fini(&a->call.body);
     recount(a);
     a->state = ASKED_DONE;
@@ -216,6 +239,8 @@ queue_limited(struct survey *s)
     size_t count = 0;
 
     s->reads_limited = true;
+    if (s->o.costs_time)
+        s->invite_max = SURVEY_INVITE_BYTES;
     for (struct asked *a = s->nodes; a < s->nodes + s->count; a++) {
         if (a->state == ASKED_OPEN && a->call.status == 200)
             order[count++] = a;
@@ -397,6 +422,7 @@ survey_start(struct peers *peers, const struct survey_options *o)
 
     s->peers = peers;
     s->o = *o;
+    s->invite_max = invite_max_of(peers);
     gs_arena_init(&s->arena, NULL, 0, 1024);
     s->o.path = gs_arena_strdup(&s->arena, gs_slice_str(o->path));
     gs_list_init(&s->link);

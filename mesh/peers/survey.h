@@ -8,9 +8,10 @@
  * caller must limit what it keeps of the responses of full nodes.
  *
  * Nodes that have joined with an invite are called limited. All nodes of one invite together may
- * use only SURVEY_INVITE_BYTES. That applies twice: to the bytes that arrive, and to the memory of
- * what is parsed from them. A node whose response does not fit is reported as not having responded,
- * with the size as the reason. So are the nodes that are left after SURVEY_MS. */
+ * use only SURVEY_INVITE_BYTES, or less if this node has little memory. That applies twice: to the
+ * bytes that arrive, and to the memory of what is parsed from them. A node whose response does not
+ * fit is reported as not having responded, with the size as the reason. So are the nodes that are
+ * left after SURVEY_MS. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
@@ -42,6 +43,8 @@ struct survey_options {
     enum { SURVEY_ALL, SURVEY_FULL, SURVEY_NOBODY } asks;
     bool only_own_site; /* for questions about policy and budgets (site.h) */
     bool is_post;       /* the request changes the other nodes, so it must not be a GET */
+    /* The cost that read() reports is time and not memory, so a small node allows as much of it. */
+    bool costs_time;
     /* If this is not NULL, a node is asked only if it returns true. */
     bool (*is_asked)(void *arg, const struct roster_node *r);
     /* Parses responses. If it is NULL, a response may have only PEER_QUERY_SMALL_BYTES, and done()

@@ -184,9 +184,12 @@
 #define SURVEY_LIMITED_MS 5000
 /* A survey sends one request to all nodes. This limits the bytes of the responses that it holds. */
 #define SURVEY_BYTES_MAX (64u << 20)
-/* The part of SURVEY_BYTES_MAX that the nodes of one invite may use. */
+/* The part of SURVEY_BYTES_MAX that the nodes of one invite may use. It is at most 1/32 of
+ * proxy.buffer_mb, but never less than SURVEY_INVITE_BYTES_MIN. */
 #define SURVEY_INVITE_BYTES (8u << 20)
-/* The part of SURVEY_BYTES_MAX that all limited nodes together may use. */
+#define SURVEY_INVITE_BYTES_MIN (1u << 20) /* enough for 1,000 rows of `gossamer stat` */
+/* The part of SURVEY_BYTES_MAX that all limited nodes together may use. With a small
+ * proxy.buffer_mb, it shrinks in the same proportion as SURVEY_INVITE_BYTES. */
 #define SURVEY_LIMITED_BYTES (16u << 20)
 /* Bytes of other nodes' responses that the control thread parses in one turn of its event loop.
  * That takes about 10 ms. */

@@ -389,6 +389,7 @@ ask(struct ledger_job *j, struct survey_options o)
     GS_ASSERT(!j->survey && !gs_list_linked(&j->link));
     o.done = on_responses;
     o.arg = j;
+    o.costs_time = true;
     gs_list_push_back(&j->ledger->asking, &j->link);
     j->survey = survey_start(&j->ledger->node->peers, &o);
 }

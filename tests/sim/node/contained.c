@@ -18,6 +18,7 @@
 #include "mesh/config/config.h"
 #include "mesh/identity/identity.h"
 #include "mesh/node/evidence_wire.h"
+#include "mesh/peers/survey.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/server.h"
@@ -462,6 +463,71 @@ the_receiver_names_the_node_of_an_item(struct mesh *m)
            strstr(list, TEXT("{\"node\":\"%s\",\"why\":\"has sent an invalid response\"}", name)));
 }
 
+/* The node responds to `gossamer authz` with tiny items, which take this much once parsed. */
+static void
+flood_authz(struct mesh *m, uint32_t node, size_t bytes, struct gs_buf *flood)
+{
+    gs_buf_init(flood, PEER_QUERY_BYTES_MAX);
+    (void)gs_buf_put_str(flood, "{\"authz\":[{}");
+    for (size_t i = 0; i < bytes / 256; i++)
+        (void)gs_buf_put_str(flood, ",{}");
+    (void)gs_buf_put_str(flood, "]}");
+    process_respond_with(at(m, node), gs_buf_cstr(flood));
+}
+
+/* With a buffer_mb of 64, an invite may use 2 MiB. */
+static void
+a_small_node_gives_an_invite_less(struct mesh *m)
+{
+    enum role role = begin(m);
+
+    for (size_t mib = 1; mib <= 3; mib += 2) {
+        bool fits = role == FULL || mib < 2;
+        struct gs_buf flood;
+
+        flood_authz(m, 2, mib << 20, &flood);
+        expect(m, strstr(operator_get(&m->nodes[3], "/api/v1/authz"),
+                         fits ? "\"missing\":[]" : "or raise proxy.buffer_mb"));
+        process_respond_with(at(m, 2), NULL);
+        gs_buf_fini(&flood);
+    }
+}
+
+static enum survey_piece
+read_3_mib(void *arg GS_UNUSED, const struct survey_answer *a GS_UNUSED, size_t *at, size_t *cost)
+{
+    *cost = *at == 0 ? 3u << 20 : 0;
+    return (*at)++ == 0 ? SURVEY_PIECE : SURVEY_END;
+}
+
+static void
+set_flag(void *flag)
+{
+    *(bool *)flag = true;
+}
+
+/* The totals of cost are read in this way. They go into tables that have limits of their own. */
+static void
+a_small_node_gives_an_invite_the_usual_time(struct mesh *m)
+{
+    struct survey_answer a;
+    struct survey *s;
+    bool is_done = false;
+    size_t count = 0;
+
+    (void)begin(m);
+    loop_touch(m->nodes[3].loop);
+    s = survey_start(process_peers(at(m, 3)),
+                     &(struct survey_options){ "/api/v1/decisions", 2000, .done = set_flag,
+                                               .arg = &is_done, .costs_time = true,
+                                               .read = read_3_mib });
+    mesh_until(m, is_done);
+    for (size_t i = 0; survey_next(s, &i, &a);)
+        count += a.is_limited && a.status == 200;
+    expect(m, count == 3);
+    survey_free(s);
+}
+
 /* Each of the two responses is small, and fits into the share of an invite. Both together do not,
  * because each item has a cost. The response of node 0, which has another invite, is not
  * affected. */
@@ -472,14 +538,9 @@ an_invite_has_one_share_of_a_question(struct mesh *m)
     struct gs_buf flood;
     const char *sums;
 
-    gs_buf_init(&flood, PEER_QUERY_BYTES_MAX);
-    (void)gs_buf_put_str(&flood, "{\"authz\":[{}");
-    for (size_t i = 0; i < SURVEY_INVITE_BYTES / 256 / 4 * 3; i++)
-        (void)gs_buf_put_str(&flood, ",{}");
-    (void)gs_buf_put_str(&flood, "]}");
+    flood_authz(m, 1, SURVEY_INVITE_BYTES / 4 * 3, &flood);
+    process_respond_with(at(m, 2), gs_buf_cstr(&flood));
     process_respond_with(at(m, 0), "{\"authz\":[{\"service\":\"honest\",\"requests\":7}]}");
-    for (uint32_t i = 1; i <= 2; i++)
-        process_respond_with(at(m, i), gs_buf_cstr(&flood));
     sums = operator_get(&m->nodes[3], "/api/v1/authz");
     expect(m, strstr(sums, "\"service\":\"honest\""));
     expect(m, strstr(sums, role == FULL ? "\"missing\":[]" : "has sent more than fits"));
@@ -599,6 +660,7 @@ its_operator_gets_clear_answers(struct mesh *m)
 #define THREE(attackers) .nodes = 3, .limited = attackers, .terms = TERMS
 #define FOUR(terms)                                                                                \
     .nodes = 4, .invites = (const char *const[]){ "n0 1 default/tools", terms, terms, NULL }
+#define SMALL .timeouts.buffer_mb = 64
 #define HONEST(run) SCENARIO(run, "", 1, "mode: mesh", THREE(2))
 #define ATTACK(run, count)                                                                         \
     SCENARIO(run, "", count, "mode: mesh", THREE(2)),                                              \
@@ -629,6 +691,9 @@ const struct scenario_of_path contained_scenarios[] = {
     ATTACK(the_receiver_names_the_node_of_an_item, 1),
     SCENARIO(an_invite_has_one_share_of_a_question, "", 1, "mode: mesh", FOUR(TERMS)),
     SCENARIO(an_invite_has_one_share_of_a_question, "_as_full", 1, "mode: mesh", FOUR(NULL)),
+    SCENARIO(a_small_node_gives_an_invite_less, "", 1, "mode: mesh", FOUR(TERMS), SMALL),
+    SCENARIO(a_small_node_gives_an_invite_less, "_as_full", 1, "mode: mesh", FOUR(NULL), SMALL),
+    SCENARIO(a_small_node_gives_an_invite_the_usual_time, "", 1, "mode: mesh", FOUR(TERMS), SMALL),
     ATTACK(rollout_decisions, 2),
     ATTACK_ON_BOTH(keys_of_issuers, 2),
     HONEST(its_usage_outlives_its_processes),
