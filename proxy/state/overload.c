@@ -15,6 +15,9 @@
 #define CONNECTION_BYTES 1280 /* the approximate fixed size of a connection */
 /* The approximate fixed size of a request, including its connection to an endpoint. */
 #define REQUEST_BYTES 5120
+/* What one more worker adds to a busy process, apart from its traffic: the gaps in its heap, its
+ * stack and its statistics. tests/soak has nodes with one, two and three workers, and shows it. */
+#define WORKER_BYTES (3u << 20)
 
 /* Schedules on_excess to run after the output of this turn of the loop has been sent. Output that
  * is still queued then is really waiting for a peer, and not just for the flush. */
@@ -56,9 +59,12 @@ used_bytes(const struct worker *w, size_t fixed_max)
 static size_t
 overdraft(const struct worker *w, size_t more)
 {
-    size_t limit = overload_limit(w), used = used_bytes(w, limit / 2) + more;
+    size_t limit = overload_limit(w);
+    size_t for_workers = GS_MIN((size_t)(w->opts->workers - 1) * WORKER_BYTES, limit / 8);
+    size_t level = limit / 4 * 3 - for_workers;
+    size_t used = used_bytes(w, level - limit / 4) + more; /* buffers may always have a quarter */
 
-    return used > limit / 4 * 3 ? used - limit / 4 * 3 : 0;
+    return used > level ? used - level : 0;
 }
 
 /* A caller with few requests in flight should not be refused because a busier caller has filled the

@@ -14,6 +14,8 @@
  *                   free memory also refuses large response heads and trailers of HTTP/2
  *
  * The last quarter is a reserve for gaps in the heap, and for what arrives between measurements.
+ * Each worker has a heap of its own, so with several workers the reserve is up to 1/8 larger. The
+ * levels 3/4 and 11/16 are then lower by that much, and so is the cap of 1/2 in the next paragraph.
  *
  * Besides its buffers, each connection and request has a fixed size, which dropping buffers does
  * not free. The sum of these sizes is capped before it is added to the use: at 1/2 of the limit for

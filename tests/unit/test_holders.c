@@ -114,15 +114,16 @@ holders_are_ordered(void **state)
     }
 }
 
-/* The memory limit is 64 MiB, so closing begins above 48, and ends at 44. */
+/* The memory limit is 64 MiB, so with two workers closing begins above 45, and ends at 41. */
 static void
 the_fullest_worker_closes_first(void **state)
 {
     static const struct {
-        size_t fixed, held[2], excess[2]; /* MiB */
+        size_t fixed, held[2]; /* MiB */
+        double excess[2];
     } rows[] = {
-        { 0, { 47, 1 }, { 0, 0 } },  { 0, { 48, 1 }, { 5, 0 } },  { 0, { 23, 26 }, { 0, 4 } },
-        { 0, { 25, 28 }, { 3, 6 } }, { 30, { 18, 1 }, { 5, 0 } }, { 60, { 15, 1 }, { 0, 0 } },
+        { 0, { 44, 1 }, { 0, 0 } },      { 0, { 45, 1 }, { 5, 0 } },  { 0, { 22, 24 }, { 0, 3.5 } },
+        { 0, { 24, 26 }, { 3.5, 5.5 } }, { 28, { 17, 1 }, { 5, 0 } }, { 60, { 15, 1 }, { 0, 0 } },
     };
     static struct snapshot root = { .settings.buffer_mb = 64 };
     static struct proxy proxy = { .opts.workers = 2 };
@@ -139,7 +140,30 @@ the_fullest_worker_closes_first(void **state)
             proxy.workers[k] = &workers[k];
         }
         for (size_t k = 0; k < 2; k++)
-            assert_int_equal(overload_excess(&workers[k]), rows[i].excess[k] << 20);
+            assert_int_equal(overload_excess(&workers[k]), (size_t)(rows[i].excess[k] * (1 << 20)));
+    }
+}
+
+static void
+more_workers_leave_less_for_traffic(void **state)
+{
+    static const struct {
+        uint32_t workers;
+        size_t level; /* MiB of 64 */
+    } rows[] = { { 1, 48 }, { 2, 45 }, { 3, 42 }, { 4, 40 }, { 64, 40 } };
+    static struct snapshot root = { .settings.buffer_mb = 64 };
+    static struct proxy proxy;
+    static struct gs_loop loop;
+    static struct worker w = { &proxy, &proxy.opts, &loop, .root = &root };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        for (proxy.opts.workers = 0; proxy.opts.workers < rows[i].workers;)
+            proxy.workers[proxy.opts.workers++] = &w;
+        for (size_t more = 0; more <= 1; more++) {
+            proxy.held_bytes = loop.blocks.held_bytes = (rows[i].level << 20) + more;
+            assert_int_equal(overload_excess(&w) > 0, more);
+        }
     }
 }
 
@@ -149,6 +173,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(holders_are_ordered),
         cmocka_unit_test(the_fullest_worker_closes_first),
+        cmocka_unit_test(more_workers_leave_less_for_traffic),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
