@@ -21,6 +21,7 @@
 #include "mesh/api/params.h"
 #include "mesh/api/preview/predict.h"
 #include "mesh/api/preview/seen_calls.h"
+#include "mesh/config/config.h"
 #include "mesh/history/history.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/records/endpoints.h"
@@ -487,6 +488,42 @@ add_uncalled(struct suggestion *s)
              check_names_text(&names));
 }
 
+/* Could the policy be meant for instances that do not run now? A selector with only a version
+ * applies to every service, also to one that has no such version at the moment. */
+static bool
+may_await_instances(const struct model *m, const struct model_object *o)
+{
+    const struct az_selector *selector = &o->active->authz.selector;
+
+    if (selector->labels.count == 1 &&
+        gs_slice_eq(selector->labels.items[0].name, GS_SLICE("version")))
+        return true;
+    return strcmp(effect_of(m, o).state, "inactive") == 0;
+}
+
+/* find_restricted() knows only the instances that run, or that were called. But a canary usually
+ * does neither between two releases. We then cannot tell for which service its policy is meant, so
+ * the operator has to decide. */
+static void
+note_unused_selectors(struct suggestion *s)
+{
+    struct gs_slice root_ns = gs_slice_str(s->node->config->root_namespace);
+    struct model_object o;
+
+    for (size_t at = 0; model_next_object(s->node->model, &at, &o);) {
+        if (!effect_allows_by_selector(&o))
+            continue;
+        if (!gs_slice_eq(o.ns, root_ns) &&
+            !GS_ANY(i, s->callees.count, gs_slice_eq(s->callees.items[i].ns, o.ns)))
+            continue;
+        if (may_await_instances(s->node->model, &o))
+            note(s,
+                 "%.*s/%.*s may protect a version that does not run now. If so, give that "
+                 "service's policy below a selector, or it will open that version.",
+                 GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name));
+    }
+}
+
 static void
 note_period(struct suggestion *s)
 {
@@ -517,6 +554,7 @@ suggest(struct suggestion *s)
         *GS_VEC_PUSH(&to->calls) = c;
     }
     add_uncalled(s);
+    note_unused_selectors(s);
     GS_VEC_EACH(const struct callee, to, &s->callees) {
         suggest_for(s, to);
         gs_free(to->calls.items);

@@ -450,3 +450,15 @@ effect_is_dry_run(const struct model_object *o)
 {
     return o->object && security_is_dry_run(o->object);
 }
+
+bool
+effect_allows_by_selector(const struct model_object *o)
+{
+    const struct authorization *a;
+
+    if (o->kind != POLICY_AUTHORIZATION || !o->active || security_is_dry_run(o->active))
+        return false;
+    a = &o->active->authz;
+    return a->selector.labels.count > 0 &&
+           (a->action.text.len == 0 || gs_slice_eq(a->action.text, GS_SLICE("ALLOW")));
+}

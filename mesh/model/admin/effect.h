@@ -25,3 +25,5 @@ const char *effect_why_undefined(const struct model *m, enum policy_kind kind, s
 bool effect_only_calls(const struct model *m, uint32_t service);
 /* Does the object's newest version only count what it would do, by the annotation for dry runs? */
 bool effect_is_dry_run(const struct model_object *o);
+/* Is the object an enforced ALLOW policy that chooses its instances by their labels? */
+bool effect_allows_by_selector(const struct model_object *o);

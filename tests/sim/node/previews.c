@@ -332,6 +332,23 @@ a_suggestion_opens_no_other_version(struct mesh *m)
     expect(m, get_as(m, ANN) == 200 && get_as(m, BOB) == 403);
 }
 
+/* Only ann may call the canary, which does not run. No rule can spare it, so a note has to warn. */
+static void
+a_suggestion_names_the_policy_of_an_absent_version(struct mesh *m)
+{
+    set_up(m, 0);
+    put(m, POLICY("trial" DRY, "selector: { matchLabels: { version: v4 } }, " ONLY("ann")));
+    put(m,
+        POLICY("deny", "selector: { matchLabels: { version: v5 } }, action: DENY, " ONLY("eve")));
+    expect(m, get_as(m, ANN) == 200);
+    expect(m, suggestion(m, true) && !says("may protect a version"));
+    put(m, POLICY("absent", "selector: { matchLabels: { track: canary } }, " ONLY("ann")));
+    expect(m, suggestion(m, true) && says("default/absent may protect a version"));
+    /* This one selects an instance, but another service may have a v2 too. */
+    put(m, POLICY("shared", "selector: { matchLabels: { version: v2 } }, " ONLY("ann")));
+    expect(m, suggestion(m, true) && says("default/shared may protect a version"));
+}
+
 static void
 invented_tools_are_bounded(struct mesh *m)
 {
@@ -386,6 +403,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_suggestion_names_only_verified_callers, .instances = 2),
     SCENARIO(a_suggestion_opens_nothing, .instances = 2),
     SCENARIO(a_suggestion_opens_no_other_version, .instances = 2),
+    SCENARIO(a_suggestion_names_the_policy_of_an_absent_version, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
     { NULL },
