@@ -271,6 +271,19 @@ def test_a_page_does_not_mix_the_figures_of_two_periods(page, mesh):
         assert versions.split()[-1].endswith("100%"), versions
 
 
+def test_refused_calls_have_no_latency(page, mesh):
+    node = mesh.node([service("tools", v1=mesh.app("v1"))])
+    mesh.apply(node, manifest("AuthorizationPolicy", "nobody", {}))
+    assert node.ask(host="tools").status == 403
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait("a.edge")
+        assert "0 ms" not in page.evaluate("document.body.innerHTML")
+        page.go("#/service/default/tools")
+        page.wait("[data-key=Refused] dd", "1 request")
+        assert page.texts("[data-key='p95 latency'] dd") == ["–"]
+
+
 def test_a_node_that_responds_again_gets_a_sentence(page, mesh):
     with dashboard_of(mesh.node(), page) as dashboard:
         page.open(dashboard.url)

@@ -45,6 +45,9 @@ export function duration(ms) {
   return ms < 3600e3 ? `${short(ms / 60e3)} min` : `${short(ms / 3600e3)} h`;
 }
 
+// A quantile of latency is 0 if no call was timed, as when the mesh has refused all of them.
+export const latency = (ms) => duration(ms || null);
+
 export function bytes(n) {
   const power = Math.min(Math.floor(Math.log10(Math.max(n, 1) + 0.5) / 3), 4);
   return `${short(n / 1000 ** power)} ${['B', 'kB', 'MB', 'GB', 'TB'][power]}`;

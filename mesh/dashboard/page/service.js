@@ -6,7 +6,7 @@ import { chartLegend, destroyCharts, drawChart } from './charts.js';
 import { budgetPanel, spendingOf } from './cost.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
-import { NONE, bytes, clock, command, count, duration, percent, rate, short } from './format.js';
+import { NONE, bytes, clock, command, count, duration, latency, percent, rate, short } from './format.js';
 import { keyOf, policyList, policyOf } from './policy.js';
 import { rolloutPanel } from './rollout.js';
 import { NO_PERIOD, here, link, period, periodOptions, route, serviceLink } from './route.js';
@@ -42,7 +42,7 @@ function figureRow(total, service) {
     figure('Failed', total && count(total.failed, noun)),
     [['Refused', total?.refused], ['Asked to log in', total?.challenged], ['Cancelled', total?.cancelled]]
       .map(([name, n]) => n > 0 && figure(name, count(n, noun))),
-    ['p50', 'p95', 'p99'].map((p) => figure(`${p} latency`, timed && duration(total[`${p}_ms`]))),
+    ['p50', 'p95', 'p99'].map((p) => figure(`${p} latency`, timed && latency(total[`${p}_ms`]))),
     figure('Transferred', total && bytes(total.received_bytes + total.sent_bytes)));
 }
 
@@ -101,7 +101,7 @@ function chartSpecs(service, rows) {
     { title: rows[0].direction === 'target' ? 'Failed or got 429' : 'Not served',
       value: ifUsed((row) => failedShare(row) + limitedShare(row)), format: percent, atLeast: 0.01 },
     { title: has('first_token_p95_ms') ? 'p95 total time' : 'p95 latency',
-      value: ifUsed((row) => row.p95_ms), format: duration },
+      value: ifUsed((row) => row.p95_ms || null), format: duration },
     has('first_token_p95_ms')
       && { title: 'p95 time to first token', value: ifUsed((row) => row.first_token_p95_ms), format: duration },
   ].filter(Boolean);

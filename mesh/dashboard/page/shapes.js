@@ -1,7 +1,7 @@
 // Measures and draws the boxes and edges of the graph.
 
 import { cssValue, svg } from './dom.js';
-import { duration, percent, rate } from './format.js';
+import { latency, percent, rate } from './format.js';
 import { here, serviceLink } from './route.js';
 import { failedShare, healthOf, isTrouble, limitedShare, success, unserved, unservedText } from './traffic.js';
 import { glyph } from './widgets.js';
@@ -127,7 +127,7 @@ function edgeFigures({ row, health, protocol }, silence) {
   if (!row.requests) return [`${row.open_connections || row.active} open`];
   // The success rate would not show a 429 or a retry, nor that the trouble is no failure of the service.
   const isHidden = health.text && (failedShare(row) <= limitedShare(row) || unserved(row)[0][0] !== 'failed');
-  return [rate(row.rps, protocol), isHidden ? health.text : `${success(row)} · ${duration(row.p95_ms)}`];
+  return [rate(row.rps, protocol), isHidden ? health.text : `${success(row)} · ${latency(row.p95_ms)}`];
 }
 
 export function drawEdge(edge, plan, { label, silence, faded }) {
@@ -138,7 +138,7 @@ export function drawEdge(edge, plan, { label, silence, faded }) {
   const [first, second] = edgeFigures(edge, silence);
   const shares = unservedText(edge.row);
   const summary = [first,
-    edge.row?.requests && `${shares.join(', ') || '0% failed'}, p95 ${duration(edge.row.p95_ms)}`,
+    edge.row?.requests && `${shares.join(', ') || '0% failed'}, p95 ${latency(edge.row.p95_ms)}`,
     edge.row?.quiet && `in the last ${edge.row.quiet}`, edge.row?.secured && 'encrypted or within one node',
     second === edge.health.text && !shares.includes(second) && second].filter(Boolean).join(', ');
   return svg('a.edge', {

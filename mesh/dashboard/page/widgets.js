@@ -1,7 +1,7 @@
 // The parts that several views use.
 
 import { h, svg } from './dom.js';
-import { NONE, count, duration, rate } from './format.js';
+import { NONE, count, latency, rate } from './format.js';
 import { period, route, setParams } from './route.js';
 import { failures, healthOf, isTrouble, namespaces, success } from './traffic.js';
 
@@ -64,7 +64,7 @@ export function trafficColumns(protocolOf) {
       if (!row.requests) return null;
       return failures(row) > 0 && isTrouble(health) ? status(health.level, success(row)) : success(row);
     }),
-    column('p95 latency', (row) => (row.requests ? duration(row.p95_ms) : null)),
+    column('p95 latency', (row) => (row.requests ? latency(row.p95_ms) : null)),
   ];
 }
 
