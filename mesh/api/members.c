@@ -259,18 +259,6 @@ struct leaving {
     uint64_t started_ns;
 };
 
-static bool
-have_all_others_left(const struct node *n)
-{
-    const struct roster_node *r;
-
-    for (size_t at = 0; roster_next(n->peers.members, &at, &r);) {
-        if (r->state != GOSSIP_LEFT)
-            return false;
-    }
-    return true;
-}
-
 static void
 on_left(void *arg, bool has_left)
 {
@@ -280,7 +268,7 @@ on_left(void *arg, bool has_left)
     gs_loop_clock(l->node->loop);
     j = admin_json(l->call);
     json_kbool(j, "left", has_left);
-    if (!has_left && have_all_others_left(l->node))
+    if (!has_left && roster_have_all_left(l->node->peers.members))
         json_kbool(j, "last", true);
     json_kstr(j, "node", l->node->config->node);
     json_kdouble(j, "ms", (double)(l->node->loop->now_ns - l->started_ns) / 1e6);

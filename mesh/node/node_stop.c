@@ -246,7 +246,12 @@ announce_held_counts(struct running *r)
 {
     struct node_stop *s = &r->stop;
 
-    if (s->leaving)
+    if (s->leaving && roster_have_all_left(r->node.peers.members))
+        LOG_WARN("node.not_left",
+                 "node=%s why=\"it was the last node of its mesh\" hint=\"to keep the totals of "
+                 "cost, back up %s/costs\"",
+                 r->node.config->node, r->node.config->state_dir);
+    else if (s->leaving)
         LOG_WARN("node.not_left",
                  "node=%s why=\"no full node has taken its totals of cost\" hint=\"start it again "
                  "when one is up, and keep %s until then\"",

@@ -458,6 +458,12 @@ roster_on_event(struct roster *r, const struct gossip_event *event, uint64_t wal
         on_forgotten(r, &event->node, wall_ms);
 }
 
+bool
+roster_have_all_left(const struct roster *r)
+{
+    return GS_ALL(i, r->count, r->items[i]->n.state == GOSSIP_LEFT);
+}
+
 const struct roster_node *
 roster_any_alive(const struct roster *r)
 {

@@ -63,8 +63,9 @@ void roster_restore(struct roster *r, const struct gossip_node *g, uint64_t sinc
 bool roster_next(const struct roster *r, size_t *at, const struct roster_node **out);
 /* Returns any member that is alive, or NULL if there is none. r may be NULL. */
 const struct roster_node *roster_any_alive(const struct roster *r);
-size_t roster_count(const struct roster *r);      /* of members in any state */
-size_t roster_count_live(const struct roster *r); /* of those that are alive or suspect */
+bool roster_have_all_left(const struct roster *r); /* also true without members */
+size_t roster_count(const struct roster *r);       /* of members in any state */
+size_t roster_count_live(const struct roster *r);  /* of those that are alive or suspect */
 const struct roster_node *roster_find(const struct roster *r, const struct gs_id *id); /* or NULL */
 /* Returns the node's name if that would be a valid value for the setting `node:` in the
  * configuration. Otherwise writes the node's id to out, and returns that. Names are checked because

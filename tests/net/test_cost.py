@@ -229,4 +229,5 @@ def test_the_last_node_is_told_where_its_totals_are(mesh):
     n = external(mesh, billing(mesh))
     assert ask(n, "small").status == 200
     assert "was the last node of its mesh" in n.cli("node", "leave")[0]
+    wait_for("the log", lambda: n.logged("node.not_left", why="it was the last node of its mesh"))
     n.wait()
