@@ -9,6 +9,7 @@
 #include <libgen.h>
 #include <limits.h>
 #include <linux/landlock.h>
+#include <linux/openat2.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -17,6 +18,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/file.h>
+#include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
 
 #include "mesh/config/config.h"
@@ -45,15 +47,43 @@ static struct place {
 } places[PLACES_MAX];
 static size_t place_count;
 
+/* Fails with ELOOP if the path has a link. */
+static int
+open_without_links(const char *path, int flags)
+{
+    struct open_how how = { .flags = (uint64_t)flags, .resolve = RESOLVE_NO_SYMLINKS };
+    int fd = (int)syscall(SYS_openat2, AT_FDCWD, path, &how, sizeof(how));
+
+    return fd < 0 && (errno == ENOSYS || errno == EPERM) ? open(path, flags) : fd;
+}
+
+static void
+refuse_link(const char *path)
+{
+    LOG_WARN("sandbox.link_refused",
+             "path=%s why=\"it has a link that another user could change, so the node may not "
+             "write there\" hint=\"configure the path that the link leads to\"",
+             path);
+}
+
+/* Suppose that the log is /tmp/a/b/log, and another user has created /tmp/a. That user could make b
+ * a link, and so choose any folder that the node may write to. So if a part of the path is in a
+ * folder that everybody can write to, and belongs to another user, the path must have no links. */
 static void
 allow(const char *path, uint64_t access)
 {
+    int flags = O_PATH | O_CLOEXEC | (access == FOR_A_FILE ? 0 : O_DIRECTORY);
+    struct gs_why ignored;
+    gs_err trust = gs_path_trusted(path, &ignored);
+    int fd = trust == GS_E_OK ? open(path, flags) : open_without_links(path, flags);
+
     GS_ASSERT(place_count < PLACES_MAX);
+    if (trust == GS_E_DENIED && fd < 0 && errno == ELOOP) {
+        refuse_link(path);
+        return;
+    }
     /* If the folder is missing, fd is -1. `check` then reports it as soon as it appears. */
-    places[place_count++] =
-        (struct place){ gs_strdup(path),
-                        open(path, O_PATH | O_CLOEXEC | (access == FOR_A_FILE ? 0 : O_DIRECTORY)),
-                        access };
+    places[place_count++] = (struct place){ gs_strdup(path), fd, access };
 }
 
 static const char *
@@ -80,8 +110,12 @@ allow_log(const char *path)
     allow(folder_of(path, folder), FOR_A_FOLDER);
     /* The log may be a link to another disk. But in a folder such as /tmp, any user could make that
      * link, and so choose another folder that the node may write to. */
-    if (lstat(path, &st) != 0 || !S_ISLNK(st.st_mode) || !gs_user_trusted(st.st_uid))
+    if (lstat(path, &st) != 0 || !S_ISLNK(st.st_mode))
         return;
+    if (!gs_user_trusted(st.st_uid) || gs_path_trusted(path, &ignored) == GS_E_DENIED) {
+        refuse_link(path);
+        return;
+    }
     /* If only the target itself is missing, glibc fails, but still leaves its path there. */
     if (realpath(path, target) || errno == ENOENT)
         allow(folder_of(target, folder), FOR_A_FOLDER);

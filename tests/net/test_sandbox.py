@@ -148,7 +148,23 @@ def test_the_link_of_another_user_opens_no_folder(mesh):
     link.parent.mkdir()
     link.symlink_to(mesh.folder / "outside" / "access")
     os.lchown(link, 12345, 12345)
-    assert escapes(attacked(mesh, access_log={"format": "text", "file": str(link)})) == []
+    n = attacked(mesh, access_log={"format": "text", "file": str(link)})
+    assert escapes(n) == [] and n.logged("sandbox.link_refused")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a folder of another user")
+@pytest.mark.parametrize("is_link", [False, True])
+def test_the_folder_of_another_user_may_hold_the_log_but_no_link(mesh, is_link):
+    folder = mesh.folder / "shared" / "theirs" / "logs"
+    folder.parent.mkdir(parents=True)
+    folder.parent.parent.chmod(0o1777)
+    os.chown(folder.parent, 12345, 12345)
+    folder.symlink_to(mesh.folder / "outside") if is_link else folder.mkdir()
+    n = attacked(mesh, access_log={"format": "text", "file": str(folder / "access")})
+    assert escapes(n) == []
+    assert bool(n.logged("sandbox.link_refused")) == is_link
+    if not is_link:
+        wait_for("the log", (folder / "access").exists)
 
 
 def test_a_replaced_folder_is_reported_and_works_after_a_take_over(mesh):
