@@ -95,14 +95,17 @@ def test_a_forged_event_hides_no_other_from_the_chat(mesh):
     """A script stands in for gossamer, and lists what a limited node could send."""
     chat, program = mesh.app("chat"), mesh.folder / "gossamer"
     rollback = {"event": "rollout.rolled_back", "version": "v2", "ns": "a", "service": "b", "why": "x\n[y](http://z/)"}
-    events = [{"event": "budget.used_up", "time": 1}, {**rollback, "time": 2}]
+    forged = [{}, {"time": 1}, {**rollback, "time": "x"}, {"event": "budget.used_up", "time": 1}]
+    events = [*forged, {**rollback, "time": 1, "why": "x" * 200000}, {**rollback, "time": 2}]
+    chat.status = 400  # so each text is refused, and the next one must still be sent
     program.write_text(f"#!/bin/sh\ncat <<'END'\n{json.dumps({'events': events})}\nEND\n")
     program.chmod(0o755)
     env = environment(WEBHOOK_URL=f"http://{chat.address}/", PATH=f"{mesh.folder}:/usr/bin")
     command = [ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"]
-    subprocess.run(command, check=True, timeout=DEADLINE_S, env=env)
+    assert subprocess.run(command, timeout=DEADLINE_S, env=env).returncode == 1
     assert [json.loads(r.body)["text"] for r in chat.requests] == [
-        "Version v2 of a/b was rolled back: x [y] (http://z/)"
+        "Version v2 of a/b was rolled back: ".ljust(1000, "x"),
+        "Version v2 of a/b was rolled back: x [y] (http://z/)",
     ]
 
 
