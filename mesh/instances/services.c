@@ -307,7 +307,7 @@ note_host_names(const struct workload_table *t, struct gs_map *names)
 static size_t
 count_host_names(const struct node *n, const struct workload_table *t, const char *source)
 {
-    GS_MAP_LOCAL(names, 0); /* no random seed, because only operators choose the names */
+    GS_MAP_LOCAL(names, 0);
 
     note_host_names(t, &names);
     for (size_t i = 0; names.count > 0 && i < n->workloads->sources.count; i++) {

@@ -81,8 +81,7 @@ decide_unknown(const struct route_query *q, struct gs_slice host, uint16_t port,
     else if (has_served)
         refuse(d, REASON_NO_ROUTE,
                "no service %.*s on port %u is running; the mesh has had that name, so the node "
-               "looks it "
-               "up in DNS only with a ServiceEntry",
+               "looks it up in DNS only with a ServiceEntry",
                shown(host), host.ptr, port);
     else if (q->is_remote || q->root->settings.egress_denied)
         refuse(d, REASON_EGRESS, "no service %.*s on port %u, and %s", shown(host), host.ptr, port,

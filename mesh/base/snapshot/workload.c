@@ -631,7 +631,7 @@ void
 caller_ids_init(struct caller_ids *ids)
 {
     memset(ids, 0, sizeof(*ids));
-    gs_map_init(&ids->by_key, 0); /* no random seed, because only operators choose the keys */
+    gs_map_init(&ids->by_key, 0);
     gs_arena_init(&ids->arena, NULL, 0, 512);
 }
 

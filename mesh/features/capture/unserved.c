@@ -170,8 +170,8 @@ unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_sco
 {
     struct search z = { .root = root, .out = u };
 
-    gs_map_init(&z.callers, root->seq);
-    gs_map_init(&z.by_host, root->seq);
+    gs_map_init(&z.callers, 0);
+    gs_map_init(&z.by_host, 0);
     if (scope == UNSERVED_CAPTURE)
         (void)gs_map_put(&z.callers, ns, u);
     for (size_t i = 0; root->workloads && i < root->workloads->count; i++)

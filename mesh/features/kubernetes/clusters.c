@@ -157,7 +157,7 @@ clusters_find_missing(const struct node *n, struct check_names *apart, struct ch
     struct census c = { .facts = gs_zalloc(nodes->count + 1) };
     const struct roster_node *m;
 
-    gs_map_init(&c.by_name, 0); /* a fixed seed is safe: only administrators name Nodes */
+    gs_map_init(&c.by_name, 0);
     for (size_t i = 0; i < nodes->count; i++)
         (void)gs_map_put(&c.by_name, gs_slice_str(nodes->items[i]->name), &c.facts[i]);
     note(&c, gs_slice_str(n->config->node), IS_MEMBER);

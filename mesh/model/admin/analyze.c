@@ -19,7 +19,7 @@ analyze_init(struct analyze_set *s, const struct model *m)
 {
     *s = (struct analyze_set){ .m = m };
     gs_arena_init(&s->arena, NULL, 0, 4096);
-    gs_map_init(&s->by_host, 0); /* a fixed seed is safe: only operators choose the keys */
+    gs_map_init(&s->by_host, 0);
 }
 
 void

@@ -378,7 +378,7 @@ begin_tallies(struct objects *s)
     struct tally *t = NULL;
 
     gs_arena_init(&s->tallies.arena, NULL, 0, 4096);
-    gs_map_init(&s->tallies.by_id, 0); /* a fixed seed is safe: only operators write transactions */
+    gs_map_init(&s->tallies.by_id, 0);
     GS_VEC_EACH(const struct transaction, list, &s->transactions)
         get_tally(s, list->id)->list = list;
     GS_VEC_EACH_POINTER(const struct object, o, s) {
