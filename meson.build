@@ -48,7 +48,9 @@ if get_option('fuzz')
     if cc.get_id() != 'clang'
         error('fuzz=true needs clang: ./run fuzz sets that up')
     endif
-    add_project_arguments('-fsanitize=fuzzer-no-link', language: 'c')
+    add_project_arguments('-fsanitize=fuzzer-no-link',
+        '-fsanitize-coverage-ignorelist=' + meson.project_source_root() / 'tests/fuzz/uncovered.txt',
+        language: 'c')
 endif
 if sanitizers.contains('undefined')
     # Without this a test that hits undefined behaviour prints a line and passes.
@@ -141,7 +143,9 @@ if is_variable('mesh_dep')
             'mesh/features/kubernetes/parent/entry.c', cni_base_sources,
             implicit_include_directories: false,
             include_directories: inc,
-            c_args: ['-ffunction-sections', '-fdata-sections', sanitized or get_option('fuzz') ? '-fno-sanitize=all' : []],
+            c_args: ['-ffunction-sections', '-fdata-sections',
+                sanitized or get_option('fuzz') ? '-fno-sanitize=all' : [],
+                get_option('fuzz') ? '-Wno-unused-command-line-argument' : []], # the list of uncovered files
             link_args: ['-static-pie', '-Wl,--gc-sections'],
             override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lto=false', 'b_pgo=off'])
     endif
