@@ -18,6 +18,9 @@
 /* What one more worker adds to a busy process, apart from its traffic: the gaps in its heap, its
  * stack and its statistics. tests/soak has nodes with one, two and three workers, and shows it. */
 #define WORKER_BYTES (3u << 20)
+/* No part of a limit this small is set aside for workers. One prompt of 4 MiB must still fit into
+ * it, together with the kernel's buffers of its sockets. */
+#define SMALL_LIMIT_BYTES (16u << 20)
 
 /* Schedules on_excess to run after the output of this turn of the loop has been sent. Output that
  * is still queued then is really waiting for a peer, and not just for the flush. */
@@ -54,14 +57,23 @@ used_bytes(const struct worker *w, size_t fixed_max)
     return atomic_load(&w->proxy->held_bytes) + (fixed < fixed_max ? fixed : fixed_max);
 }
 
+static size_t
+reserve_for_workers(const struct worker *w, size_t limit)
+{
+    size_t wanted = (size_t)(w->opts->workers - 1) * WORKER_BYTES;
+    size_t spare = limit > SMALL_LIMIT_BYTES ? (limit - SMALL_LIMIT_BYTES) / 4 : 0;
+    size_t most = GS_MIN(spare, limit / 8);
+
+    return GS_MIN(wanted, most);
+}
+
 /* Returns by how much the use plus `more` exceeds the level at which connections are closed, or
  * 0. */
 static size_t
 overdraft(const struct worker *w, size_t more)
 {
     size_t limit = overload_limit(w);
-    size_t for_workers = GS_MIN((size_t)(w->opts->workers - 1) * WORKER_BYTES, limit / 8);
-    size_t level = limit / 4 * 3 - for_workers;
+    size_t level = limit / 4 * 3 - reserve_for_workers(w, limit);
     size_t used = used_bytes(w, level - limit / 4) + more; /* buffers may always have a quarter */
 
     return used > level ? used - level : 0;

@@ -148,16 +148,20 @@ static void
 more_workers_leave_less_for_traffic(void **state)
 {
     static const struct {
-        uint32_t workers;
-        size_t level; /* MiB of 64 */
-    } rows[] = { { 1, 48 }, { 2, 45 }, { 3, 42 }, { 4, 40 }, { 64, 40 } };
-    static struct snapshot root = { .settings.buffer_mb = 64 };
+        uint32_t workers, buffer_mb;
+        size_t level; /* MiB */
+    } rows[] = {
+        { 1, 64, 48 }, { 2, 64, 45 }, { 3, 64, 42 }, { 4, 64, 40 },    { 64, 64, 40 },
+        { 4, 8, 6 },   { 4, 16, 12 }, { 4, 24, 16 }, { 4, 1024, 759 },
+    };
+    static struct snapshot root;
     static struct proxy proxy;
     static struct gs_loop loop;
     static struct worker w = { &proxy, &proxy.opts, &loop, .root = &root };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        root.settings.buffer_mb = rows[i].buffer_mb;
         for (proxy.opts.workers = 0; proxy.opts.workers < rows[i].workers;)
             proxy.workers[proxy.opts.workers++] = &w;
         for (size_t more = 0; more <= 1; more++) {
