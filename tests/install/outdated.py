@@ -10,6 +10,12 @@ import tempfile
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
 SECURITY = " release v=12,o=Debian,a=stable-security,l=Debian-Security,c=main"
+# Only `update` may fail. The machine may lack a package that the release installs before its check.
+APT_GET = """#!/bin/sh
+case "$*" in
+*' update') exit {update_status} ;;
+esac
+"""
 APT_CACHE = """#!/bin/sh
 case $2 in
 '') echo '{sources}' ;;
@@ -23,7 +29,7 @@ def refusal(update_status=0, sources=SECURITY):
     with tempfile.TemporaryDirectory() as name:
         folder = pathlib.Path(name)
         for program, text in (
-            ("apt-get", f"#!/bin/sh\nexit {update_status}\n"),
+            ("apt-get", APT_GET.format(update_status=update_status)),
             ("apt-cache", APT_CACHE.format(sources=sources)),
         ):
             (folder / program).write_text(text)
