@@ -9,9 +9,9 @@
 #include <libgen.h>
 #include <limits.h>
 #include <linux/landlock.h>
-#include <linux/openat2.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -47,14 +47,32 @@ static struct place {
 } places[PLACES_MAX];
 static size_t place_count;
 
-/* Fails with ELOOP if the path has a link. */
+/* Opens one part of the path after the other, and fails with ELOOP at a link. openat2() could do
+ * that in one call, but RestrictSUIDSGID in our unit makes systemd refuse it. */
 static int
 open_without_links(const char *path, int flags)
 {
-    struct open_how how = { .flags = (uint64_t)flags, .resolve = RESOLVE_NO_SYMLINKS };
-    int fd = (int)syscall(SYS_openat2, AT_FDCWD, path, &how, sizeof(how));
+    char parts[PATH_MAX], *rest = parts, *part;
+    int fd = open(path[0] == '/' ? "/" : ".", O_PATH | O_CLOEXEC);
+    struct stat st = { .st_mode = S_IFDIR };
+    int error = fd < 0 ? errno : 0;
 
-    return fd < 0 && (errno == ENOSYS || errno == EPERM) ? open(path, flags) : fd;
+    (void)snprintf(parts, sizeof(parts), "%s", path);
+    while (error == 0 && (part = strsep(&rest, "/"))) {
+        int next = openat(fd, part[0] ? part : ".", O_PATH | O_NOFOLLOW | O_CLOEXEC);
+
+        error = next < 0 || fstat(next, &st) != 0 ? errno : S_ISLNK(st.st_mode) ? ELOOP : 0;
+        close(fd);
+        fd = next;
+    }
+    if (error == 0 && (flags & O_DIRECTORY) && !S_ISDIR(st.st_mode))
+        error = ENOTDIR;
+    if (error == 0)
+        return fd;
+    if (fd >= 0)
+        close(fd);
+    errno = error;
+    return -1;
 }
 
 static void

@@ -160,7 +160,10 @@ def test_the_folder_of_another_user_may_hold_the_log_but_no_link(mesh, is_link):
     folder.parent.parent.chmod(0o1777)
     os.chown(folder.parent, 12345, 12345)
     folder.symlink_to(mesh.folder / "outside") if is_link else folder.mkdir()
-    n = attacked(mesh, access_log={"format": "text", "file": str(folder / "access")})
+    no_openat2 = outer_filter(437, action=0x50000 | errno.ENOSYS)  # as with RestrictSUIDSGID in the unit
+    n = attacked(mesh, access_log={"format": "text", "file": str(folder / "access")}, start=False)
+    n.spawn(preexec_fn=no_openat2)
+    wait_for("the node", n.is_ready)
     assert escapes(n) == []
     assert bool(n.logged("sandbox.link_refused")) == is_link
     if not is_link:
