@@ -1,5 +1,6 @@
 """The sandbox of a node: what it forbids, and that it never keeps a node from working."""
 
+import contextlib
 import ctypes
 import errno
 import os
@@ -100,8 +101,9 @@ def test_the_process_of_a_take_over_has_the_sandbox_too(mesh):
 
 def test_a_refused_call_can_be_fatal(mesh):
     n = attacked(mesh, abort="1")
-    with n.client():
-        n.wait(-signal.SIGSYS)
+    with contextlib.suppress(ConnectionResetError), n.client():  # the node can die before connect() returns
+        pass
+    n.wait(-signal.SIGSYS)
     assert "the sandbox refused system call 56" in n.tail()  # clone(), from fork()
 
 
