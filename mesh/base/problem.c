@@ -87,6 +87,16 @@ gs_problems_add(struct gs_problems *p, enum gs_severity sev, const char *code, c
 }
 
 void
+gs_problems_remove(struct gs_problems *p, struct gs_problem *item)
+{
+    GS_ASSERT(item >= p->items && item < p->items + p->count);
+    p->errors -= item->severity == GS_SEV_ERROR;
+    p->warnings -= item->severity == GS_SEV_WARNING;
+    p->count--;
+    memmove(item, item + 1, (size_t)(p->items + p->count - item) * sizeof(*item));
+}
+
+void
 gs_problem_hint(struct gs_problems *p, const char *fmt, ...)
 {
     va_list ap;

@@ -72,6 +72,25 @@ test_cap(void **state)
 }
 
 static void
+test_a_removed_finding_leaves_its_own_count(void **state)
+{
+    GS_PROBLEMS_LOCAL(p);
+
+    (void)state;
+    GS_PROBLEM(&p, GS_SEV_NOTE, "GS0001", "note");
+    GS_PROBLEM(&p, GS_SEV_ERROR, "GS0002", "error");
+    GS_PROBLEM(&p, GS_SEV_WARNING, "GS0003", "warning");
+    gs_problems_remove(&p, &p.items[0]);
+    assert_true(p.count == 2 && p.errors == 1 && p.warnings == 1);
+    assert_string_equal(p.items[0].message, "error");
+    assert_string_equal(p.items[1].message, "warning");
+    gs_problems_remove(&p, &p.items[1]);
+    assert_true(p.count == 1 && p.errors == 1 && p.warnings == 0);
+    gs_problems_remove(&p, &p.items[0]);
+    assert_true(p.count == 0 && p.errors == 0 && p.warnings == 0);
+}
+
+static void
 test_did_you_mean(void **state)
 {
     static const char *const words[] = { "http", "http2", "grpc", "tcp", "auto" };
@@ -129,7 +148,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_print), cmocka_unit_test(test_texts_are_copied),
         cmocka_unit_test(test_cap),   cmocka_unit_test(test_did_you_mean),
-        cmocka_unit_test(test_tree),
+        cmocka_unit_test(test_tree),  cmocka_unit_test(test_a_removed_finding_leaves_its_own_count),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -44,6 +44,9 @@ struct gs_problem *gs_problems_add(struct gs_problems *p, enum gs_severity sev, 
 /* gs_problems_add() for a problem that has no location in a file. */
 #define GS_PROBLEM(problems, severity, code, ...)                                                  \
     gs_problems_add(problems, severity, code, NULL, 0, 0, NULL, __VA_ARGS__)
+/* Takes a finding back, and corrects the counts. It must be one of p->items. The later ones move up
+ * by one place, so pointers to them become invalid. */
+void gs_problems_remove(struct gs_problems *p, struct gs_problem *item);
 /* Sets the hint of the finding that was added last. */
 void gs_problem_hint(struct gs_problems *p, const char *fmt, ...) GS_PRINTF(2, 3);
 /* Appends the finding as "FILE:LINE:COL: error GS0107: field: message\n  hint: ...\n". */

@@ -300,8 +300,7 @@ drop_warning(struct gs_problems *problems, const char *file, struct policy_place
     GS_EACH(struct gs_problem, x, problems->items, problems->count) {
         if (x->line == at.line && x->column == at.column &&
             strcmp(x->code, CODE_POLICY_NO_CALLER) == 0 && strcmp(x->file ?: "", file ?: "") == 0) {
-            problems->warnings -= x->severity == GS_SEV_WARNING; /* it may be only a note */
-            memmove(x, x + 1, (size_t)(problems->items + --problems->count - x) * sizeof(*x));
+            gs_problems_remove(problems, x);
             return;
         }
     }
