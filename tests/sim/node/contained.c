@@ -528,6 +528,29 @@ a_small_node_gives_an_invite_the_usual_time(struct mesh *m)
     survey_free(s);
 }
 
+/* An honest limited node reports the calls of six earlier processes, in about 60 KiB each. That is
+ * more than a small node would take from an invite, if the cost of those rows counted as memory. */
+static void
+a_small_node_takes_all_totals_of_an_invite(struct mesh *m)
+{
+    struct ledger *l;
+
+    (void)begin(m);
+    l = process_feature(at(m, 2), "cost");
+    for (unsigned process = 1; process <= 6; process++) {
+        struct own_day *day = GS_VEC_PUSH(&l->own);
+
+        *day = (struct own_day){ { gs_clock_wall_ms() / DAY_MS, .nonce = process, .invite = 1 },
+                                 .is_closed = true };
+        totals_init(&day->all, COST_ROWS_MAX, 0);
+        for (unsigned i = 0; i < 700; i++)
+            totals_add(&day->all, &(struct totals_row){ { GS_SLICE("default/agent"), GS_SLICE(""),
+                                                          gs_slice_str(TEXT("%060u", i)) },
+                                                        { 1 } });
+    }
+    expect(m, shows(m, 0, "/api/v1/cost", "\"total\":{\"calls\":4200,"));
+}
+
 /* Each of the two responses is small, and fits into the share of an invite. Both together do not,
  * because each item has a cost. The response of node 0, which has another invite, is not
  * affected. */
@@ -694,6 +717,7 @@ const struct scenario_of_path contained_scenarios[] = {
     SCENARIO(a_small_node_gives_an_invite_less, "", 1, "mode: mesh", FOUR(TERMS), SMALL),
     SCENARIO(a_small_node_gives_an_invite_less, "_as_full", 1, "mode: mesh", FOUR(NULL), SMALL),
     SCENARIO(a_small_node_gives_an_invite_the_usual_time, "", 1, "mode: mesh", FOUR(TERMS), SMALL),
+    SCENARIO(a_small_node_takes_all_totals_of_an_invite, "", 1, "mode: mesh", THREE(2), SMALL),
     ATTACK(rollout_decisions, 2),
     ATTACK_ON_BOTH(keys_of_issuers, 2),
     HONEST(its_usage_outlives_its_processes),
