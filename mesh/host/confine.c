@@ -110,9 +110,12 @@ apply_layers(const struct config *c, enum confine_refusal refusal)
 {
     int result;
 
-    confine_files_open(c);
-    result = in_child(try_files);
-    record(&state.files, result != 0 ? result : confine_files_apply());
+    if (confine_files_open(c)) {
+        result = in_child(try_files);
+        record(&state.files, result != 0 ? result : confine_files_apply());
+    } else {
+        leave_off(&state.files, "another user could change a link in the path of admin.socket");
+    }
     if (!confine_calls_are_listed()) {
         leave_off(&state.calls, "gossamer has its filter only for amd64");
         return;

@@ -37,6 +37,7 @@
      LANDLOCK_ACCESS_FS_MAKE_BLOCK)
 
 #define PLACES_MAX 4
+#define LINKS_MAX 40 /* as in the kernel */
 
 /* The descriptors stay open. Otherwise a new folder could get the inode number of a deleted one,
  * and file systems such as 9p would forget the inode to which the rule is attached. */
@@ -47,61 +48,122 @@ static struct place {
 } places[PLACES_MAX];
 static size_t place_count;
 
-/* Opens one part of the path after the other, and fails with ELOOP at a link. openat2() could do
- * that in one call, but RestrictSUIDSGID in our unit makes systemd refuse it. */
-static int
-open_without_links(const char *path, int flags)
-{
-    char parts[PATH_MAX], *rest = parts, *part;
-    int fd = open(path[0] == '/' ? "/" : ".", O_PATH | O_CLOEXEC);
-    struct stat st = { .st_mode = S_IFDIR };
-    int error = fd < 0 ? errno : 0;
-
-    (void)snprintf(parts, sizeof(parts), "%s", path);
-    while (error == 0 && (part = strsep(&rest, "/"))) {
-        int next = openat(fd, part[0] ? part : ".", O_PATH | O_NOFOLLOW | O_CLOEXEC);
-
-        error = next < 0 || fstat(next, &st) != 0 ? errno : S_ISLNK(st.st_mode) ? ELOOP : 0;
-        close(fd);
-        fd = next;
-    }
-    if (error == 0 && (flags & O_DIRECTORY) && !S_ISDIR(st.st_mode))
-        error = ENOTDIR;
-    if (error == 0)
-        return fd;
-    if (fd >= 0)
-        close(fd);
-    errno = error;
-    return -1;
-}
-
-static void
-refuse_link(const char *path)
-{
-    LOG_WARN("sandbox.link_refused",
-             "path=%s why=\"it has a link that another user could change, so the node may not "
-             "write there\" hint=\"configure the path that the link leads to\"",
-             path);
-}
+/* ---- finding the places ---- */
 
 /* Suppose that the log is /tmp/a/b/log, and another user has created /tmp/a. That user could make b
- * a link, and so choose any folder that the node may write to. So if a part of the path is in a
- * folder that everybody can write to, and belongs to another user, the path must have no links. */
-static void
-allow(const char *path, uint64_t access)
-{
-    int flags = O_PATH | O_CLOEXEC | (access == FOR_A_FILE ? 0 : O_DIRECTORY);
-    struct gs_why ignored;
-    gs_err trust = gs_path_trusted(path, &ignored);
-    int fd = trust == GS_E_OK ? open(path, flags) : open_without_links(path, flags);
+ * a link, and so choose any folder that the node may write to. So we follow no link from the first
+ * part of a path that lies in a folder where everybody can write, and belongs to another user.
+ *
+ * A walk opens one part after the other, and judges only what it has open, so nobody can exchange a
+ * part after its check. openat2() could refuse links too, but RestrictSUIDSGID in our unit makes
+ * systemd refuse that call. */
+struct walk {
+    int fd;          /* the part that was reached; -1: it is missing, or a link was refused */
+    unsigned links;  /* how many were followed */
+    bool is_foreign; /* it has passed such a part */
+    bool is_refused; /* and has then met a link */
+};
 
+static void
+move_to(struct walk *w, int fd)
+{
+    if (w->fd >= 0)
+        close(w->fd);
+    w->fd = fd;
+}
+
+/* Opens an entry of the walk's folder, and does not follow it if it is a link. Returns -1 if it is
+ * missing; *st is then all zero. */
+static int
+open_entry(struct walk *w, const char *name, struct stat *st)
+{
+    /* Linux triggers an automount only with O_DIRECTORY. */
+    int fd = openat(w->fd, name, O_PATH | O_NOFOLLOW | O_CLOEXEC | O_DIRECTORY);
+    struct stat folder;
+
+    *st = (struct stat){ 0 };
+    if (fd < 0)
+        fd = openat(w->fd, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return -1;
+    if (fstat(fd, st) != 0 || fstat(w->fd, &folder) != 0) {
+        *st = (struct stat){ 0 };
+        close(fd);
+        return -1;
+    }
+    w->is_foreign |= (folder.st_mode & S_IWOTH) && !gs_user_trusted(st->st_uid);
+    return fd;
+}
+
+/* Reads where an open link leads, and closes it. False: it must not be followed, and the walk has
+ * ended. */
+static bool
+read_link(struct walk *w, int link, char target[static PATH_MAX])
+{
+    ssize_t len = readlinkat(link, "", target, PATH_MAX - 1);
+
+    close(link);
+    w->is_refused = w->is_foreign;
+    if (len <= 0 || w->is_refused || ++w->links > LINKS_MAX) {
+        move_to(w, -1);
+        return false;
+    }
+    target[len] = '\0';
+    return true;
+}
+
+/* Goes on to a folder. With `creates`, it makes the missing parts, but not the target of a link. */
+static void
+walk_on(struct walk *w, const char *path, bool creates)
+{
+    char parts[PATH_MAX], target[PATH_MAX], *rest = parts, *name;
+
+    (void)snprintf(parts, sizeof(parts), "%s", path);
+    if (path[0] == '/')
+        move_to(w, open("/", O_PATH | O_CLOEXEC));
+    while (w->fd >= 0 && (name = strsep(&rest, "/"))) {
+        struct stat st;
+        int entry;
+
+        if (name[0] == '\0')
+            continue;
+        if (creates)
+            (void)mkdirat(w->fd, name, 0750);
+        entry = open_entry(w, name, &st);
+        if (!S_ISLNK(st.st_mode)) {
+            move_to(w, entry);
+            if (!S_ISDIR(st.st_mode))
+                move_to(w, -1);
+        } else if (read_link(w, entry, target)) {
+            walk_on(w, target, false);
+        }
+    }
+}
+
+static struct walk
+walk_to(const char *folder, bool creates)
+{
+    struct walk w = { .fd = open(".", O_PATH | O_CLOEXEC) };
+
+    walk_on(&w, folder, creates);
+    return w;
+}
+
+/* Takes over the walk's descriptor. Returns false if the walk has refused a link. */
+static bool
+allow(const char *path, struct walk w, uint64_t access)
+{
     GS_ASSERT(place_count < PLACES_MAX);
-    if (trust == GS_E_DENIED && fd < 0 && errno == ELOOP) {
-        refuse_link(path);
-        return;
+    if (w.is_refused) {
+        LOG_WARN("sandbox.link_refused",
+                 "path=%s why=\"it has a link that another user could change, so the sandbox does "
+                 "not allow writing there\" hint=\"configure the path that the link leads to\"",
+                 path);
+        return false;
     }
     /* If the folder is missing, fd is -1. `check` then reports it as soon as it appears. */
-    places[place_count++] = (struct place){ gs_strdup(path), fd, access };
+    places[place_count++] = (struct place){ gs_strdup(path), w.fd, access };
+    return true;
 }
 
 static const char *
@@ -111,44 +173,76 @@ folder_of(const char *path, char out[PATH_MAX])
     return dirname(out);
 }
 
-/* Rotation creates and renames files beside the log, so the log needs its whole folder. */
+static const char *
+name_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+
+    return slash ? slash + 1 : path;
+}
+
+/* The walk is at the log's folder. If the log is a link, perhaps to another disk, it goes on to the
+ * folder of the target. Returns the open log and its *st, like open_entry(). */
+static int
+find_log(struct walk *w, const char *path, struct stat *st)
+{
+    char target[PATH_MAX], folder[PATH_MAX];
+    int log = open_entry(w, name_of(path), st);
+
+    while (S_ISLNK(st->st_mode)) {
+        /* Whoever may write to this folder could have made the link, also through its group. */
+        w->is_foreign |= !gs_user_trusted(st->st_uid);
+        if (!read_link(w, log, target))
+            return -1;
+        walk_on(w, folder_of(target, folder), false);
+        log = open_entry(w, name_of(target), st);
+    }
+    return log;
+}
+
+/* Rotation creates and renames files beside the log, so the log needs its whole folder. A log that
+ * cannot be written does not stop the node, and `check` reports it. */
 static void
 allow_log(const char *path)
 {
     char folder[PATH_MAX], target[PATH_MAX];
-    struct gs_why ignored;
+    struct walk beside = walk_to(folder_of(path, folder), true);
+    struct walk w = { fcntl(beside.fd, F_DUPFD_CLOEXEC, 0), .is_foreign = beside.is_foreign };
     struct stat st;
+    int log = find_log(&w, path, &st);
 
-    if (stat(path, &st) == 0 && S_ISCHR(st.st_mode)) { /* /dev/null is no reason to allow /dev */
-        allow(path, FOR_A_FILE);
+    if (S_ISCHR(st.st_mode)) { /* /dev/null is no reason to allow /dev */
+        move_to(&beside, -1);
+        move_to(&w, log);
+        allow(path, w, FOR_A_FILE);
         return;
     }
-    /* A log that cannot be written does not stop the node, and `check` reports it. */
-    (void)!gs_dir_make(folder_of(path, folder), 0750, &ignored);
-    allow(folder_of(path, folder), FOR_A_FOLDER);
-    /* The log may be a link to another disk. But in a folder such as /tmp, any user could make that
-     * link, and so choose another folder that the node may write to. */
-    if (lstat(path, &st) != 0 || !S_ISLNK(st.st_mode))
-        return;
-    if (!gs_user_trusted(st.st_uid) || gs_path_trusted(path, &ignored) == GS_E_DENIED) {
-        refuse_link(path);
-        return;
-    }
-    /* If only the target itself is missing, glibc fails, but still leaves its path there. */
-    if (realpath(path, target) || errno == ENOENT)
-        allow(folder_of(target, folder), FOR_A_FOLDER);
+    if (log >= 0)
+        close(log);
+    allow(folder_of(path, folder), beside, FOR_A_FOLDER);
+    /* realpath() only names the place. If just the target itself is missing, glibc fails, but still
+     * leaves its path there. */
+    if (w.is_refused)
+        allow(path, w, FOR_A_FOLDER);
+    else if (w.links > 0 && (realpath(path, target) || errno == ENOENT))
+        allow(folder_of(target, folder), w, FOR_A_FOLDER);
+    else
+        move_to(&w, -1);
 }
 
-void
+bool
 confine_files_open(const struct config *c)
 {
-    char folder[PATH_MAX];
+    char out[PATH_MAX];
+    const char *sockets = folder_of(c->admin.socket, out);
 
-    allow(c->state_dir, FOR_A_FOLDER | FOR_SUBFOLDERS);
-    allow(folder_of(c->admin.socket, folder), FOR_A_FOLDER | LANDLOCK_ACCESS_FS_MAKE_SOCK);
+    allow(c->state_dir, walk_to(c->state_dir, false), FOR_A_FOLDER | FOR_SUBFOLDERS);
     if (c->access_log.file && gs_file_standard_fd(c->access_log.file) < 0)
         allow_log(c->access_log.file);
+    return allow(sockets, walk_to(sockets, false), FOR_A_FOLDER | LANDLOCK_ACCESS_FS_MAKE_SOCK);
 }
+
+/* ---- the rules ---- */
 
 int
 confine_files_apply(void)

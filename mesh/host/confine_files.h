@@ -1,11 +1,15 @@
 /* confine_files.h - the layer of the sandbox that limits where the node can write. */
 #pragma once
 
+#include <stdbool.h>
+
 struct config;
 
 /* Finds and opens the folders that a node with this configuration writes to. They stay open until
- * the process ends. */
-void confine_files_open(const struct config *c);
+ * the process ends.
+ * returns   false if the folder of the admin socket lies behind a link that another user could
+ *           change. The node could not start with these rules, so they must not be applied. */
+bool confine_files_open(const struct config *c);
 /* Forbids the calling thread and its later ones to write anywhere else, and to execute any file. It
  * needs no_new_privs.
  * returns   0, or the errno of the call of Landlock that has failed */

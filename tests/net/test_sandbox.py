@@ -145,31 +145,55 @@ def test_the_access_log_may_be_a_link_into_another_folder(mesh):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a link of another user")
-def test_the_link_of_another_user_opens_no_folder(mesh):
+@pytest.mark.parametrize("target", ["../outside/access", "/dev/null"])
+@pytest.mark.parametrize("log", ["access", "our-link"])
+def test_the_link_of_another_user_opens_no_folder(mesh, target, log):
+    """That user could also switch between these two targets, while the node looks at the link."""
     link = mesh.folder / "logs" / "access"
     link.parent.mkdir()
-    link.symlink_to(mesh.folder / "outside" / "access")
+    link.symlink_to(target)
     os.lchown(link, 12345, 12345)
-    n = attacked(mesh, access_log={"format": "text", "file": str(link)})
+    link.with_name("our-link").symlink_to(link)
+    n = attacked(mesh, access_log={"format": "text", "file": str(link.with_name(log))})
     assert escapes(n) == [] and n.logged("sandbox.link_refused")
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a folder of another user")
+@pytest.fixture
+def theirs(mesh):
+    """Another user's folder in one like /tmp. Its path begins with a link of our own, like /var/run."""
+    if os.geteuid() != 0:
+        pytest.skip("only root can make a folder of another user")
+    folder = mesh.folder / "shared" / "theirs"
+    folder.mkdir(parents=True)
+    folder.parent.chmod(0o1777)
+    os.chown(folder, 12345, 12345)
+    (mesh.folder / "var").symlink_to("shared")
+    return mesh.folder / "var" / "theirs"
+
+
 @pytest.mark.parametrize("is_link", [False, True])
-def test_the_folder_of_another_user_may_hold_the_log_but_no_link(mesh, is_link):
-    folder = mesh.folder / "shared" / "theirs" / "logs"
-    folder.parent.mkdir(parents=True)
-    folder.parent.parent.chmod(0o1777)
-    os.chown(folder.parent, 12345, 12345)
+def test_the_folder_of_another_user_may_hold_the_log_but_no_link(mesh, theirs, is_link):
+    folder = theirs / "logs"
+    log = folder / "new" / "access"
     folder.symlink_to(mesh.folder / "outside") if is_link else folder.mkdir()
     no_openat2 = outer_filter(437, action=0x50000 | errno.ENOSYS)  # as with RestrictSUIDSGID in the unit
-    n = attacked(mesh, access_log={"format": "text", "file": str(folder / "access")}, start=False)
+    n = attacked(mesh, access_log={"format": "text", "file": str(log)}, start=False)
     n.spawn(preexec_fn=no_openat2)
     wait_for("the node", n.is_ready)
     assert escapes(n) == []
     assert bool(n.logged("sandbox.link_refused")) == is_link
+    assert log.parent.exists() != is_link
     if not is_link:
-        wait_for("the log", (folder / "access").exists)
+        wait_for("the log", log.exists)
+
+
+def test_a_node_starts_with_its_socket_behind_a_link_that_it_cannot_trust(mesh, theirs):
+    (theirs / "v1").mkdir()
+    (theirs / "now").symlink_to("v1")
+    n = mesh.node(admin={"socket": str(theirs / "now" / "admin.sock")}, start=False)
+    n.socket = n.config["admin"]["socket"]
+    n.start()
+    assert "another user could change a link" in findings(n)["sandbox"]["message"]
 
 
 def test_a_replaced_folder_is_reported_and_works_after_a_take_over(mesh):
