@@ -224,7 +224,7 @@ allow_log(const char *path)
      * leaves its path there. */
     if (w.is_refused)
         allow(path, w, FOR_A_FOLDER);
-    else if (w.links > 0 && (realpath(path, target) || errno == ENOENT))
+    else if (w.links > 0 && w.fd >= 0 && (realpath(path, target) || errno == ENOENT))
         allow(folder_of(target, folder), w, FOR_A_FOLDER);
     else
         move_to(&w, -1);

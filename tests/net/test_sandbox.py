@@ -144,6 +144,13 @@ def test_the_access_log_may_be_a_link_into_another_folder(mesh):
     wait_for("the log", lambda: target.exists() and "tools" in target.read_text())
 
 
+def test_a_link_into_a_missing_folder_leaves_the_sandbox_on(mesh):
+    link = mesh.folder / "logs" / "access"
+    link.parent.mkdir()
+    link.symlink_to(mesh.folder / "unmounted" / "access")
+    assert escapes(attacked(mesh, access_log={"format": "text", "file": str(link)})) == []
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a link of another user")
 @pytest.mark.parametrize("target", ["../outside/access", "/dev/null"])
 @pytest.mark.parametrize("log", ["access", "our-link"])
