@@ -94,10 +94,7 @@ on_timer(struct gs_timer *t)
 
     counter_add(&l->worker->counters.access_failures, failures);
     if (failures > 0 && path)
-        LOG_WARN("access_log.failed",
-                 "file=%s hint=\"check the disk with df; under systemd, use a file in "
-                 "/var/log/gossamer\"",
-                 path);
+        LOG_WARN("access_log.failed", "file=%s hint=\"gossamer check looks for the reason\"", path);
     /* The write happens later, so run the timer once more to learn whether it has failed. */
     if (l->line_count > 0)
         gs_loop_arm(l->worker->loop, t, FLUSH_MS);

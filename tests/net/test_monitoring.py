@@ -31,6 +31,17 @@ def test_check_is_a_probe(mesh):
     b.kill()
 
 
+def test_check_says_why_the_access_log_stays_empty(mesh):
+    def message(node):
+        return next(x["message"] for x in node.api("GET", "check")["check"] if x["name"] == "access-log")
+
+    link, target = mesh.folder / "logs" / "access", mesh.folder / "disk" / "access"
+    assert "without a format" in message(mesh.node(access_log={"file": str(link)}))
+    link.parent.mkdir(exist_ok=True)
+    link.symlink_to(target)
+    assert f"{target.parent}" in message(mesh.node(access_log={"format": "json", "file": str(link)}))
+
+
 def test_check_reports_files_that_are_not_in_effect(mesh, monkeypatch):
     def warnings():
         return {x["name"] for x in n.api("GET", "check")["check"] if x["result"] == "warning"}

@@ -1,6 +1,8 @@
 /* file.h - reads and replaces small files. All functions block on disk I/O; any thread. */
 #pragma once
 
+#include <limits.h>
+
 #include <gossamer/base/buf.h>
 
 enum gs_file {
@@ -61,6 +63,9 @@ gs_err gs_dir_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
 /* Returns GS_E_DENIED if a part of the path lies in a directory where everybody can write, and
  * belongs to none of those users. Its other errors are as above. */
 gs_err gs_path_trusted(const char *path, struct gs_why *why) GS_MUST_CHECK;
+/* Returns the path to which a link leads, even if nothing is there, or else `link` itself if that
+ * is no link. A relative target starts in the link's directory. `link` must fit PATH_MAX. */
+const char *gs_link_target(const char *link, char out[static 2 * PATH_MAX]);
 /* Calls name() for each entry, in no order. */
 void gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *arg);
 /* Locks the file until *fd is closed (gs_fd_close) or the process ends. Refuses links.

@@ -23,6 +23,7 @@
 
 #include "mesh/api/decisions.h"
 #include "mesh/config/config.h"
+#include "mesh/config/config_apply.h"
 #include "mesh/host/confine.h"
 #include "mesh/host/container.h"
 #include "mesh/host/crashes.h"
@@ -299,17 +300,22 @@ put_access_log(struct check_lines *l, const struct node *n)
 {
     const char *file = n->config->access_log.file;
     struct proxy_counters now, then;
-    char dir[PATH_MAX];
+    char target[2 * PATH_MAX], dir[2 * PATH_MAX];
 
+    if (file && !config_is_given(n->config, schema_find("access_log.format")))
+        check_put(l, "node", "access-log", CHECK_WARNING, "add access_log.format: json, and reload",
+                  "access_log.file is set, but nothing is logged without a format");
     if (!file || n->config->access_log.format == ACCESS_OFF)
         return;
+    if (gs_file_standard_fd(file) < 0 && access(file, W_OK) != 0)
+        file = gs_link_target(file, target); /* a missing log would be created there */
     (void)snprintf(dir, sizeof(dir), "%s", file);
     stat_window_counters(n->window, STAT_MINUTE, &now, &then);
     if (gs_file_standard_fd(file) < 0 && access(file, W_OK) != 0 &&
         (errno != ENOENT || access(dirname(dir), W_OK) != 0))
         check_put(l, "node", "access-log", CHECK_WARNING,
-                  "change access_log.file; under systemd, use a file in /var/log/gossamer (the "
-                  "unit's LogsDirectory)",
+                  "change access_log.file; under systemd, a file outside /var/log/gossamer needs "
+                  "ReadWritePaths= in the unit",
                   "cannot write the access log %s: %s", file, strerror(errno));
     else if (now.access_failures > then.access_failures)
         check_put(l, "node", "access-log", CHECK_WARNING, "df -h",

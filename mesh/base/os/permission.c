@@ -107,14 +107,15 @@ check_owner(const char *path, const struct stat *st, struct gs_why *why)
 
 #define LINKS_MAX 40 /* as in the kernel */
 
-/* Returns the path to which a link leads. A relative one starts in the link's directory. */
-static const char *
-target_of(const char *link, char out[static 2 * PATH_MAX])
+const char *
+gs_link_target(const char *link, char out[static 2 * PATH_MAX])
 {
     char *target = mempcpy(out, link, (size_t)(gs_slice_rfind(gs_slice_str(link), '/') + 1));
     ssize_t len = readlink(link, target, PATH_MAX - 1);
 
-    target[len > 0 ? len : 0] = '\0';
+    if (len <= 0)
+        return link;
+    target[len] = '\0';
     return target[0] == '/' ? target : out;
 }
 
@@ -141,7 +142,7 @@ check_parts(const char *path, unsigned *links, struct stat *st, struct gs_why *w
         if (exists && S_ISLNK(st->st_mode)) {
             if ((*links)-- == 0)
                 return gs_refuse(why, GS_E_IO, "%s", strerror(ELOOP));
-            if ((e = check_parts(target_of(part, target), links, st, why)) != GS_E_OK)
+            if ((e = check_parts(gs_link_target(part, target), links, st, why)) != GS_E_OK)
                 return e;
         }
         exists = exists && stat(part, st) == 0;

@@ -240,6 +240,12 @@ gs_path_trusted(const char *path, struct gs_why *why)
     return gs_dir_trusted(path, why);
 }
 
+const char *
+gs_link_target(const char *link, char out[static 2 * PATH_MAX] GS_UNUSED)
+{
+    return link; /* these disks have no links */
+}
+
 gs_err
 gs_dir_make(const char *path, unsigned mode, struct gs_why *why)
 {
