@@ -312,6 +312,12 @@ proxy_escalate(struct proxy *p, enum proxy_end how)
     wake_workers(p);
 }
 
+bool
+proxy_has_cut(const struct proxy *p)
+{
+    return atomic_load(&p->has_cut);
+}
+
 void
 proxy_trim(struct proxy *p)
 {

@@ -280,6 +280,9 @@ abort_connections(struct worker *w)
 {
     LOG_WARN("drain.cut", "worker=%u connections=%" PRIu64, w->index,
              atomic_load(&w->counters.connections_open));
+    if (w->counters.exchanges_open > 0 || !gs_list_empty(&w->clients.conns) ||
+        !gs_list_empty(&w->peers.stream_conns))
+        atomic_store(&w->proxy->has_cut, true);
     w->end = PROXY_ABORT;
     gs_loop_disarm(w->loop, &w->drain_timer);
     inbound_drain(w->peers.inbound);

@@ -104,6 +104,8 @@ void proxy_pod_remove(struct proxy *p, uint64_t netns);
 void proxy_drain(struct proxy *p, enum proxy_end how, const struct proxy_drain_events *events);
 /* Changes a running drain to a harder way of ending. A gentler value of `how` is ignored. */
 void proxy_escalate(struct proxy *p, enum proxy_end how);
+/* Has the drain aborted a request or a client's connection, because its time was over? */
+bool proxy_has_cut(const struct proxy *p);
 void proxy_trim(struct proxy *p); /* the workers free the memory that they keep for reuse */
 /* Serves a client connection that a replaced process has handed over. Takes ownership of fd, and
  * closes it if its local address is neither a listener's nor a virtual address. `tunnel` is the

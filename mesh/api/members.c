@@ -270,6 +270,8 @@ on_left(void *arg, bool has_left)
     json_kbool(j, "left", has_left);
     if (!has_left && roster_have_all_left(l->node->peers.members))
         json_kbool(j, "last", true);
+    if (node_has_cut(l->node))
+        json_kbool(j, "cut", true);
     json_kstr(j, "node", l->node->config->node);
     json_kdouble(j, "ms", (double)(l->node->loop->now_ns - l->started_ns) / 1e6);
     admin_json_send(l->call);

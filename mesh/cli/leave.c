@@ -32,6 +32,10 @@ leave(struct invocation *in)
             "%s stops, but stays a member, because no full node has taken its totals of cost\n"
             "Keep its state directory. When a full node is up, start it and leave again.\n",
             name);
+    if (tree_is(a->root, "cut", "true"))
+        (void)puts(
+            "It has cut the requests and connections that outlasted timeouts.drain.\n"
+            "  hint: next time, run gossamer drain NODE first, and watch gossamer why --open");
     return code;
 }
 
@@ -39,7 +43,9 @@ const struct command cmd_leave = {
     .name = "node leave",
     .summary = "remove this node from the mesh, and stop it",
     .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
-            "others forget its services at once. To restart a node, send it SIGTERM instead.",
+            "others forget its services at once. To restart a node, send it SIGTERM instead.\n\n"
+            "Requests that outlast timeouts.drain (30s) are cut. If yours take minutes, first run\n"
+            "gossamer drain NODE, and wait until gossamer why --open shows no call there.",
     .run = leave,
 };
 

@@ -188,6 +188,12 @@ node_proxy_escalate(struct node *n, enum proxy_end how)
         proxy_escalate(n->proxy, how);
 }
 
+bool
+node_has_cut(const struct node *n)
+{
+    return n->proxy && proxy_has_cut(n->proxy);
+}
+
 uint64_t
 node_proxy_in_flight(const struct node *n)
 {

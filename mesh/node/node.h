@@ -140,6 +140,8 @@ struct node {
  * when other nodes have received this, at most one second later. has_left is false if the node only
  * stops, because no other one has taken its counts. Not allowed in NODE_DRAINING. */
 void node_leave(struct node *n, void (*left)(void *arg, bool has_left), void *arg);
+/* Has the node's stop cut a request or a client's connection? */
+bool node_has_cut(const struct node *n);
 /* Stop without announcing it, and start again in this process. Not allowed in NODE_DRAINING. */
 void node_start_again(struct node *n);
 /* Stops the node, and lets the process exit with the error `why`. Not allowed in NODE_DRAINING. */

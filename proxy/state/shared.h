@@ -77,6 +77,7 @@ struct proxy {
     pthread_t threads[WORKERS_MAX];
     _Atomic uint32_t running;
     _Atomic uint32_t idle;  /* how many workers have ended their last request */
+    _Atomic bool has_cut;   /* see proxy_has_cut() */
     bool has_reported_idle; /* only for the control thread */
     struct gs_wake *done_wake;
     struct proxy_drain_events drain;

@@ -238,6 +238,15 @@ def test_the_drain_timeout_cuts_them(mesh):
             c.take(10)
 
 
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_leave_says_if_it_has_cut_a_request(mesh, is_busy):
+    n = mesh.node([service("tools", v1=mesh.app("a"))], timeouts={"drain": "100ms"} if is_busy else {})
+    with n.client() as c:
+        c.send(request(target="/half")).response_head() if is_busy else c.ask()
+        assert ("outlasted timeouts.drain" in n.cli("node", "leave")[0]) == is_busy
+    n.wait()
+
+
 # ---- state ----
 
 
