@@ -76,10 +76,14 @@ egress_check(const struct exchange *x, const char **details)
         return REASON_NONE;
     if (peer->is_here && is_own_port(x->worker, peer->addr.port))
         return REASON_LOOP;
-    if (addresses_contain(x->worker->root->addresses, &peer->addr))
+    if (addresses_contain(x->worker->root->addresses, &peer->addr)) {
         /* The address is in the range that the mesh assigns to services. The request would come
-         * back to this node, and would seem to be from the user that runs the node. */
+         * back to this node, and would seem to be from the user that runs the node. Usually the
+         * client has used the short name of a service in another namespace, which /etc/hosts has
+         * too. */
+        *details = "this host leads to a service of the mesh: call it as NAME.NAMESPACE:PORT";
         return REASON_LOOP;
+    }
     if (route_is_protected(x->worker->root, &peer->addr, peer->is_here || leads_to_neighbour(x)))
         *details = "this is a protected instance: call it by the name of its service";
     else if (peer->is_here && peer->is_chosen && x->route.source.remote)

@@ -215,6 +215,15 @@ def test_register_returns_when_the_name_works(mesh, capture):
     assert "proxy port" in here.cli("register", "my.app", app.address)[1]
 
 
+def test_the_proxy_port_asks_for_the_namespace_of_a_name_that_only_the_hosts_file_has(mesh, capture):
+    node = mesh.node([service("web", namespace="shop", v1=mesh.app("a")), service("other", v1=mesh.app("b"))])
+    capture.start(node.socket)
+    wait_names("web")
+    assert ask("web").status == node.ask(target="http://web.shop/", host="web.shop").status == 200
+    response = node.ask(target="http://web/", host="web")
+    assert response.status == 508 and b"NAME.NAMESPACE" in response.body
+
+
 def is_refused(host, port=5432):
     try:
         connect(host, port).close()
