@@ -37,6 +37,7 @@
 #include "proxy/mesh.h"
 #include "proxy/exchange/mirror.h"
 #include "proxy/exchange/pace.h"
+#include "proxy/agents/calls/call.h"
 #include "proxy/agents/inference/placement.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/state/directory.h"
@@ -177,6 +178,8 @@ on_accept_timer(struct gs_timer *t)
  * connections that have been unused for this time. */
 #define UNUSED_MAX_MS 30000
 #define UNUSED_CHECK_MS 1000
+/* After this long without a byte, a stream is hardly in the middle of an event. */
+#define QUIET_MS 1000
 
 static void
 worker_stop(struct worker *w)
@@ -306,7 +309,26 @@ abort_unused(struct gs_list *conns)
         struct conn *c = conn_of_link(n);
 
         if (c->protocol->unused_ms && c->protocol->unused_ms(c) >= UNUSED_MAX_MS)
-            conn_abort(n);
+            c->protocol->abort(c, REASON_IDLE); /* which is no failure of the service */
+    }
+}
+
+/* An MCP client keeps a stream open for notifications, and so would also keep the old pod for its
+ * whole grace period. If such a stream ends, the client opens another one, through the new pod. */
+static void
+end_listening_streams(struct worker *w)
+{
+    struct gs_list open, *n;
+
+    /* The end of one exchange may end others, so no pointer into the list is kept. */
+    gs_list_init(&open);
+    gs_list_splice(&open, &w->exchanges.open);
+    while ((n = gs_list_pop_front(&open))) {
+        struct exchange *x = GS_LIST_ENTRY(n, struct exchange, open);
+
+        gs_list_push_back(&w->exchanges.open, n);
+        if (call_listens_again(x) && w->loop->now_ms - x->time.moved_ms >= QUIET_MS)
+            exchange_end_stream(x);
     }
 }
 
@@ -322,6 +344,8 @@ on_drain_timer(struct gs_timer *t)
     gs_loop_arm(w->loop, t, UNUSED_CHECK_MS);
     abort_unused(&w->clients.conns);
     abort_unused(&w->peers.stream_conns);
+    if (!gs_timer_armed(&w->retire_timer)) /* until then, a new stream could come back here */
+        end_listening_streams(w);
 }
 
 static void

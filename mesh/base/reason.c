@@ -72,9 +72,9 @@ static enum request_result
 classify_reason(unsigned status, enum reason r)
 {
     bool by_caller = r == REASON_CLIENT_LEFT || r == REASON_CLIENT_STALLED || r == REASON_MOVED;
+    bool is_unused = r == REASON_IDLE || r == REASON_TCP_IDLE || r == REASON_TCP_EXPIRED;
 
-    by_caller =
-        by_caller || r == REASON_DETECTED || r == REASON_TCP_IDLE || r == REASON_TCP_EXPIRED;
+    by_caller = by_caller || is_unused || r == REASON_DETECTED;
     if (reason_is_refusal(r))
         return r == REASON_NO_TOKEN ? RESULT_CHALLENGED : RESULT_REFUSED;
     if (status >= 500)

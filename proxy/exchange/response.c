@@ -207,6 +207,8 @@ response_reset(struct side *to, enum reason why)
         exchange_cut(x, why, NULL);
     } else if (why == REASON_DENIED) {
         exchange_cut(x, why, "denied: a policy on the instance's node has ended it");
+    } else if (why == REASON_IDLE && x->tunnel) {
+        exchange_cut(x, why, "it was idle during an update of the instance's node");
     } else if (x->request_ended && (x->tunnel ? x->result.sent > 0 : x->result.status == 101)) {
         /* The client has already sent its FIN, and servers often reply to that with a reset. */
         exchange_cut(x, REASON_CLIENT_LEFT, NULL);

@@ -300,6 +300,8 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
                                                 : NGHTTP2_INTERNAL_ERROR));
         if (hs && hs->reset_code == 1 + H2_CODE_INADEQUATE_SECURITY)
             hs->base.forbidden = true;
+        if (hs && hs->reset_code == 1 + H2_CODE_SETTINGS_TIMEOUT)
+            hs->base.unused = true;
         break;
     case NGHTTP2_PING:
         on_ping(m, &frame->ping);

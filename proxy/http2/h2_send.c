@@ -261,6 +261,7 @@ h2_wire_reset(struct h2_stream *hs, uint32_t code)
     if (!hs->in_session || !h2_running(hs->h2) || hs->is_reset)
         return;
     hs->is_reset = true;
+    code = hs->base.unused ? H2_CODE_SETTINGS_TIMEOUT : code;
     code = hs->base.forbidden ? H2_CODE_INADEQUATE_SECURITY : code;
     if (hs->reset_due && hs->base.queue.bytes > 0)
         dropped_count(hs->base.loop->blocks.pressure == GS_PRESSURE_NONE ? DROPPED_UNREAD

@@ -124,6 +124,7 @@ reset(struct tcp_conn *c, enum reason why)
     stop(c, why);
     stream_flush(c->conn.stream);
     server_prepare_reset(c->conn.stream, why);
+    c->conn.stream->unused = why == REASON_IDLE;
     stream_abort(c->conn.stream);
 }
 

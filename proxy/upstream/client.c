@@ -465,6 +465,8 @@ sink_data(void *sink, struct gs_slice bytes)
 static enum reason
 close_reason(const struct client_conn *c)
 {
+    if (c->switched && c->up.mesh && c->up.stream->unused)
+        return REASON_IDLE;
     if (c->progress == RESPONSE_HEADERS)
         return c->up.mesh && c->up.stream->forbidden ? REASON_DENIED : REASON_UPSTREAM_CUT;
     if (c->progress == RESPONSE_STARTED)

@@ -106,6 +106,7 @@ struct stream {
     /* The stream is reset because a policy forbids it. A sink may set this before stream_abort(). A
      * stream between two nodes passes it on, so that the other node does not blame its endpoint. */
     uint8_t forbidden;
+    uint8_t unused; /* like `forbidden`, for a TCP connection that is reset because it was idle */
 };
 
 /* The socket of a closed stream, which is kept open until its peer has taken the last output. */

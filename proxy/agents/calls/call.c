@@ -398,6 +398,12 @@ call_only_listens(const struct exchange *x)
            (h->has_mcp_session || head_find(h, GS_SLICE("mcp-protocol-version")));
 }
 
+bool
+call_listens_again(const struct exchange *x)
+{
+    return !call_method(x) && call_only_listens(x);
+}
+
 /* ---- results ---- */
 
 /* Marks the call as failed with r. Its details are `before`, the name of the tool or method, and

@@ -432,6 +432,20 @@ on_retired(void *node)
 }
 
 static void
+on_hand_over(void *node GS_UNUSED, int fd, const char *tunnel GS_UNUSED)
+{
+    gs_fd_close(fd);
+}
+
+static void
+begin_update(struct node *n)
+{
+    n->drains = true;
+    proxy_drain(n->proxy, PROXY_RETIRE,
+                &(struct proxy_drain_events){ n->loop, on_retired, on_hand_over, n });
+}
+
+static void
 ends_only_unused_connections(struct mesh *m, struct node *n)
 {
     const struct script holds = { 10, .holds = true };
@@ -444,14 +458,13 @@ ends_only_unused_connections(struct mesh *m, struct node *n)
     tls = flow_start(m, &(struct flow_plan){ .client = holds, .server = holds, .hello = "tools" });
     waiting = flow_start(m, &(struct flow_plan){ .client = holds, .server = { .holds = true } });
     mesh_run(m, SECOND);
-    n->drains = true;
-    proxy_drain(n->proxy, PROXY_RETIRE,
-                &(struct proxy_drain_events){ n->loop, on_retired, NULL, n });
+    begin_update(n);
     for (uint32_t i = 0; i < 3; i++) {
         mesh_run(m, 20 * SECOND);
         expect(m, flow_works(m, used) && !waiting->client.reset && !tls->client.reset);
         expect(m, unused->client.reset == (i > 0));
     }
+    expect(m, node_stat(&m->nodes[0]).failed == 0);
     proxy_escalate(n->proxy, PROXY_ABORT);
     mesh_run(m, SECOND);
 }
@@ -466,6 +479,56 @@ static void
 an_update_of_the_servers_node(struct mesh *m)
 {
     ends_only_unused_connections(m, &m->nodes[1]);
+}
+
+static struct line *
+open_stream(struct mesh *m, const char *fields)
+{
+    struct line *l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, CLUSTER_IP);
+    struct call *c = call_new(m, &(struct ask){ .how = "open_events" });
+    char text[256];
+
+    (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: any\r\nx-call: %llu\r\n%s\r\n",
+                   (unsigned long long)c->id, fields);
+    line_say(l, text);
+    mesh_until(m, l->heard > 0);
+    return l;
+}
+
+static void
+ends_only_streams_that_listen(struct mesh *m, struct node *n)
+{
+    struct line *listens, *owes_a_result;
+
+    m->instances[1].listed = false;
+    begin(m);
+    listens = open_stream(m, "mcp-protocol-version: 2025-11-25\r\n");
+    owes_a_result = open_stream(m, "mcp-protocol-version: 2025-11-25\r\nlast-event-id: 7\r\n");
+    begin_update(n);
+    mesh_run(m, 4 * SECOND);
+    expect(m, listens->answers == 0);
+    for (int i = 0; i < 8; i++) {
+        instance_say(&m->instances[0], "4\r\n: x\n\r\n");
+        mesh_run(m, SECOND / 2);
+    }
+    expect(m, listens->answers == 0);
+    mesh_run(m, 2 * SECOND);
+    expect(m, listens->answers == 1 && owes_a_result->answers == 0 && !owes_a_result->ended);
+    line_close(listens);
+    line_close(owes_a_result);
+    mesh_until(m, n->drained);
+}
+
+static void
+an_update_of_a_listeners_node(struct mesh *m)
+{
+    ends_only_streams_that_listen(m, &m->nodes[0]);
+}
+
+static void
+an_update_of_a_notifiers_node(struct mesh *m)
+{
+    ends_only_streams_that_listen(m, &m->nodes[1]);
 }
 
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
@@ -497,6 +560,8 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_connection_to_an_address_ends_with_its_node",
       a_connection_to_an_address_ends_with_its_node, IN_PODS },
     { "pods.a_limited_node_captures_no_address", a_limited_node_captures_no_address, IN_PODS },
+    { "pods.an_update_of_a_listeners_node", an_update_of_a_listeners_node, IN_PODS },
+    { "pods.an_update_of_a_notifiers_node", an_update_of_a_notifiers_node, IN_PODS },
     { "pods.refused_tls_ejects_nothing", refused_tls_ejects_nothing, IN_PODS },
     { "pods.an_update_of_the_callers_node", an_update_of_the_callers_node, TCP_IN_PODS },
     { "pods.an_update_of_the_servers_node", an_update_of_the_servers_node, TCP_IN_PODS },
