@@ -59,13 +59,16 @@ has_flag(const struct tree *t)
 }
 
 /* Has this request failed? A 4xx status or a cancelled request (flag DC) is the caller's own doing,
- * and does not count. A 429 does count, because there the service or a limit has refused. */
+ * and does not count. A 429 does count, because there the service or a limit has refused. Nor has
+ * a TCP connection failed that the mesh has closed because it was idle (SI) or old (DT). */
 static bool
 is_failure(const struct tree *t)
 {
     double status = tree_number(t, "status");
 
     if (status >= 400 && status < 500 && status != 429)
+        return false;
+    if (tree_is(t, "flag", "SI") || tree_is(t, "flag", "DT"))
         return false;
     return !tree_is(t, "flag", "DC") && (status >= 400 || has_flag(t) || tree_text(t, "why"));
 }
@@ -102,7 +105,9 @@ causes_short_id(struct gs_arena *a, const char *id)
 static const char *
 outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, const char *sequel)
 {
-    const char *status = tree_number(t, "status") > 0 ? tree_text(t, "status") : "";
+    /* A TCP connection has the status 200 only because the proxy treats it as a CONNECT. */
+    bool is_tcp = tree_is(t, "method", "CONNECT") && tree_is(t, "status", "200");
+    const char *status = tree_number(t, "status") > 0 && !is_tcp ? tree_text(t, "status") : "";
     const char *flag = has_flag(t) ? tree_text(t, "flag") : "";
     /* The endpoint is cut off the reason, because the table has a column for it. */
     const char *instance = strstr(reason, ", endpoint ");
@@ -111,6 +116,36 @@ outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, const
                            status[0] || flag[0] ? ": " : "",
                            (int)(instance ? (size_t)(instance - reason) : strlen(reason)), reason,
                            sequel);
+}
+
+/* Returns what the table adds to the reason of a failed attempt. */
+static const char *
+sequel_of(const struct tree *request, enum harm harm)
+{
+    bool has_succeeded = tree_number(request, "status") < 400 && !has_flag(request);
+
+    if (harm == HARM_RETRIED)
+        return has_succeeded ? "; another attempt succeeded" : "; it was retried";
+    /* The called node cannot tell who has given up. The caller's node can, but we see an inbound
+     * record only if that node's is missing, as it is until its last attempt has ended. */
+    if (tree_is(request, "flag", "DC") && tree_is(request, "direction", "inbound"))
+        return ", or its node is retrying after a timeout";
+    return "";
+}
+
+/* Returns the time at which an attempt has failed. A record has only the time at which its request
+ * began, and a stream may be cut many minutes later. */
+static uint64_t
+end_of(const struct tree *request, const struct tree *attempt, bool is_last)
+{
+    double after_ms = is_last
+                          ? tree_number(request, "ms")
+                          : tree_number(attempt, "start_ms") + tree_number(attempt, "duration_ms");
+    uint64_t start_ms = 0;
+
+    (void)period_read_time(gs_slice_str(tree_text_or(request, "time", "")), 0, &start_ms);
+    /* The number comes from another node, so it may be anything. */
+    return start_ms + (after_ms > 0 && after_ms < (double)start_ms ? (uint64_t)after_ms : 0);
 }
 
 static void
@@ -130,14 +165,11 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
         .harm = is_failure(request) ? HARM_FAILED : is_last ? HARM_CALLER : HARM_RETRIED,
         .may_be_relayed = !has_flag(outcome) || tree_is(outcome, "flag", "UT"),
     }, *cause;
-    bool has_succeeded = tree_number(request, "status") < 400 && !has_flag(request);
-    uint64_t time_ms = 0;
+    uint64_t time_ms = end_of(request, attempt, is_last);
 
     if (reason || has_flag(outcome) || tree_number(outcome, "status") >= 400) {
         new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
-                                new.harm != HARM_RETRIED ? ""
-                                : has_succeeded          ? "; another attempt succeeded"
-                                                         : "; it was retried");
+                                sequel_of(request, new.harm));
     } else {
         return;
     }
@@ -152,7 +184,6 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
         *GS_VEC_PUSH(&c->all) = cause;
     }
     cause->count++;
-    (void)period_read_time(gs_slice_str(tree_text_or(request, "time", "")), 0, &time_ms);
     if (time_ms >= cause->last_ms) {
         cause->last_ms = time_ms;
         cause->id = tree_text_or(request, "id", "-");

@@ -158,6 +158,34 @@ def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):
     assert [r["INSTANCE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web2 (v2)", "web1"]
 
 
+def test_why_shows_when_a_long_call_has_failed_and_not_when_it_began(stub):
+    began = time.strftime("%FT%T.000Z", time.gmtime(time.time() - 10 * 3600 - 60))
+    r = record("me", "llm", 502, ("llm1", 503, "-"), ("llm2", 502, "-"), time=began, ms=7 * 3600e3)
+    r["tries"][0].update(start_ms=3600e3, duration_ms=3600e3)
+    rows = table(cli("why", *stub({"why": [r]}))[0])
+    assert {row["INSTANCE"]: row["LAST"][:2] for row in rows} == {"llm1": "8h", "llm2": "3h"}
+
+
+def test_why_does_not_blame_a_client_whose_node_is_still_retrying(stub):
+    called, caller = (
+        record("me", "llm", 0, direction=direction, flag="DC", why="client disconnected")
+        for direction in ("inbound", "outbound")
+    )
+    assert "its node is retrying" in cli("why", *stub({"why": [called]}))[0]
+    assert "retrying" not in cli("why", *stub({"why": [called, caller]}))[0]
+
+
+def test_why_puts_idle_connections_below_a_real_failure(stub):
+    idle = record("me", "db", 200, method="CONNECT", flag="SI", why="idle for too long")
+    records = [idle] * 50 + [record("me", "web", 503, ("web1", 503, "-"))]
+    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db"]
+
+
+def test_why_gives_a_tcp_connection_no_status(stub):
+    r = record("me", "db", 200, method="CONNECT", flag="UC", why="it was reset")
+    assert table(cli("why", *stub({"why": [r]}))[0])[0]["CAUSE"] == "UC: it was reset"
+
+
 def test_sentences_wrap_on_a_terminal_and_lose_no_word(stub):
     long = " ".join(f"word{i}" for i in range(40))
     for command, response in (
