@@ -39,6 +39,8 @@ data:
       key_secret: gossamer-key
       network_policy: true
     state_dir: /var/lib/gossamer
+    timeouts:
+      takeover: 590s
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -141,7 +143,7 @@ spec:
       labels:
         app.kubernetes.io/name: gossamer
       annotations:
-        gossamer.dev/config-sha256: ee4d86a5eb5a82ffe33c97d404131e392c6189edac855df09a5be2e855698d09
+        gossamer.dev/config-sha256: 0f0669a90d125df929d9992c816b2de308bf100a6a197e7701d7877da527606e
         prometheus.io/scrape: "true"
         prometheus.io/port: "4191"
     spec:

@@ -86,7 +86,7 @@ resources:
   requests: { cpu: 250m, memory: 128Mi }
   limits: { memory: 512Mi }
 
-# After an update, the old pod has this long to finish its streams.
+# After an update, the old pod has this long to finish its streams, less 10 s for its own stop.
 terminationGracePeriodSeconds: 600
 
 priorityClassName: system-node-critical

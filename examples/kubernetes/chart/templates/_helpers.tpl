@@ -33,6 +33,8 @@ imagePullSecrets: {{- toYaml . | nindent 2 }}
       "egress" .Values.egress
       "kubernetes" (dict "enabled" true "key_secret" (include "gossamer.keySecret" .)
                          "domain" .Values.clusterDomain "network_policy" .Values.networkPolicy) }}
+{{- /* The old pod of an update ends itself in time. Otherwise kubelet would kill it, which looks like a crash. */}}
+{{- $_ := set $config "timeouts" (dict "takeover" (printf "%ds" (max 1 (sub (int .Values.terminationGracePeriodSeconds) 10)))) }}
 {{- with .Values.site }}
   {{- if not (regexMatch "^[a-z0-9]([-a-z0-9]{0,29}[a-z0-9])?$" (toString .)) }}
     {{- fail "site has up to 31 lower-case letters, digits and dashes" }}
