@@ -136,26 +136,27 @@ begin_inbound_tcp(struct http_handler *handler, struct side *downstream, struct 
 
 /* Is this a probe of kubelet? The source address alone proves nothing, because traffic to a
  * NodePort gets the node's address too. So the socket must belong to root on the host. */
-static bool
-is_probe(const struct pod_port *p, const struct gs_netns_ends *ends)
+static enum gs_netns_client
+prober_of(const struct pod_port *p, int fd, const struct gs_netns_ends *ends)
 {
-    const struct pod_caller *own = caller_of(p);
+    const struct pod_caller *own = ends->listener_port == POD_INBOUND_PORT ? caller_of(p) : NULL;
 
     for (uint32_t i = 0; own && i < own->pod->probe_port_count; i++) {
         if (own->pod->probe_ports[i] == ends->original.port)
-            return gs_netns_is_from_host_root(ends);
+            return gs_netns_client_of(fd, ends);
     }
-    return false;
+    return GS_NETNS_CLIENT_OTHER;
 }
 
 /* Fills in the options for a connection that arrives at the pod. Returns false if the port accepts
  * only HTTP, so that no protocol has to be detected. */
 static bool
-plan_inbound(struct pod_port *p, const struct gs_netns_ends *ends, struct tcp_options *o)
+plan_inbound(struct pod_port *p, const struct gs_netns_ends *ends, bool is_probe,
+             struct tcp_options *o)
 {
     struct route_accepts accepts = { .tcp = true };
 
-    if (p->removed || is_probe(p, ends)) {
+    if (p->removed || is_probe) {
         o->begin = begin_unexamined;
         return true;
     }
@@ -398,14 +399,14 @@ is_knock(const struct gs_netns_ends *ends)
  * connections, a pod that already has very many gets no more, so that other pods can still connect.
  * kubelet's probes are always accepted, because a failed probe would restart the container. */
 static bool
-admit(struct pod_port *p, int fd, const struct gs_netns_ends *ends)
+admit(struct pod_port *p, int fd, bool is_probe)
 {
     struct worker *w = p->out.worker;
     const struct pod_caller *pod;
 
     if (atomic_load_explicit(&w->counters.connections_open, memory_order_relaxed) <
             CONNECTIONS_MAX / 4 * 3 ||
-        (ends->listener_port == POD_INBOUND_PORT && is_probe(p, ends)))
+        is_probe)
         return true;
     if (p->refs < CONNECTIONS_MAX / 16)
         return admit_has_room(w, fd);
@@ -425,18 +426,25 @@ pod_route_serve(struct pod_port *p, int fd, enum pod_content content)
     struct tcp_options o = { NULL };
     struct conn client = { NULL }, *c;
     struct gs_netns_ends ends;
+    enum gs_netns_client prober;
+    bool is_probe;
 
-    if (!gs_netns_ends(fd, &ends) || is_knock(&ends)) {
+    /* A tcpSocket probe closes as soon as it has connected, sometimes before we have accepted it.
+     * It has succeeded by then, and must not be counted as a call in plaintext. */
+    if (!gs_netns_ends(fd, &ends) || is_knock(&ends) ||
+        (prober = prober_of(p, fd, &ends)) == GS_NETNS_CLIENT_HOST_GONE) {
         gs_fd_close(fd);
         return false;
     }
-    if (!admit(p, fd, &ends) || !(client.stream = stream_tcp_accept(w->loop, fd, NULL, NULL)))
+    is_probe = prober == GS_NETNS_CLIENT_HOST_ROOT;
+    if (!admit(p, fd, is_probe) || !(client.stream = stream_tcp_accept(w->loop, fd, NULL, NULL)))
         return false;
     gs_list_init(&client.link);
     describe(p, &ends, &client);
     o.http = ends.listener_port == POD_INBOUND_PORT ? &p->in.opts : &p->out.opts;
     if (content == POD_CONTENT_UNKNOWN &&
-        (o.http == &p->in.opts ? plan_inbound(p, &ends, &o) : plan_outbound(p, &client, &o))) {
+        (o.http == &p->in.opts ? plan_inbound(p, &ends, is_probe, &o)
+                               : plan_outbound(p, &client, &o))) {
         c = tcp_server_start(client.stream, &o, client.destination, &w->clients.conns);
         c->captured = client.captured;
         c->peer = client.peer;

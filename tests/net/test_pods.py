@@ -862,6 +862,28 @@ def test_a_small_kernel_has_mutual_tls_strict_and_routes(small_kernel, mesh):
     wait_for("the route to the other node", lambda: get(client, ("10.96.9.9", 80)) and app.requests)
 
 
+def test_a_probe_that_has_closed_before_the_node_accepts_it_is_no_call(machine):
+    def refused():
+        return sum(row["requests"] for row in machine.node.json("authz")["authz"])
+
+    web = Pod(machine, "web")
+    web.manifest["spec"]["containers"][0]["readinessProbe"] = {"tcpSocket": {"port": PORT}}
+    web.run()
+    machine.api.put(STRICT)
+    parent = machine.run()
+    wait_for("the guard", web.is_guarded)
+    (node,) = children(parent)
+    os.kill(node, signal.SIGSTOP)
+    try:
+        # The last client has sent a byte, and nobody can tell any more whether it was kubelet.
+        for data in [b""] * 9 + [b"\0"]:
+            with socket.create_connection((web.ip, PORT), DEADLINE_S) as s:
+                s.sendall(data)
+    finally:
+        os.kill(node, signal.SIGCONT)
+    assert wait_for("the refusal of the last one", refused) == 1
+
+
 def test_a_small_kernel_keeps_the_meaning_of_probes(small_kernel):
     def is_open(ip):
         return not is_refused(None, ip, 9000)

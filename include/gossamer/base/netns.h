@@ -46,8 +46,15 @@ struct gs_netns_ends { /* the addresses of a connection that was redirected insi
 /* Gets the client's address, the original destination and the listener's port for an accepted
  * socket. Returns false if the connection is gone already, or was not redirected. */
 bool gs_netns_ends(int fd, struct gs_netns_ends *out);
-/* Is the client a process of root in this host's own namespace, as kubelet is? */
-bool gs_netns_is_from_host_root(const struct gs_netns_ends *ends);
+enum gs_netns_client {
+    GS_NETNS_CLIENT_OTHER,
+    GS_NETNS_CLIENT_HOST_ROOT, /* a process of root in this host's own namespace, as kubelet is */
+    /* A process in that namespace that has closed its socket without sending a byte. The kernel no
+     * longer knows its user. */
+    GS_NETNS_CLIENT_HOST_GONE,
+};
+/* Who is the client of the accepted socket `fd`, which has these ends? */
+enum gs_netns_client gs_netns_client_of(int fd, const struct gs_netns_ends *ends);
 
 /* Returns a new TCP socket inside the pod's network namespace `netns`, or -1 with errno. The socket
  * is non-blocking and close-on-exec. errno is ENOENT if the pod's traffic is not redirected to the

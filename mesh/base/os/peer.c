@@ -251,13 +251,18 @@ gs_netns_ends(int fd, struct gs_netns_ends *out)
            !gs_addr_eq(&out->original, &here);
 }
 
-bool
-gs_netns_is_from_host_root(const struct gs_netns_ends *ends)
+enum gs_netns_client
+gs_netns_client_of(int fd, const struct gs_netns_ends *ends)
 {
     union answer a;
+    char byte;
 
-    return find_client(&ends->original, &ends->client, 0, &a) && socket_of(&a)->idiag_inode != 0 &&
-           socket_of(&a)->idiag_uid == 0;
+    if (!find_client(&ends->original, &ends->client, 0, &a))
+        return GS_NETNS_CLIENT_OTHER;
+    if (socket_of(&a)->idiag_inode != 0) /* a closed socket shows root, whoever has owned it */
+        return socket_of(&a)->idiag_uid == 0 ? GS_NETNS_CLIENT_HOST_ROOT : GS_NETNS_CLIENT_OTHER;
+    return recv(fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) == 0 ? GS_NETNS_CLIENT_HOST_GONE
+                                                            : GS_NETNS_CLIENT_OTHER;
 }
 
 struct gs_addr

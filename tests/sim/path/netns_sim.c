@@ -32,9 +32,8 @@ gs_netns_ends(int fd, struct gs_netns_ends *out)
     return true;
 }
 
-bool
-gs_netns_is_from_host_root(const struct gs_netns_ends *ends)
+enum gs_netns_client
+gs_netns_client_of(int fd GS_UNUSED, const struct gs_netns_ends *ends GS_UNUSED)
 {
-    (void)ends;
-    return netns_sim.is_from_host_root;
+    return netns_sim.is_from_host_root ? GS_NETNS_CLIENT_HOST_ROOT : GS_NETNS_CLIENT_OTHER;
 }
