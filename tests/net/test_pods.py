@@ -1759,6 +1759,7 @@ def test_a_service_without_endpoints_refuses_connections(machine):
         set_ready(db, False)
         wait_for("the refusal", lambda: is_refused(client, ip) and is_refused(new))
     assert all(c.works() for c in calls) and "refusals" not in machine.findings()
+    assert "its pod is not ready" in machine.node.cli("endpoints", "db")[0]
 
     machine.api.put(
         kube.kube_service("new", target=PORT, port_name="tcp"),
