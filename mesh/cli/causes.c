@@ -128,7 +128,8 @@ sequel_of(const struct tree *request, enum harm harm)
         return has_succeeded ? "; another attempt succeeded" : "; it was retried";
     /* The called node cannot tell who has given up. The caller's node can, but we see an inbound
      * record only if that node's is missing, as it is until its last attempt has ended. */
-    if (tree_is(request, "flag", "DC") && tree_is(request, "direction", "inbound"))
+    if (tree_is(request, "flag", "DC") && tree_is(request, "direction", "inbound") &&
+        !tree_is(request, "method", "CONNECT"))
         return ", or its node is retrying after a timeout";
     return "";
 }

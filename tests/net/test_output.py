@@ -173,6 +173,7 @@ def test_why_does_not_blame_a_client_whose_node_is_still_retrying(stub):
     )
     assert "its node is retrying" in cli("why", *stub({"why": [called]}))[0]
     assert "retrying" not in cli("why", *stub({"why": [called, caller]}))[0]
+    assert "retrying" not in cli("why", *stub({"why": [{**called, "method": "CONNECT"}]}))[0]
 
 
 def test_why_puts_idle_connections_below_a_real_failure(stub):
