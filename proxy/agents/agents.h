@@ -442,7 +442,7 @@ static inline bool
 agents_on_data(struct exchange *x, struct gs_slice bytes)
 {
     if (x->placement)
-        wait_on_data(x, bytes);
+        wait_on_data(x);
     if (x->socket)
         return false;
     if (x->call)

@@ -165,6 +165,10 @@ struct exchange_result {     /* what is counted and logged in the end: result.c 
     bool is_expected;        /* `gossamer why` ignores the request, whatever its status */
     bool is_own_response;    /* this proxy has made the response */
     bool is_refused_by_node; /* a policy on the instance's node has refused the request */
+    /* The event stream has begun with the event "endpoint", so it is a session of MCP's old
+     * transport, HTTP with SSE. Until then, `matched` counts the bytes of that event's line. */
+    bool is_mcp_session;
+    uint8_t matched;
 };
 
 struct exchange {
@@ -468,8 +472,11 @@ void result_failure(struct exchange *x, enum reason r); /* no response, or an in
 /* Call it when a reused connection has closed before the response. Returns true if the connection
  * was probably just stale, and false if this counts as a failure of the endpoint. */
 bool result_forgive_stale(struct exchange *x);
-void result_first_event(struct exchange *x); /* the body of an event stream has begun */
-void result_abandoned(struct exchange *x);   /* the caller has left */
+/* Call it for the data of an event stream while result.sent, which does not include these bytes yet,
+ * is less than RESULT_FIRST_EVENT_BYTES. An id or a comment may come before the event's name. */
+void result_first_event(struct exchange *x, struct gs_slice bytes);
+#define RESULT_FIRST_EVENT_BYTES 512
+void result_abandoned(struct exchange *x); /* the caller has left */
 /* Call it when the response to a trial, a request that tests an ejected endpoint, has been good for
  * long enough. The trial can then end. */
 void result_trial_lasts(struct exchange *x);

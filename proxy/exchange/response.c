@@ -131,8 +131,8 @@ response_data(struct side *to, struct gs_slice bytes)
 {
     struct exchange *x = of_response(to);
 
-    if (x->result.sent == 0 && x->result.is_event_stream)
-        result_first_event(x);
+    if (x->result.sent < RESULT_FIRST_EVENT_BYTES && x->result.is_event_stream)
+        result_first_event(x, bytes);
     x->result.sent += bytes.len;
     x->time.moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)

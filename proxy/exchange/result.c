@@ -728,10 +728,27 @@ record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t to
                            now_ms);
 }
 
-void
-result_first_event(struct exchange *x)
+/* With MCP's old transport, a client keeps a GET open and sends its calls in further requests.
+ * Nothing in that GET shows what it is, but the server's first event does. */
+static void
+look_for_mcp(struct exchange_result *r, struct gs_slice bytes)
 {
-    if (x->attempt.undecided && !agents_is_work(x) && !x->head.idempotent)
+    static const char line[] = "event:endpoint";
+
+    bytes.len = GS_MIN(bytes.len, RESULT_FIRST_EVENT_BYTES - r->sent);
+    for (size_t i = 0; i < bytes.len && !r->is_mcp_session; i++) {
+        if (bytes.ptr[i] != ' ')
+            r->matched = bytes.ptr[i] == line[r->matched] ? r->matched + 1 : 0;
+        r->is_mcp_session = line[r->matched] == '\0';
+    }
+}
+
+void
+result_first_event(struct exchange *x, struct gs_slice bytes)
+{
+    if (x->head.idempotent)
+        look_for_mcp(&x->result, bytes);
+    else if (x->result.sent == 0 && x->attempt.undecided && !agents_is_work(x))
         record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->worker->loop->now_ns));
 }
 

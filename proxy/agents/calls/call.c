@@ -382,14 +382,15 @@ call_on_attempt_end(struct exchange *x)
 /* An MCP client opens a stream with a GET to listen for notifications. But two kinds of GET can
  * also carry the results of calls, so they return false. One is a GET with Last-Event-ID, which may
  * resume the stream of a tool call. The other is the GET of MCP's old transport, which brings all
- * results. It is recognized by having neither a session header nor a version header. */
+ * results. Most SDKs send neither a session header nor a version header with it. Java's sends the
+ * version, so there only the server's first event shows it. */
 bool
 call_only_listens(const struct exchange *x)
 {
     const struct method *m = call_method(x);
     const struct head *h = &x->head;
 
-    if (!x->result.is_event_stream)
+    if (!x->result.is_event_stream || x->result.is_mcp_session)
         return false;
     if (m)
         return m->kind == METHOD_LISTEN ||

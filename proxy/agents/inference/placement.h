@@ -28,12 +28,10 @@ struct placement { /* in the arena of the exchange */
     /* The rest is about the current attempt. */
     bool lacks_model; /* the instance has responded that it does not have the model */
     struct stay stay;
-    uint64_t endpoint;  /* its endpoint.hash, once the request is sent */
-    bool takes_slot;    /* it has been sent to an instance with `slots`, and needs one there */
-    bool has_responded; /* the body of the response has begun */
-    /* If the response may be the stream of MCP's old transport: the part of the line that proves it
-     * which has not arrived yet. Otherwise NULL. */
-    const char *awaited;
+    uint64_t endpoint;       /* its endpoint.hash, once the request is sent */
+    bool takes_slot;         /* it has been sent to an instance with `slots`, and needs one there */
+    bool has_responded;      /* the body of the response has begun */
+    bool may_be_mcp_session; /* the request gives up its slot if result.is_mcp_session gets set */
     /* When the wait for a slot began and ended, at this node or at another one; 0: not yet. */
     uint64_t queued_ns, dequeued_ns;
     int cached_percent; /* of the prompt, as far as the instance's node can tell; -1: not known */
@@ -109,8 +107,8 @@ uint64_t wait_limit_extension(const struct exchange *x, uint64_t more_ms);
 void wait_on_body_end(struct exchange *x);
 /* Ends a wait, here or at another node, that has held up the body for timeouts.body_idle. */
 void wait_on_stalled_upload(struct exchange *x);
-void wait_on_response(struct exchange *x);                    /* the final headers have arrived */
-void wait_on_data(struct exchange *x, struct gs_slice bytes); /* of the response's body */
+void wait_on_response(struct exchange *x); /* the final headers have arrived */
+void wait_on_data(struct exchange *x);     /* of the response's body */
 void wait_on_wake(struct worker *w);
 /* Call it for a new snapshot, and when the worker begins to drain. */
 void wait_review(struct worker *w);

@@ -263,9 +263,6 @@ wait_on_wake(struct worker *w)
 
 /* ---- the response ---- */
 
-#define MCP_FIRST_EVENT "event:endpoint"
-#define MCP_FIRST_EVENT_WITHIN_BYTES 512 /* an id or a comment may come before that line */
-
 /* A stream on which an MCP client only listens would keep its slot for ever. But any request can
  * pose as such a one, so it is not believed where a model might be behind it. */
 void
@@ -276,27 +273,7 @@ wait_on_response(struct exchange *x)
     if (call_only_listens(x))
         load_leave(&x->placement->stay);
     else if (x->head.idempotent && x->result.is_event_stream)
-        x->placement->awaited = MCP_FIRST_EVENT;
-}
-
-/* With MCP's old transport, a client keeps a GET open and sends its calls in further requests.
- * Those would wait for the slot that the GET has. Nothing in that GET shows what it is, but the
- * server's first event does, and the client sends no call before that event. */
-static void
-look_for_mcp(struct exchange *x, struct gs_slice bytes)
-{
-    struct placement *p = x->placement;
-    uint64_t before = x->result.sent - bytes.len;
-
-    for (size_t i = 0; i < bytes.len && before + i < MCP_FIRST_EVENT_WITHIN_BYTES; i++) {
-        if (bytes.ptr[i] != ' ')
-            p->awaited = bytes.ptr[i] == *p->awaited ? p->awaited + 1 : MCP_FIRST_EVENT;
-        if (*p->awaited == '\0') {
-            p->awaited = NULL;
-            load_leave(&p->stay);
-            return;
-        }
-    }
+        x->placement->may_be_mcp_session = true;
 }
 
 /* New hashes displace those of other callers. So the hashes of a peer that is no full node count
@@ -313,12 +290,16 @@ add_untrusted_prompt(struct exchange *x)
 }
 
 void
-wait_on_data(struct exchange *x, struct gs_slice bytes)
+wait_on_data(struct exchange *x)
 {
     struct placement *p = x->placement;
 
-    if (p->awaited)
-        look_for_mcp(x, bytes);
+    /* With MCP's old transport, the client's calls would wait for the slot that its GET has. It
+     * sends none before the first event, by which we recognize that GET. */
+    if (p->may_be_mcp_session && x->result.is_mcp_session) {
+        p->may_be_mcp_session = false;
+        load_leave(&p->stay);
+    }
     if (p->has_responded || !p->stay.load)
         return;
     p->has_responded = true;

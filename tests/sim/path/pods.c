@@ -498,10 +498,14 @@ open_stream(struct mesh *m, const char *fields)
 static void
 ends_only_streams_that_listen(struct mesh *m, struct node *n)
 {
-    struct line *listens, *owes_a_result;
+    struct line *listens, *owes_a_result, *session;
 
     m->instances[1].listed = false;
     begin(m);
+    session = open_stream(m, "mcp-protocol-version: 2024-11-05\r\n"); /* as Java's SDK sends it */
+    instance_say(&m->instances[0], "d\r\nid: 1\nevent: \r\n");
+    mesh_run(m, SECOND / 10);
+    instance_say(&m->instances[0], "13\r\nendpoint\ndata: /m\n\n\r\n");
     listens = open_stream(m, "mcp-protocol-version: 2025-11-25\r\n");
     owes_a_result = open_stream(m, "mcp-protocol-version: 2025-11-25\r\nlast-event-id: 7\r\n");
     begin_update(n);
@@ -514,6 +518,8 @@ ends_only_streams_that_listen(struct mesh *m, struct node *n)
     expect(m, listens->answers == 0);
     mesh_run(m, 2 * SECOND);
     expect(m, listens->answers == 1 && owes_a_result->answers == 0 && !owes_a_result->ended);
+    expect(m, session->answers == 0 && !session->ended);
+    line_close(session);
     line_close(listens);
     line_close(owes_a_result);
     mesh_until(m, n->drained);
