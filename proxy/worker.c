@@ -313,6 +313,13 @@ abort_unused(struct gs_list *conns)
     }
 }
 
+/* While the client does not read, we do not read either, so the server may have sent more. */
+static bool
+is_quiet(const struct exchange *x)
+{
+    return side_room(x->downstream) > 0 && x->worker->loop->now_ms - x->time.moved_ms >= QUIET_MS;
+}
+
 /* An MCP client keeps a stream open for notifications, and so would also keep the old pod for its
  * whole grace period. If such a stream ends, the client opens another one, through the new pod. */
 static void
@@ -327,7 +334,7 @@ end_listening_streams(struct worker *w)
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, open);
 
         gs_list_push_back(&w->exchanges.open, n);
-        if (call_listens_again(x) && w->loop->now_ms - x->time.moved_ms >= QUIET_MS)
+        if (call_listens_again(x) && is_quiet(x))
             exchange_end_stream(x);
     }
 }

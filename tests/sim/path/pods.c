@@ -537,6 +537,31 @@ an_update_of_a_notifiers_node(struct mesh *m)
     ends_only_streams_that_listen(m, &m->nodes[1]);
 }
 
+static void
+an_update_waits_for_a_slow_listener(struct mesh *m)
+{
+    enum { EVENTS = 1000, EVENT_BYTES = 0x1000 };
+    char event[EVENT_BYTES + 16];
+    struct line *l;
+
+    m->instances[1].listed = false;
+    begin(m);
+    l = open_stream(m, "mcp-protocol-version: 2025-11-25\r\n");
+    line_stops_reading(l);
+    (void)snprintf(event, sizeof(event), "%x\r\n:%*s\n\n\r\n", EVENT_BYTES, EVENT_BYTES - 3, "");
+    for (int i = 0; i < EVENTS; i++)
+        instance_say(&m->instances[0], event);
+    begin_update(&m->nodes[0]);
+    mesh_run(m, 10 * SECOND);
+    l->deaf = false;
+    loop_touch(l->loop);
+    stream_resume(l->stream);
+    mesh_until(m, l->answers == 1);
+    expect(m, l->heard > (uint64_t)EVENTS * EVENT_BYTES);
+    line_close(l);
+    mesh_until(m, m->nodes[0].drained);
+}
+
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
 #define TCP_IN_PODS                                                                                \
     .where = ONLY_THERE, .setup = { .pods = true, .instances = 3, .protocol = WORKLOAD_TCP }
@@ -568,6 +593,7 @@ const struct scenario_of_path pod_scenarios[] = {
     { "pods.a_limited_node_captures_no_address", a_limited_node_captures_no_address, IN_PODS },
     { "pods.an_update_of_a_listeners_node", an_update_of_a_listeners_node, IN_PODS },
     { "pods.an_update_of_a_notifiers_node", an_update_of_a_notifiers_node, IN_PODS },
+    { "pods.an_update_waits_for_a_slow_listener", an_update_waits_for_a_slow_listener, IN_PODS },
     { "pods.refused_tls_ejects_nothing", refused_tls_ejects_nothing, IN_PODS },
     { "pods.an_update_of_the_callers_node", an_update_of_the_callers_node, TCP_IN_PODS },
     { "pods.an_update_of_the_servers_node", an_update_of_the_servers_node, TCP_IN_PODS },
