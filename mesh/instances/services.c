@@ -272,9 +272,13 @@ ewma_us(const void *arg, uint32_t tracker)
     return proxy_ewma_us(n->proxy, tracker);
 }
 
-static bool
-is_of_a_pod(const struct workload_table *t, const struct gs_addr *addr)
+bool
+node_has_pod_at(const struct node *n, const struct gs_addr *addr)
 {
+    const struct workload_table *t = n->workloads->table;
+
+    if (!t)
+        return false;
     GS_VEC_EACH(const struct workload, w, t) {
         if (w->pod.netns != 0 && GS_ANY(i, w->port_count, gs_addr_eq(&w->ports[i].address, addr)))
             return true;
@@ -288,7 +292,7 @@ failure(const void *arg, struct gs_slice service, const struct gs_addr *addr)
     const struct node *n = arg;
 
     /* A pod has no health check of ours. Kubernetes decides whether it is ready. */
-    if (n->workloads->table && is_of_a_pod(n->workloads->table, addr))
+    if (node_has_pod_at(n, addr))
         return "its pod is not ready, or is terminating";
     return n->health ? health_failure(n->health, service, addr) : NULL;
 }

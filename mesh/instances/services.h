@@ -25,6 +25,8 @@ void node_services_accept(struct node *n);
 /* The live values that listings and `gossamer explain` need besides the model: the time, latencies
  * and failures of health checks. The result borrows the node. */
 struct model_runtime node_runtime(const struct node *n);
+/* Is this the address and port of an instance that runs in one of the node's pods? */
+bool node_has_pod_at(const struct node *n, const struct gs_addr *addr);
 
 /* ---- changes ---- */
 

@@ -1760,6 +1760,7 @@ def test_a_service_without_endpoints_refuses_connections(machine):
         wait_for("the refusal", lambda: is_refused(client, ip) and is_refused(new))
     assert all(c.works() for c in calls) and "refusals" not in machine.findings()
     assert "its pod is not ready" in machine.node.cli("endpoints", "db")[0]
+    assert not [c for c in machine.node.api("GET", "check")["check"] if c["name"] == "instances"]
 
     machine.api.put(
         kube.kube_service("new", target=PORT, port_name="tcp"),

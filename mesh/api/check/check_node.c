@@ -333,7 +333,8 @@ put_instances(struct check_lines *l, const struct node *n, const struct snapshot
     SNAPSHOT_EACH_ENDPOINT(s, e, root) {
         const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
 
-        if (why)
+        /* No pod is ready while it starts or ends, and that is no fault. */
+        if (why && !node_has_pod_at(n, &e->addr))
             check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
                             GS_ADDR_TEXT_OF(&e->addr), why);
         else if (!e->local && !e->origin && e->tier == TIER_UNHEALTHY)
