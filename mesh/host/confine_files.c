@@ -10,7 +10,6 @@
 #include <limits.h>
 #include <linux/landlock.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -200,12 +199,25 @@ find_log(struct walk *w, const char *path, struct stat *st)
     return log;
 }
 
+/* Names the folder in which a chain of links ends, even if it is missing. */
+static const char *
+folder_behind(const char *link, char out[PATH_MAX])
+{
+    char target[2 * PATH_MAX];
+    const char *next;
+
+    (void)snprintf(out, PATH_MAX, "%s", link);
+    for (int i = 0; i < LINKS_MAX && (next = gs_link_target(out, target)) != out; i++)
+        (void)snprintf(out, PATH_MAX, "%s", next);
+    return dirname(out);
+}
+
 /* Rotation creates and renames files beside the log, so the log needs its whole folder. A log that
  * cannot be written does not stop the node, and `check` reports it. */
 static void
 allow_log(const char *path)
 {
-    char folder[PATH_MAX], target[PATH_MAX];
+    char folder[PATH_MAX];
     struct walk beside = walk_to(folder_of(path, folder), true);
     struct walk w = { fcntl(beside.fd, F_DUPFD_CLOEXEC, 0), .is_foreign = beside.is_foreign };
     struct stat st;
@@ -220,12 +232,10 @@ allow_log(const char *path)
     if (log >= 0)
         close(log);
     allow(folder_of(path, folder), beside, FOR_A_FOLDER);
-    /* realpath() only names the place. If just the target itself is missing, glibc fails, but still
-     * leaves its path there. */
     if (w.is_refused)
         allow(path, w, FOR_A_FOLDER);
-    else if (w.links > 0 && w.fd >= 0 && (realpath(path, target) || errno == ENOENT))
-        allow(folder_of(target, folder), w, FOR_A_FOLDER);
+    else if (w.links > 0 && w.links <= LINKS_MAX)
+        allow(folder_behind(path, folder), w, FOR_A_FOLDER);
     else
         move_to(&w, -1);
 }

@@ -148,7 +148,10 @@ def test_a_link_into_a_missing_folder_leaves_the_sandbox_on(mesh):
     link = mesh.folder / "logs" / "access"
     link.parent.mkdir()
     link.symlink_to(mesh.folder / "unmounted" / "access")
-    assert escapes(attacked(mesh, access_log={"format": "text", "file": str(link)})) == []
+    n = attacked(mesh, access_log={"format": "text", "file": str(link)})
+    assert escapes(n) == [] and "folder-replaced" not in findings(n)
+    (mesh.folder / "unmounted").mkdir()
+    assert findings(n)["folder-replaced"]["message"].startswith(f"{mesh.folder}/unmounted was created after")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a link of another user")
