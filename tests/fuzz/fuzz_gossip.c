@@ -135,6 +135,14 @@ take_step(struct step s, uint64_t until_ms)
               s.kind == 'w' && mesh->now_ms + (1u << s.number) < until_ms ? 1u << s.number : 1);
 }
 
+/* A node that restarts deletes those of its own records which it does not write again. */
+static bool
+is_withdrawn(const struct gossip_record *r)
+{
+    return r->class != GOSSIP_OPERATOR && r->tombstone &&
+           GS_ANY(i, HONEST, mesh->at[i].life > 0 && gs_id_eq(&r->version.writer, &mesh->at[i].id));
+}
+
 static void
 check(void)
 {
@@ -146,7 +154,8 @@ check(void)
             bool is_by_liar = gs_id_eq(&r.version.writer, &mesh->at[LIAR].id);
 
             if (r.class == GOSSIP_OPERATOR || (!is_by_liar && r.kind == CORES_KIND))
-                GS_ASSERT(!is_by_liar && gs_slice_eq(r.value, GS_SLICE(TRUTH)));
+                GS_ASSERT(!is_by_liar &&
+                          (gs_slice_eq(r.value, GS_SLICE(TRUTH)) || is_withdrawn(&r)));
         }
     }
 }
