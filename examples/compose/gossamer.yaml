@@ -1,5 +1,6 @@
 node: compose
 state_dir: /var/lib/gossamer
+admin: { socket: /run/gossamer/admin.sock }    # on the volume that policy and dashboard share
 gossip: { bind: 127.0.0.1:4190 }      # a mesh of one node, closed to other machines
 proxy: { outbound: 0.0.0.0:80, inbound: 127.0.0.1:4143 }
 egress: deny                          # or a container could call http://model:8080/, past its budget
