@@ -45,7 +45,8 @@ const struct command cmd_leave = {
     .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
             "others forget its services at once. To restart a node, send it SIGTERM instead.\n\n"
             "Requests that outlast timeouts.drain (30s) are cut. If yours take minutes, first run\n"
-            "gossamer drain NODE, and wait until gossamer why --open shows no call there.",
+            "gossamer drain NODE, and wait until gossamer why --open shows no call there.\n"
+            "Afterwards, run gossamer undrain NODE on another node.",
     .run = leave,
 };
 
