@@ -11,8 +11,9 @@ services:
       # Other nodes cannot reach the container's own address, so the node gives them that of its machine.
       GOSSAMER_GOSSIP_ADVERTISE: ${ADDRESS:?the address of this machine}:4190
       GOSSAMER_PROXY_ADVERTISE: ${ADDRESS}:4143
-    secrets: [{ source: key, uid: "61140", mode: 0400 }]
-    read_only: false    # Compose copies a secret from the environment into the container's root
+    secrets: [key]
 
 secrets:
-  key: { environment: MESH_KEY }
+  # The file must belong to the node's user, 61140. Compose could also take the key from a variable,
+  # but Docker then fails to give it to a user that it knows only by number.
+  key: { file: "${KEY_FILE:?the file with the mesh key}" }

@@ -363,6 +363,7 @@ def another_machine_joins(p):
                 "-",
                 input=f"address add {address}/24 dev wire\nlink set wire up\nlink set lo up\n",
             )
+        run("install", "-o", "61140", "-m", "400", key, f"{folder}/mesh.key")
         p.up(
             "triage",
             "billing",
@@ -371,7 +372,7 @@ def another_machine_joins(p):
                 "COMPOSE_FILE": "compose.yaml:machines.yaml",
                 "NODE": "one",
                 "ADDRESS": "192.0.2.1",
-                "MESH_KEY": key.read_text(),
+                "KEY_FILE": f"{folder}/mesh.key",
             },
         )
         node = stack.enter_context(
