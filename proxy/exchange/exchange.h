@@ -472,8 +472,8 @@ void result_failure(struct exchange *x, enum reason r); /* no response, or an in
 /* Call it when a reused connection has closed before the response. Returns true if the connection
  * was probably just stale, and false if this counts as a failure of the endpoint. */
 bool result_forgive_stale(struct exchange *x);
-/* Call it for the data of an event stream while result.sent, which does not include these bytes yet,
- * is less than RESULT_FIRST_EVENT_BYTES. An id or a comment may come before the event's name. */
+/* Call it for the data of an event stream while result.sent, which does not include these bytes
+ * yet, is less than RESULT_FIRST_EVENT_BYTES. An id or a comment may precede the event's name. */
 void result_first_event(struct exchange *x, struct gs_slice bytes);
 #define RESULT_FIRST_EVENT_BYTES 512
 void result_abandoned(struct exchange *x); /* the caller has left */

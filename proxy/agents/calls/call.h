@@ -112,7 +112,8 @@ bool call_cut_is_miss(const struct exchange *x);
  * NULL. */
 bool call_only_listens(const struct exchange *x);
 /* Is it such a stream, and does its client open another one if it ends? MCP's current SDKs do that
- * for their GET. They leave it to the application for subscriptions/listen, and so do those of A2A. */
+ * for their GET. They leave it to the application for subscriptions/listen, and so do those of
+ * A2A. */
 bool call_listens_again(const struct exchange *x);
 /* Records the result of the call for the attempt's instance, unless the caller has chosen that
  * instance. Returns the failures that now count against the instance, as siblings_count() does. */
