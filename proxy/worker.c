@@ -317,7 +317,7 @@ abort_unused(struct gs_list *conns)
 static bool
 is_quiet(const struct exchange *x)
 {
-    return side_room(x->downstream) > 0 && x->worker->loop->now_ms - x->time.moved_ms >= QUIET_MS;
+    return x->time.blocked_since_ms == 0 && x->worker->loop->now_ms - x->time.moved_ms >= QUIET_MS;
 }
 
 /* An MCP client keeps a stream open for notifications, and so would also keep the old pod for its

@@ -552,10 +552,15 @@ an_update_waits_for_a_slow_listener(struct mesh *m)
     for (int i = 0; i < EVENTS; i++)
         instance_say(&m->instances[0], event);
     begin_update(&m->nodes[0]);
-    mesh_run(m, 10 * SECOND);
-    l->deaf = false;
-    loop_touch(l->loop);
-    stream_resume(l->stream);
+    for (uint64_t heard = 16384; heard <= 131072; heard += 16384) { /* a little at a time */
+        l->deaf = true;
+        mesh_run(m, 2 * SECOND);
+        expect(m, l->stream && l->answers == 0);
+        l->deaf = false;
+        loop_touch(l->loop);
+        stream_resume(l->stream);
+        mesh_until(m, l->heard >= heard || l->answers == 1);
+    }
     mesh_until(m, l->answers == 1);
     expect(m, l->heard > (uint64_t)EVENTS * EVENT_BYTES);
     line_close(l);
