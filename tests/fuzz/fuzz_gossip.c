@@ -135,12 +135,13 @@ take_step(struct step s, uint64_t until_ms)
               s.kind == 'w' && mesh->now_ms + (1u << s.number) < until_ms ? 1u << s.number : 1);
 }
 
-/* A node that restarts deletes those of its own records which it does not write again. */
+/* A node that restarts deletes those of its own records which it does not write again. Its first
+ * process has the life 1. */
 static bool
 is_withdrawn(const struct gossip_record *r)
 {
     return r->class != GOSSIP_OPERATOR && r->tombstone &&
-           GS_ANY(i, HONEST, mesh->at[i].life > 0 && gs_id_eq(&r->version.writer, &mesh->at[i].id));
+           GS_ANY(i, HONEST, mesh->at[i].life > 1 && gs_id_eq(&r->version.writer, &mesh->at[i].id));
 }
 
 static void
