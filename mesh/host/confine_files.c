@@ -302,7 +302,9 @@ confine_files_try(void)
     unsigned refused = 0;
 
     for (size_t i = 0; i < place_count; i++) {
-        if (places[i].access & LANDLOCK_ACCESS_FS_MAKE_REG && refuses_a_file(&places[i]))
+        const struct place *p = &places[i];
+
+        if (p->fd >= 0 && p->access & LANDLOCK_ACCESS_FS_MAKE_REG && refuses_a_file(p))
             refused |= 1u << i;
     }
     return refused;
