@@ -215,6 +215,7 @@ a_list_of_another_node_has_only_small_objects(void **state)
     assert_int_equal(count_items("{\"why\":[]}"), 0);
     assert_int_equal(count_items("{\"why\":[{\"a\":\"]},\xc3\xa4\"},{}],\"more\":1}"), 2);
     assert_int_equal(count_items("{\"tap\":[]}"), -1);
+    assert_int_equal(count_items(NULL), -1); /* an empty body has no buffer */
     assert_int_equal(count_items("{\"why\":[0]}"), -1);
     assert_int_equal(count_items("{\"why\":[{}{}]}"), -1);
     assert_int_equal(count_items("{\"why\":[{},]}"), -1);

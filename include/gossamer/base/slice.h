@@ -36,7 +36,9 @@ gs_slice_eq(struct gs_slice a, struct gs_slice b)
 static inline struct gs_slice
 gs_slice_from(struct gs_slice s, size_t at) /* at <= s.len */
 {
-    return (struct gs_slice){ s.ptr + at, s.len - at };
+    /* An empty slice may have a null pointer, to which C does not even allow adding 0. The compiler
+     * removes this test. */
+    return (struct gs_slice){ at > 0 ? s.ptr + at : s.ptr, s.len - at };
 }
 
 /* Length of the control character at the start of s: 1 for C0 and DEL, 2 for C1 in UTF-8, 0 if it
