@@ -10,7 +10,7 @@
 
 /* The flags of a distribution come after ours, and could lower the level without a word. */
 #if (defined(GS_PORTABLE) || defined(GS_PACKAGE)) && __USE_FORTIFY_LEVEL < 3
-#error "a release must be built with _FORTIFY_SOURCE=3"
+#error "a release needs -O2 and _FORTIFY_SOURCE=3; if CFLAGS or CPPFLAGS is set, unset it"
 #endif
 
 extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_ban, cmd_capture, cmd_check,
