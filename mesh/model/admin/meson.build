@@ -1,5 +1,5 @@
 # Listings, analysis and commands for operators. Uses the other parts of mesh/model.
-model_admin_lib = static_library('model_operator', files(
+model_admin_lib = static_library('model_admin', files(
     'analyze.c',
     'analyze_maint.c',
     'analyze_match.c',
