@@ -171,6 +171,7 @@ unit_tests = {
     'route': proxy_dep,
     'rules': [config_dep, model_dep, proxy_dep],
     'rumor': gossip_dep,
+    'confine_files': mesh_dep,
     'crashes': mesh_dep,
     'quarantine': [config_dep, model_dep, proxy_dep,
                    declare_dependency(link_args: '-Wl,--wrap=gs_arena_copy')],
