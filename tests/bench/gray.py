@@ -86,7 +86,7 @@ def load(caller, fault, args):
 def report(results, log, victim):
     given_up = sorted(
         round(attempt["duration_ms"])
-        for line in log.read_text().splitlines()
+        for line in log.read_text().split("\n")[:-1]  # the last line may be half written
         for attempt in json.loads(line).get("tries", [])[:-1]
     )
     times = f", after {given_up[0]} to {given_up[-1]} ms" if given_up else ""

@@ -81,7 +81,7 @@ class Load:
             self.process = machine.start(self.name, *program(name, *args), uid=USERS[caller], stdout=file)
 
     def results(self):
-        return self.file.read_text().splitlines()
+        return self.file.read_text().split("\n")[:-1]  # the last line may be half written
 
     def failures(self):
         ended = [f"it has exited with {self.process.returncode}"] if self.process.poll() else []

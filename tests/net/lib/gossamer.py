@@ -196,7 +196,9 @@ class Node:
 
     def logged(self, event, **fields):
         """Lines of the log about an event."""
-        rows = [json.loads(x) for x in self.log_file.read_text().splitlines() if x.startswith("{")]
+        # A reader can see the first part of a write() that crosses the end of a page.
+        complete = self.log_file.read_bytes().split(b"\n")[:-1]
+        rows = [json.loads(x) for x in complete if x.startswith(b"{")]
         return [r for r in rows if r.get("event") == event and fields.items() <= r.items()]
 
     def complaints(self):

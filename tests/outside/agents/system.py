@@ -171,7 +171,8 @@ class System:
         self.wait(self.instances[-1])
 
     def records(self, key):
-        return [r for r in map(json.loads, self.file.read_text().splitlines()) if key in r]
+        complete = self.file.read_text().split("\n")[:-1]  # the last line may be half written
+        return [r for r in map(json.loads, complete) if key in r]
 
     def turns(self, agent):
         """The turns that the instances of an agent have served."""
