@@ -290,7 +290,10 @@ class Cluster:
             pid = self.owners.get(tuple(ends)) if inode == "0" else inodes.get(f"socket:[{inode}]")
             if pid in kernel:
                 owners[tuple(ends)] = pid
-                kernel[pid] += sum(map(int, re.findall(r"\b[rwf](\d+)", memory))) / 2**20
+                # `f`, the memory that a socket has reserved, can be negative on Linux 6.18 while a
+                # receive queue is overfull. ss prints that as a number near 2**32.
+                sizes = map(int, re.findall(r"\b[rwf](\d+)", memory))
+                kernel[pid] += sum(size for size in sizes if size < 2**31) / 2**20
         self.owners = owners
         for pid, n in pids.items():
             now, most = (status_mb(pid, field) - self.idle[n.name][0] for field in ("VmRSS", "VmHWM"))
