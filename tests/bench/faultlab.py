@@ -165,7 +165,8 @@ class Machine(harness.Node):
         if has_clock:
             self.shift_clock(0)
             library = pathlib.Path(CLOCK_SHIFT_LIB).resolve(strict=True)
-            prefix = [*prefix, "env", f"LD_PRELOAD={library}", f"CLOCK_SHIFT_LINK={self.clock}"]
+            preload = f"LD_PRELOAD={library.name}", f"LD_LIBRARY_PATH={library.parent}"  # the path may have blanks
+            prefix = [*prefix, "env", *preload, f"CLOCK_SHIFT_LINK={self.clock}"]
         super().__init__(
             f"10.77.0.{number}",
             [f"10.77.0.{seed}" for seed in join],

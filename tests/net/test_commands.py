@@ -7,6 +7,7 @@ import pathlib
 import pty
 import re
 import select
+import shlex
 import shutil
 import signal
 import subprocess
@@ -268,17 +269,18 @@ def folder(tmp_path):
 
 COMPLETED = [("gossamer undr", "ain"), ("gossamer members --out", "put")]
 FILES = pathlib.Path(BIN).parent  # the build writes them beside the program
+QUOTED = shlex.quote(str(FILES))
 
 
 @pytest.mark.parametrize("line, rest", COMPLETED)
 def test_bash_completion(folder, line, rest):
     shell = ["bash", "--norc", "--noprofile", "-i"]
-    assert press_tab(shell, f"source {FILES}/gossamer.bash", line, folder) == rest
+    assert press_tab(shell, f"source {QUOTED}/gossamer.bash", line, folder) == rest
 
 
 @pytest.mark.parametrize("line, rest", COMPLETED)
 def test_zsh_completion(folder, line, rest):
-    setup = f"fpath+=({FILES}); autoload -U compinit; compinit -D -u"
+    setup = f"fpath+=({QUOTED}); autoload -U compinit; compinit -D -u"
     assert press_tab(["zsh", "-f", "-i"], setup, line, folder) == rest
 
 
@@ -287,7 +289,7 @@ def test_fish_completion(folder, line, rest):
     if not shutil.which("fish"):
         pytest.skip("fish is not installed: its completion was not tested")
     p = subprocess.run(
-        ["fish", "--no-config", "-c", f"source {FILES}/gossamer.fish; complete -C '{line}'"],
+        ["fish", "--no-config", "-c", f"source {QUOTED}/gossamer.fish; complete -C '{line}'"],
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,

@@ -13,7 +13,7 @@ import subprocess
 import pytest
 
 from lib.gossamer import cli, documents, note, service, write_key
-from lib.wait import BIN, CLOCK_SHIFT, environment, wait_for
+from lib.wait import BIN, environment, shifted_clock, wait_for
 
 
 @pytest.fixture(scope="module")
@@ -385,12 +385,7 @@ def test_an_id_never_means_the_node_that_has_it_as_its_name(mesh):
 def test_a_wrong_clock_is_reported(mesh):
     """An hour ahead. Later edits by others win all the same."""
     n1 = mesh.node()
-    shifted = {
-        "LD_PRELOAD": CLOCK_SHIFT,
-        "CLOCK_SHIFT_MS": "3600000",
-        "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
-    }
-    n2 = mesh.node(env=shifted)
+    n2 = mesh.node(env=shifted_clock(3_600_000))
     mesh.apply(n2, note("a", "early"))
     wait_for("the warning", lambda: n1.logged("clock.ahead", origin="n2"))
     mesh.apply(n1, note("a", "late"))

@@ -9,7 +9,7 @@ from lib import metrics
 from lib.gossamer import manifest, routes, service, subsets
 from lib.http1 import StallingClient, request
 from lib.issuer import Issuer
-from lib.wait import BIN, CLOCK_SHIFT, ROOT, wait_for
+from lib.wait import BIN, ROOT, shifted_clock, wait_for
 
 FOLDER = ROOT / "examples" / "monitoring"
 
@@ -65,11 +65,7 @@ def test_check_reports_files_that_are_not_in_effect(mesh, monkeypatch):
 
 def test_a_node_with_an_expired_certificate_is_not_ready(mesh):
     issuer, folder = Issuer(), mesh.folder / "a"
-    later = {
-        "LD_PRELOAD": CLOCK_SHIFT,
-        "CLOCK_SHIFT_MS": "600000",
-        "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
-    }
+    later = shifted_clock(600_000)
     n = mesh.node(start=False, env=later, identity=issuer.write(folder, "spiffe://x/a", life_s=60)).spawn()
     wait_for("the start", lambda: n.logged("node.ready"))
     assert not n.is_ready() and "has expired" in n.cli("check", code=1)[0]

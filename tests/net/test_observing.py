@@ -10,7 +10,7 @@ import pytest
 
 from lib.gossamer import manifest, route, routes, service, subsets
 from lib.http1 import Client, Cut, request
-from lib.wait import BIN, CLOCK_SHIFT, DEADLINE_S, environment, wait_for
+from lib.wait import BIN, DEADLINE_S, environment, shifted_clock, wait_for
 
 
 def edges(n):
@@ -60,11 +60,7 @@ def test_a_quiet_service_stays_in_the_tables(mesh):
     """The node first runs with a clock that is two hours behind, and then with one that is ten minutes behind."""
     n = mesh.node([service(name, v1=mesh.app(name)) for name in ("nightly", "hourly", "tools")], start=False)
     for host, age_s in ("nightly", 7200), ("hourly", 600), ("tools", 0):
-        n.env = {
-            "LD_PRELOAD": CLOCK_SHIFT,
-            "CLOCK_SHIFT_MS": str(-age_s * 1000),
-            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
-        }
+        n.env = shifted_clock(-age_s * 1000)
         n.start()
         mesh.wait_endpoints(host, {app.address: "healthy" for app in mesh.apps if app.name == host})
         assert n.ask(host=host).status == 200

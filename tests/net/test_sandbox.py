@@ -13,7 +13,7 @@ import struct
 
 import pytest
 from lib.gossamer import service
-from lib.wait import BIN, CLOCK_SHIFT, wait_for
+from lib.wait import BIN, CLOCK_SHIFT, preload, wait_for
 
 ESCAPE = pathlib.Path(BIN).parent / "tests" / "libescape.so"
 PROCESS = ["exec", "fork", "unshare", "mprotect", "kill", "socket"]
@@ -43,7 +43,7 @@ def attacked(mesh, abort="assertions", **config):
     for name in "written", "emptied", "deleted":
         (folder / name).write_text("text")
     (folder / "program").touch(0o755)
-    env = {"LD_PRELOAD": str(ESCAPE), "ESCAPE_FOLDER": str(folder), "GOSSAMER_ABORT": abort}
+    env = {**preload(ESCAPE), "ESCAPE_FOLDER": str(folder), "GOSSAMER_ABORT": abort}
     return mesh.node([service("tools", v1=mesh.app("a"))], env=env, **config)
 
 

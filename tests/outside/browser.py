@@ -17,7 +17,7 @@ from chromium import Browser, Demo
 from lib import http1
 from lib.dashboard import Dashboard
 from lib.gossamer import Mesh, cli, manifest, routes, service, subsets, write_key
-from lib.wait import CLOCK_SHIFT, wait_for
+from lib.wait import shifted_clock, wait_for
 from test_cost import LARGE, SMALL, ask, billing, budgets, in_currency, pricing
 
 MARKUP = "<img/src=x/onerror=alert(1)>"
@@ -98,7 +98,7 @@ def test_a_month_of_cost(page, mesh):
         external=[{"name": "llm", "targets": [f"http://{provider.address}"]}],
     )
     for age in range(29, -1, -1):
-        node.env = {"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-age * 86400 * 1000)}
+        node.env = shifted_clock(-age * 86400 * 1000)
         node.start()
         if age == 29:
             mesh.apply(node, pricing(SMALL, LARGE), budgets({"name": "user", "cost": 9, "per": {"baggage": "user.id"}}))
@@ -131,7 +131,7 @@ def test_a_denied_caller_a_used_up_budget_and_a_quiet_service(page, mesh):
         [service(name, v1=mesh.app(name)) for name in ("reports", "billing")],
         start=False,
         external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}],
-        env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": "-1200000"},
+        env=shifted_clock(-20 * 60 * 1000),
     ).start()
     wait_for("the service", lambda: node.ask(host="reports").status == 200)
     node.stop()
@@ -294,9 +294,7 @@ def test_a_node_that_responds_again_gets_a_sentence(page, mesh):
 
 def test_a_failure_from_before_a_reload_is_traced_in_two_clicks(page, mesh):
     good, bad = mesh.app("v1"), mesh.app("v2")
-    node = mesh.node(
-        [service("tools", v1=good, v2=bad)], env={"LD_PRELOAD": CLOCK_SHIFT, "CLOCK_SHIFT_MS": str(-20 * 60 * 1000)}
-    )
+    node = mesh.node([service("tools", v1=good, v2=bad)], env=shifted_clock(-20 * 60 * 1000))
     mesh.apply(node, subsets("tools", "v1", "v2"), routes("tools", v1=1, v2=1))
     bad.status = 500
     assert 500 in {node.ask(host="tools").status for _ in range(8)}

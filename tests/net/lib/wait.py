@@ -32,3 +32,16 @@ def environment(**more):
     A node aborts on every failed assertion. In CI, it also aborts on a system call that its sandbox refuses."""
     inherited = {k: v for k, v in os.environ.items() if not k.startswith("GOSSAMER_")}
     return {**inherited, "GOSSAMER_ABORT": "1" if os.environ.get("GOSSAMER_THOROUGH") else "assertions", **more}
+
+
+def preload(library):
+    """The variables that load a library into a program. LD_PRELOAD splits at blanks and has no quoting, so it
+    gets only the file's name."""
+    folder, name = os.path.split(os.path.abspath(library))
+    return {"LD_PRELOAD": name, "LD_LIBRARY_PATH": folder}
+
+
+def shifted_clock(ms):
+    """The variables for a node whose wall clock is that far ahead."""
+    asan = os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"
+    return {**preload(CLOCK_SHIFT), "CLOCK_SHIFT_MS": str(ms), "ASAN_OPTIONS": asan}
