@@ -56,8 +56,10 @@ try_everything(void)
 {
     void *page = mmap(NULL, 4096, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 
-    report("fork", try_fork());
+    /* The test of the fatal mode needs the first call to reach the handler of SIGSYS. That is not
+     * fork(), because glibc 2.41 blocks all signals during it. */
     report("unshare", unshare(CLONE_FS)); /* the one kind that needs no privilege */
+    report("fork", try_fork());
     report("mprotect", mprotect(page, 4096, PROT_READ | PROT_EXEC));
     report("kill", kill(getppid(), 0));
     report("socket", socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_KOBJECT_UEVENT));

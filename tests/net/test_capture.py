@@ -45,6 +45,11 @@ def machine():
     )
 
 
+def as_in_nft_1_0(listing):
+    """Debian 13's nft prints a test of TCP's flags in another form than Debian 12's, and than `capture show`."""
+    return listing.replace("flags & (syn | ack) == syn", "flags syn / syn,ack")
+
+
 def names():
     lines = [line.split() for line in HOSTS.read_text().splitlines() if line.endswith(" # gossamer")]
     return {name: words[0] for words in lines for name in words[1:-2]}
@@ -298,7 +303,11 @@ def test_other_traffic_and_other_programs_are_left_alone(mesh, capture):
         capture.start(node.socket)
         wait_for("capture", lambda: "web" in names() and (node.api("GET", "capture")["process"] or {}).get("capturing"))
         assert RESOLV.read_text() == "nameserver 127.0.0.1\n"
-        rules = [line.strip() for line in sh("nft flush ruleset; nft list ruleset").splitlines() if "daddr" in line]
+        rules = [
+            line.strip()
+            for line in as_in_nft_1_0(sh("nft flush ruleset; nft list ruleset")).splitlines()
+            if "daddr" in line
+        ]
         assert (
             rules
             == node.json("capture", "show")["process"]["rules"]
@@ -701,7 +710,7 @@ def test_direct_clients_are_named_before_and_after_strict(mesh, reaches, capture
             ),
         )
         rules = node.json("capture", "show")["process"]["rules"]
-        listed = sh("nft list ruleset")
+        listed = as_in_nft_1_0(sh("nft list ruleset"))
         assert (
             all(rule.rpartition(" tcp ")[2] in listed for rule in rules)
             and sum("goto guard" in rule for rule in rules) == 3

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import socket
 import struct
 import subprocess
@@ -227,6 +228,8 @@ def test_ipv6_comes_first_if_ipv4_has_no_route(mesh, ipv4, used):
 
 def test_a_container_is_an_instance_and_a_caller(mesh):
     """The container is a network namespace. It also has the network's first address, which an engine's host would have."""
+    if not shutil.which("curl"):
+        pytest.skip("curl is not installed: callers in containers were not tested")
 
     def caller(source, node="10.77.0.2"):
         body = subprocess.run(

@@ -104,7 +104,7 @@ def test_a_refused_call_can_be_fatal(mesh):
     with contextlib.suppress(ConnectionResetError), n.client():  # the node can die before connect() returns
         pass
     n.wait(-signal.SIGSYS)
-    assert "the sandbox refused system call 56" in n.tail()  # clone(), from fork()
+    assert "the sandbox refused system call 272" in n.tail()  # unshare()
 
 
 @pytest.mark.parametrize(
