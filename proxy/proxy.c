@@ -230,7 +230,6 @@ proxy_connect(struct proxy *p, enum proxy_purpose purpose, struct gs_why *why)
 {
     int pair[2];
 
-    GS_ASSERT(!p->drain.done);
     if (gs_socket_pair(pair, why) != GS_E_OK)
         return -1;
     inbox_put(&p->workers[0]->clients.adopted, pair[1], p->opts.outbound_count + purpose, "");

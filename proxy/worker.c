@@ -7,8 +7,8 @@
  *     connection of another node ─▶ inbound.c, on the worker with the fewest streams
  *
  *     drain: close the port for nodes (4143), and send them GOAWAY ─▶ close the other listeners
- *            (see proxy_end) ─▶ exchanges finish ─▶ close idle connections ─▶ stop when nothing
- *            is open
+ *            (see proxy_end) ─▶ exchanges finish ─▶ close idle connections ─▶ abort the node's own
+ *            requests, once no worker has a client ─▶ stop when nothing is open
  *
  * Whatever closes during a drain calls worker_part_closed(). That runs on_drain_step(), which
  * starts the next step once the previous one is complete. */
@@ -94,6 +94,19 @@ on_accepted(void *arg, int fd)
         admit_count(port->worker);
 }
 
+/* Serves a connection of proxy_connect(). */
+static void
+serve_own(struct outbound_port *port, int fd)
+{
+    struct worker *w = port->worker;
+
+    if (!proxy_may_connect(w->proxy))
+        gs_fd_close(fd);
+    else if (admit_has_room(w, fd) &&
+             server_accept(w->loop, fd, &port->opts, &w->clients.own_conns))
+        admit_count(w);
+}
+
 /* Serves the connections that the previous process has handed over, and those of
  * proxy_connect(). */
 static void
@@ -105,7 +118,9 @@ take_adopted(struct worker *w)
             outbound_port_of(&w->clients.ports[item->caller], item->fd, &to);
         struct server_conn *c;
 
-        if (!port->captures) {
+        if (port->is_own) {
+            serve_own(port, item->fd);
+        } else if (!port->captures) {
             containers_identify(port, item->fd, item->tunnel);
         } else if (admit_has_room(w, item->fd) &&
                    (c = server_accept(w->loop, item->fd, &port->opts, &w->clients.conns))) {
@@ -187,7 +202,7 @@ worker_stop(struct worker *w)
     if (w->stopped)
         return;
     GS_ASSERT(w->draining);
-    GS_ASSERT(gs_list_empty(&w->clients.conns));
+    GS_ASSERT(gs_list_empty(&w->clients.conns) && gs_list_empty(&w->clients.own_conns));
     w->stopped = true;
     gs_defer_cancel(&w->drain_step);
     access_log_close(w->access);
@@ -245,6 +260,23 @@ has_older_conns(struct worker *w)
     return !gs_list_empty(&w->peers.stream_conns);
 }
 
+/* Called when this worker has no client left. Returns whether it is also done with the node's own
+ * requests. Worker 0 serves those for all workers: a request on worker 1 may wait for the keys of
+ * an issuer, which the node downloads through worker 0. So worker 0 stays until no worker has a
+ * client. It then aborts what is left, because a silent issuer must not delay the stop. */
+static bool
+close_own_conns(struct worker *w)
+{
+    if (!w->is_emptied && atomic_fetch_add(&w->proxy->emptied, 1) + 1 == w->opts->workers)
+        worker_wake(w->proxy->workers[0]);
+    w->is_emptied = true;
+    if (w->index == 0 && proxy_may_connect(w->proxy))
+        return false;
+    GS_LIST_EACH_SAFE(n, &w->clients.own_conns)
+        conn_abort(n);
+    return gs_list_empty(&w->clients.own_conns);
+}
+
 static void
 on_drain_step(struct gs_defer *d)
 {
@@ -260,7 +292,7 @@ on_drain_step(struct gs_defer *d)
     if (gs_timer_armed(&w->retire_timer) && !inbound_empty(w->peers.inbound))
         return; /* other nodes may still send requests */
     pool_close(w->upstream.pool);
-    if (!pool_empty(w->upstream.pool))
+    if (!close_own_conns(w) || !pool_empty(w->upstream.pool))
         return;
     if (!w->is_idle && atomic_fetch_add(&w->proxy->idle, 1) + 1 == w->opts->workers)
         gs_wake_send(w->proxy->leaving_wake);
@@ -283,8 +315,9 @@ abort_connections(struct worker *w)
 {
     LOG_WARN("drain.cut", "worker=%u connections=%" PRIu64, w->index,
              atomic_load(&w->counters.connections_open));
-    if (w->counters.exchanges_open > 0 || !gs_list_empty(&w->clients.conns) ||
-        !gs_list_empty(&w->peers.stream_conns))
+    /* A request of the node itself is an exchange too, but no user loses anything with it. */
+    if ((w->counters.exchanges_open > 0 && gs_list_empty(&w->clients.own_conns)) ||
+        !gs_list_empty(&w->clients.conns) || !gs_list_empty(&w->peers.stream_conns))
         atomic_store(&w->proxy->has_cut, true);
     w->end = PROXY_ABORT;
     gs_loop_disarm(w->loop, &w->drain_timer);
@@ -515,6 +548,7 @@ on_wake(void *arg)
         start_accepting(w, whose);
     while (drains && !w->stopped && next_end(w) > w->end)
         drain_start(w, next_end(w));
+    worker_part_closed(w); /* another worker may have lost its last client */
 }
 
 /* ---- the handler of client connections ---- */
@@ -610,6 +644,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     w->records = record_table_new(o->seed);
     w->h1 = h1_pool_new();
     gs_list_init(&w->clients.conns);
+    gs_list_init(&w->clients.own_conns);
     gs_list_init(&w->peers.stream_conns);
     gs_list_init(&w->upstream.lingering);
     gs_list_init(&w->upstream.sessions);
@@ -693,6 +728,9 @@ worker_free(struct worker *w)
     containers_free(w->clients.containers);
     gs_free(w->clients.ports);
     gs_free(w->clients.sockets.items);
+    /* proxy_connect() may have been called just as the worker stopped. */
+    for (struct inbox_item *item; (item = inbox_take(&w->clients.adopted)); gs_free(item))
+        gs_fd_close(item->fd);
     inbox_fini(&w->clients.adopted);
     pthread_mutex_destroy(&w->wake_lock);
     gs_free(w);

@@ -120,9 +120,12 @@ void proxy_adopt(struct proxy *p, int fd, const char *tunnel);
 enum proxy_purpose { PROXY_FOR_NODE = 1, PROXY_FOR_TENANT };
 #define PROXY_TENANT_FIELD "gossamer-tenant"
 /* Opens a connection to the proxy for the node's own requests, without any listening port. The
- * caller of these requests is the node. Returns a descriptor for stream_tcp_accept(), or -1. Do not
- * call this after proxy_drain(). */
+ * caller of these requests is the node. Returns a descriptor for stream_tcp_accept(), or -1. */
 int proxy_connect(struct proxy *p, enum proxy_purpose purpose, struct gs_why *why);
+/* Does the proxy still serve the connections of proxy_connect()? It does so during a drain too,
+ * because a client's request may be waiting for their result. Once the last client has gone, it
+ * aborts them, and serves no new ones. Any thread. */
+bool proxy_may_connect(const struct proxy *p);
 void proxy_free(struct proxy *p); /* call after the drain's `done`; joins the threads */
 
 /* Writes what the workers have learned from traffic, for the process that takes over. Control

@@ -172,6 +172,9 @@ struct worker_clients {
     struct outbound_port *ports;
     GS_VEC(struct outbound_socket) sockets; /* empty once they are closed */
     struct gs_list conns;
+    /* The connections of proxy_connect(). They are not in `conns`, because a drain must neither
+     * close them early nor wait for them. Only worker 0 has any. */
+    struct gs_list own_conns;
     struct gs_timer accept_timer; /* armed while connections wait for the node to become ready */
     struct inbox adopted;
     struct containers *containers;
@@ -324,6 +327,7 @@ struct worker {
     struct gs_timer drain_timer, sample_timer, retire_timer;
     enum proxy_end end;
     bool draining, stopped; /* draining: the listeners of applications are closed */
+    bool is_emptied;        /* it is counted in proxy.emptied */
     bool is_idle;           /* it is counted in proxy.idle */
 };
 

@@ -13,6 +13,12 @@ proxy_is_ready(const struct proxy *p)
     return atomic_load_explicit(&p->ready, memory_order_acquire);
 }
 
+bool
+proxy_may_connect(const struct proxy *p)
+{
+    return atomic_load(&p->emptied) < p->opts.workers;
+}
+
 struct trust *
 proxy_trust(struct proxy *p)
 {

@@ -76,6 +76,8 @@ struct proxy {
     struct worker *workers[WORKERS_MAX];
     pthread_t threads[WORKERS_MAX];
     _Atomic uint32_t running;
+    /* How many workers have lost their last client in the drain; see proxy_may_connect(). */
+    _Atomic uint32_t emptied;
     _Atomic uint32_t idle;  /* how many workers have ended their last request */
     _Atomic bool has_cut;   /* see proxy_has_cut() */
     bool has_reported_idle; /* only for the control thread */
