@@ -39,7 +39,8 @@ struct feature {
      * have no `source`. Returns true if the record belongs to the feature. The node then neither
      * applies, logs nor saves it. */
     bool (*on_event)(void *self, const struct gossip_event *e);
-    /* Called when the node stops, even if its start has failed. */
+    /* Called when the node begins to stop, even if its start has failed. Requests may still be in
+     * flight for minutes, so whatever they need must keep working until on_drained(). */
     void (*stop)(void *self);
     /* Called when the node is about to leave the mesh, after stop(), while other nodes can still
      * send it requests. The feature must then call features_may_leave() once, within about 10 s. A

@@ -19,7 +19,7 @@ from lib.gossamer import manifest, service
 from lib.issuer import PEM, Issuer, name
 from lib.tcp import Echo
 from lib.tokens import Key, b64, bearer, key_set, tampered
-from lib.wait import wait_for
+from lib.wait import DEADLINE_S, wait_for
 
 METADATA = "/.well-known/oauth-protected-resource"
 REQUIRED = manifest(
@@ -261,10 +261,10 @@ def test_a_forged_claim_header_decides_nothing(mesh):
     assert "makes from claims" in b.cli("explain", "GET", "http://front/", "-H", "x-user: root")[0]
 
 
-def test_keys_outlast_their_issuer(mesh):
-    """The issuer has HTTPS and discovery. It changes its keys twice without notice, and then goes down."""
-    keys, ca, secret = [Key(f"k{i}") for i in range(3)], Issuer(), ec.generate_private_key(ec.SECP256R1())
-    server = key_server(mesh, keys[0])
+def https_issuer(mesh, key):
+    """Returns a key server with HTTPS, its name as an issuer, and the environment of a node that trusts it."""
+    ca, secret = Issuer(), ec.generate_private_key(ec.SECP256R1())
+    server = key_server(mesh, key)
     leaf = ca.sign(
         name("keys"), secret, 3600, x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address(server.host))])
     )
@@ -275,7 +275,13 @@ def test_keys_outlast_their_issuer(mesh):
     )
     server.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.tls.load_cert_chain(mesh.folder / "leaf.pem")
-    issuer, env = f"https://{server.address}/", {"SSL_CERT_FILE": str(mesh.folder / "ca.pem")}
+    return server, f"https://{server.address}/", {"SSL_CERT_FILE": str(mesh.folder / "ca.pem")}
+
+
+def test_keys_outlast_their_issuer(mesh):
+    """The issuer has HTTPS and discovery. It changes its keys twice without notice, and then goes down."""
+    keys = [Key(f"k{i}") for i in range(3)]
+    server, issuer, env = https_issuer(mesh, keys[0])
     a = mesh.node([service("tools", v1=mesh.app("a"))], env=env)
     mesh.apply(a, login(issuer=issuer), REQUIRED)
     for key in keys:
@@ -306,6 +312,32 @@ def test_keys_outlast_their_issuer(mesh):
     mesh.apply(a, login(issuer=issuer, jwksUri=f"http://{silent.address}/silent", timeout="0.1s"))
     assert finding(b, "issuer_keys")["result"] == "error"
     wait_for("the fetches to be given up", lambda: len(silent.abandoned) >= 2)
+
+
+def test_a_replaced_process_still_gets_a_new_key(mesh):
+    """Half of each request has arrived at the reload, so the old process keeps it, on any of its workers."""
+    old, new = Key("old"), Key("new")
+    server, issuer, env = https_issuer(mesh, old)
+    n = mesh.node([service("tools", v1=mesh.app("a"))], env=env, proxy={"workers": 3})
+    mesh.apply(n, login(issuer=issuer), REQUIRED)
+    request = http1.request(fields=bearer(new.token(issuer)))
+    clients = [n.client().send(request[:50]) for _ in range(4)]
+    assert n.ask(fields=bearer(old.token(issuer))).status == 200
+    n.take_over()
+    server.keys = key_set(new)
+    for client in clients:
+        with client:
+            assert client.send(request[50:]).response_head().status == 200
+    assert n.retired[0].wait(DEADLINE_S) == 0
+
+
+def test_a_download_that_a_stop_ends_is_no_failure(mesh):
+    server = key_server(mesh)
+    n = mesh.node([service("tools", v1=mesh.app("a"))], proxy={"workers": 3})
+    mesh.apply(n, login(issuer="i", jwksUri=f"http://{server.address}/silent", timeout="60s"))
+    wait_for("the download", server.targets)
+    n.stop()
+    assert not n.logged("issuer.failed") and not n.logged("drain.cut")
 
 
 def test_no_claim_is_forged_beside_the_headers(mesh):

@@ -143,6 +143,7 @@ const struct feature issuers_feature = {
     .start = issuers_start,
     .on_flush = on_flush,
     .stop = issuers_stop,
+    .on_drained = issuers_on_drained,
     .free = issuers_free,
     .put_findings = put_findings,
     .put_metrics = put_metrics,

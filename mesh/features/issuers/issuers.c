@@ -136,14 +136,13 @@ publish(struct issuers *all)
 
     GS_ASSERT(all->used <= JWT_SOURCES_MAX);
     GS_VEC_EACH_POINTER(const struct issuer, i, &all->sorted) {
-        bool may_fetch = i->is_fetched && all->phase != ISSUERS_STOPPED;
-
         if (i->is_used)
-            *s++ = (struct jwt_source){ .name = gs_arena_copy(&t->arena, i->name),
-                                        .id = i->id,
-                                        .keys = jwt_keys_ref(i->keys),
-                                        .next_fetch_ms = may_fetch ? i->next_fetch_ms : UINT64_MAX,
-                                        .is_new = may_fetch && !i->keys && i->failures == 0 };
+            *s++ =
+                (struct jwt_source){ .name = gs_arena_copy(&t->arena, i->name),
+                                     .id = i->id,
+                                     .keys = jwt_keys_ref(i->keys),
+                                     .next_fetch_ms = i->is_fetched ? i->next_fetch_ms : UINT64_MAX,
+                                     .is_new = i->is_fetched && !i->keys && i->failures == 0 };
     }
     GS_ASSERT(s == t->items + t->count);
     t->on_wanted = on_wanted;
@@ -337,6 +336,8 @@ on_downloaded(void *arg, struct jwt_keys *keys, const char *why)
 
     GS_ASSERT(i->download && i->is_used);
     i->download = NULL;
+    if (!keys && !proxy_may_connect(i->all->node->proxy))
+        return; /* the end of the drain has aborted it, which is no failure of the issuer */
     i->next_fetch_ms =
         i->all->node->loop->now_ms + (keys ? note_success(i, keys) : note_failure(i, why));
     i->is_wanted = false;
@@ -349,6 +350,8 @@ on_timer(struct gs_timer *t)
     struct issuer *i = GS_CONTAINER(t, struct issuer, timer);
 
     GS_ASSERT(i->is_used && i->is_fetched);
+    if (!proxy_may_connect(i->all->node->proxy))
+        return;
     if (i->download) {
         ask_peers(i);
         return;
@@ -570,10 +573,8 @@ issuers_start(void *self)
     }
 }
 
-/* Stops all downloads. The workers keep the keys that they have, so they can still verify tokens
- * while they drain. */
-void
-issuers_stop(void *self)
+uint64_t
+issuers_on_drained(void *self)
 {
     struct issuers *all = self;
 
@@ -584,8 +585,16 @@ issuers_stop(void *self)
     gs_wake_close(all->wake);
     all->wake = NULL;
     (void)pthread_mutex_unlock(&all->wake_lock);
-    if (all->used > 0)
-        publish(all);
+    return 0;
+}
+
+/* Downloads go on while the node drains, because a request in flight may have a token with the
+ * issuer's newest key, and would otherwise get 401. Only a start that has failed has no drain. */
+void
+issuers_stop(void *self)
+{
+    if (((struct issuers *)self)->phase == ISSUERS_CREATED)
+        (void)issuers_on_drained(self);
 }
 
 void

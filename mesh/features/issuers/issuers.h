@@ -88,6 +88,7 @@ void issuers_start(void *issuers);
  * have changed. */
 void issuers_update(struct issuers *all);
 void issuers_stop(void *issuers);
+uint64_t issuers_on_drained(void *issuers); /* ends all downloads; returns 0 */
 void issuers_free(void *issuers);
 
 /* Fills *out with the issuer's keys and their age, to save them or to send them to another node.

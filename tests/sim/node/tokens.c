@@ -1,9 +1,12 @@
 /* tokens.c - when nodes fetch the keys of an issuer, and what requests with tokens get meanwhile.
  * Node 0 has the instance v1, node 1 has v2. The issuer runs on the machine of node 1. */
+#include <signal.h>
+
 #include <gossamer/limits/requests.h>
 
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
 #include "tests/sim/node/server.h"
 #include "tests/sim/node/whole.h"
 
@@ -329,6 +332,140 @@ api_policy_only_takes_no_keys_from_peers(struct mesh *m)
     apiserver_fini();
 }
 
+/* ---- a process that drains ---- */
+
+/* Makes the process of node 0 drain: in even rounds for a take-over, else for a restart. */
+static void
+begin_drain(struct mesh *m, uint32_t round)
+{
+    if (round % 2 == 0)
+        (void)whole_take_over(&m->nodes[0]);
+    else
+        whole_restart(&m->nodes[0]);
+}
+
+static void
+await_next_process(struct mesh *m)
+{
+    mesh_run(m, 2 * SECOND);
+    expect(m, process_count(m->nodes[0].machine) == 1 && !process_is_stopping(m->nodes[0].process));
+    converge_within(m, 10 * SECOND);
+}
+
+/* Any of four workers gets the request, but the download always goes through the first one, which
+ * may have no client of its own. The caller is on the same node, or on the other one. */
+static void
+a_download_outlasts_the_start_of_a_drain(struct mesh *m)
+{
+    start(m, 100);
+    expect(m, apply(&m->nodes[0], LOGIN) == 200 && status_with(m, token_a) == 200);
+    for (uint32_t round = 0; round < 8; round++) {
+        const struct call *c;
+
+        mesh_run(m, SECOND);
+        issuer.key = NULL;
+        c = ask_start(m, &(struct ask){ .fields = round % 2 ? token_a : token_b,
+                                        .node = &m->nodes[round / 2 % 2] });
+        mesh_until(m, !gs_list_empty(&issuer.server.conns));
+        begin_drain(m, round);
+        mesh_run(m, 2 * SECOND);
+        expect(m, !c->over);
+        issuer.key = round % 2 ? key_a : key_b;
+        GS_LIST_EACH_ENTRY_SAFE(struct server_conn, waiting, &issuer.server.conns, link)
+            on_request(waiting);
+        mesh_until(m, c->over);
+        expect(m, c->status == 200);
+        await_next_process(m);
+    }
+    server_stop(&issuer.server);
+}
+
+/* The request is delayed, so the node first sees its token when the drain has long begun. */
+static void
+a_download_begins_during_a_drain(struct mesh *m)
+{
+    start(m, 100);
+    expect(m,
+           apply(&m->nodes[0], LOGIN
+                 "---\n{ apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: { "
+                 "name: tools }, spec: { hosts: [tools], http: [{ route: [{ destination: { host: "
+                 "tools, subset: v1 } }], fault: { delay: { fixedDelay: 3s, percentage: { "
+                 "value: 100 } } } }] } }") == 200);
+    for (uint32_t round = 0; round < 4; round++) {
+        const struct call *c =
+            ask_start(m, &(struct ask){ .fields = round % 2 ? token_a : token_b });
+
+        mesh_run(m, SECOND);
+        issuer.key = round % 2 ? key_a : key_b;
+        begin_drain(m, round);
+        mesh_until(m, c->over);
+        expect(m, c->status == 200);
+        await_next_process(m);
+    }
+    server_stop(&issuer.server);
+}
+
+/* A node that stops still gets policy, and applies it to the requests in flight. */
+static void
+a_new_issuer_ends_no_request_of_a_drain(struct mesh *m)
+{
+    const struct call *c;
+
+    start(m, 100);
+    c = ask_start(m, &(struct ask){ .how = "late:10000", .fields = token_a });
+    mesh_until(m, c->arrived == 1);
+    whole_restart(&m->nodes[0]);
+    mesh_run(m, 2 * SECOND);
+    expect(m, apply(&m->nodes[1], LOGIN ALLOW("i/ann")) == 200);
+    mesh_until(m, c->over);
+    expect(m, c->status == 200);
+    await_next_process(m);
+    server_stop(&issuer.server);
+}
+
+/* Each process then begins with a download, which would last for a minute. */
+static void
+use_a_silent_issuer(struct mesh *m)
+{
+    start(m, 100);
+    issuer.key = NULL;
+    expect(m, apply(&m->nodes[0], OBJECT("RequestAuthentication",
+                                         "jwtRules: [{ issuer: i, jwksUri: 'http://1.test:8443/', "
+                                         "timeout: 60s }]")) == 200);
+}
+
+static void
+a_silent_issuer_delays_no_drain(struct mesh *m)
+{
+    use_a_silent_issuer(m);
+    for (uint32_t round = 0; round < 2; round++) {
+        mesh_until(m, issuer.requests == 2 + round);
+        begin_drain(m, round);
+        await_next_process(m);
+    }
+    server_stop(&issuer.server);
+}
+
+/* The second signal aborts all that is open. `leave` warns its user if that has hit a request. */
+static void
+an_aborted_download_is_no_cut_request(struct mesh *m)
+{
+    struct node *n = &m->nodes[0];
+
+    use_a_silent_issuer(m);
+    mesh_until(m, issuer.requests == 2);
+    whole_restart(n);
+    mesh_run(m, MS); /* or the two signals would count as one */
+    expect(m, proxy_may_connect(n->proxy));
+    whole_signal(n, SIGTERM);
+    mesh_until(m, !proxy_may_connect(n->proxy));
+    expect(m, !proxy_has_cut(n->proxy));
+    await_next_process(m);
+    server_stop(&issuer.server);
+}
+
+#define FOUR_WORKERS                                                                               \
+    .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2, .workers = 4 }
 #define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
 
 const struct scenario_of_path token_scenarios[] = {
@@ -343,5 +480,12 @@ const struct scenario_of_path token_scenarios[] = {
     { "tokens.a_kept_trailer_loses_a_forged_claim", a_kept_trailer_loses_a_forged_claim, TWO },
     { "tokens.api_policy_only_takes_no_keys_from_peers", api_policy_only_takes_no_keys_from_peers,
       .seeds = 1, TWO },
+    { "tokens.a_download_outlasts_the_start_of_a_drain", a_download_outlasts_the_start_of_a_drain,
+      FOUR_WORKERS },
+    { "tokens.a_download_begins_during_a_drain", a_download_begins_during_a_drain, FOUR_WORKERS },
+    { "tokens.a_new_issuer_ends_no_request_of_a_drain", a_new_issuer_ends_no_request_of_a_drain,
+      FOUR_WORKERS },
+    { "tokens.a_silent_issuer_delays_no_drain", a_silent_issuer_delays_no_drain, FOUR_WORKERS },
+    { "tokens.an_aborted_download_is_no_cut_request", an_aborted_download_is_no_cut_request, TWO },
     { NULL },
 };
