@@ -205,13 +205,15 @@ start(void *self)
     gs_loop_arm(h->node->loop, &h->timer, POLL_MS);
 }
 
-static void
-stop(void *self)
+/* The files are read until the drain has ended, because its requests need valid keys too. */
+static uint64_t
+on_drained(void *self)
 {
     struct header_files *h = self;
 
     h->is_stopped = true;
     gs_loop_disarm(h->node->loop, &h->timer);
+    return 0;
 }
 
 static void
@@ -226,6 +228,6 @@ const struct feature header_files_feature = {
     .stage = FEATURE_HAS_LOOP,
     .create = create,
     .start = start,
-    .stop = stop,
+    .on_drained = on_drained,
     .free = destroy,
 };

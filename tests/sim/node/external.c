@@ -89,6 +89,25 @@ credentials_stay_with_their_provider(struct mesh *m)
     expect(m, gs_slice_starts(message_field(&m->last_request, "host"), GS_SLICE("2.test:")));
 }
 
+/* A node that stops accepts new calls for as long as an earlier one is open. */
+static void
+a_draining_node_reads_a_new_key(struct mesh *m)
+{
+    struct call *held;
+
+    use_targets(m);
+    instance_listen(&m->instances[0], false);
+    held = ask_start(m, &(struct ask){ "POST", .how = "late:10000" });
+    mesh_until(m, held->arrived > 0);
+    whole_restart(&m->nodes[0]);
+    mesh_run(m, SECOND);
+    disk_put(m->nodes[0].machine, "/b", GS_SLICE("X-API-Key: new\n"));
+    mesh_run(m, 3 * SECOND);
+    expect(m, last_of(post(m, 0, NULL)) == 1 && got(m, "x-api-key", "new") && !held->over);
+    mesh_run(m, 10 * SECOND);
+    expect(m, held->status == 200);
+}
+
 /* Bedrock refuses a key with 403, so only the body shows that the caller is not to blame. */
 static void
 a_key_may_be_refused_without_a_401(struct mesh *m)
@@ -453,6 +472,7 @@ a_login_counts_for_max_connections(struct mesh *m)
 const struct scenario_of_path external_scenarios[] = {
     SCENARIO(what_fails_over),
     SCENARIO(credentials_stay_with_their_provider),
+    SCENARIO(a_draining_node_reads_a_new_key),
     SCENARIO(a_refused_key_fails_over),
     SCENARIO(a_key_may_be_refused_without_a_401),
     SCENARIO(one_caller_does_not_move_the_others),
