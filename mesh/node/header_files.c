@@ -216,6 +216,15 @@ on_drained(void *self)
     return 0;
 }
 
+/* A replaced process stops reading at once. It keeps its old configuration, whereas a reload may
+ * have given the file to another provider, whose key must not go to the former one. */
+static void
+stop(void *self)
+{
+    if (((struct header_files *)self)->node->duty == NODE_RETIRED)
+        (void)on_drained(self);
+}
+
 static void
 destroy(void *self)
 {
@@ -228,6 +237,7 @@ const struct feature header_files_feature = {
     .stage = FEATURE_HAS_LOOP,
     .create = create,
     .start = start,
+    .stop = stop,
     .on_drained = on_drained,
     .free = destroy,
 };

@@ -108,6 +108,27 @@ a_draining_node_reads_a_new_key(struct mesh *m)
     expect(m, held->status == 200);
 }
 
+/* After a reload, the file may belong to another provider than the old process has configured. */
+static void
+a_replaced_process_reads_no_new_key(struct mesh *m)
+{
+    struct call *held;
+
+    use_targets(m);
+    instance_mood(&m->instances[0], "hold");
+    held = ask_start(m, &(struct ask){ "POST" });
+    mesh_until(m, held->arrived > 0);
+    (void)whole_take_over(&m->nodes[0]);
+    mesh_run(m, SECOND);
+    disk_put(m->nodes[0].machine, "/b", GS_SLICE("X-API-Key: new\n"));
+    mesh_run(m, 3 * SECOND);
+    instance_say(&m->instances[0],
+                 "HTTP/1.1 503 U\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+    mesh_until(m, held->over);
+    expect(m, last_of(held) == 1 && got(m, "x-api-key", "b"));
+    mesh_until(m, m->dying == 0);
+}
+
 /* Bedrock refuses a key with 403, so only the body shows that the caller is not to blame. */
 static void
 a_key_may_be_refused_without_a_401(struct mesh *m)
@@ -473,6 +494,7 @@ const struct scenario_of_path external_scenarios[] = {
     SCENARIO(what_fails_over),
     SCENARIO(credentials_stay_with_their_provider),
     SCENARIO(a_draining_node_reads_a_new_key),
+    SCENARIO(a_replaced_process_reads_no_new_key),
     SCENARIO(a_refused_key_fails_over),
     SCENARIO(a_key_may_be_refused_without_a_401),
     SCENARIO(one_caller_does_not_move_the_others),
