@@ -315,7 +315,7 @@ def test_keys_outlast_their_issuer(mesh):
 
 
 def test_a_replaced_process_still_gets_a_new_key(mesh):
-    """Half of each request has arrived at the reload, so the old process keeps it, on any of its workers."""
+    """Half of each request has arrived at the reload, so the old process keeps it and needs the key."""
     old, new = Key("old"), Key("new")
     server, issuer, env = https_issuer(mesh, old)
     n = mesh.node([service("tools", v1=mesh.app("a"))], env=env, proxy={"workers": 3})
