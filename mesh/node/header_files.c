@@ -205,7 +205,8 @@ start(void *self)
     gs_loop_arm(h->node->loop, &h->timer, POLL_MS);
 }
 
-/* The files are read until the drain has ended, because its requests need valid keys too. */
+/* Stops reading the files. A node that stops without a successor reads them until its drain has
+ * ended, because the requests in flight need valid keys too. */
 static uint64_t
 on_drained(void *self)
 {
