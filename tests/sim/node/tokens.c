@@ -2,6 +2,7 @@
  * Node 0 has the instance v1, node 1 has v2. The issuer runs on the machine of node 1. */
 #include <signal.h>
 
+#include <gossamer/limits/access.h>
 #include <gossamer/limits/requests.h>
 
 #include "tests/sim/node/cluster.h"
@@ -352,6 +353,17 @@ await_next_process(struct mesh *m)
     converge_within(m, 10 * SECOND);
 }
 
+/* Lets a silent issuer respond again, also to the downloads that have been waiting for it. */
+static void
+release_issuer(const char *key)
+{
+    issuer.key = key;
+    GS_LIST_EACH_ENTRY_SAFE(struct server_conn, c, &issuer.server.conns, link) {
+        if (c->request.state == MESSAGE_WHOLE)
+            on_request(c);
+    }
+}
+
 /* Any of four workers gets the request, but the download always goes through the first one, which
  * may have no client of its own. The caller is on the same node, or on the other one. */
 static void
@@ -370,9 +382,7 @@ a_download_outlasts_the_start_of_a_drain(struct mesh *m)
         begin_drain(m, round);
         mesh_run(m, 2 * SECOND);
         expect(m, !c->over);
-        issuer.key = round % 2 ? key_a : key_b;
-        GS_LIST_EACH_ENTRY_SAFE(struct server_conn, waiting, &issuer.server.conns, link)
-            on_request(waiting);
+        release_issuer(round % 2 ? key_a : key_b);
         mesh_until(m, c->over);
         expect(m, c->status == 200);
         await_next_process(m);
@@ -464,6 +474,49 @@ an_aborted_download_is_no_cut_request(struct mesh *m)
     server_stop(&issuer.server);
 }
 
+/* In each round the issuer has a new key. Within the next 2 s, the seed chooses when it responds
+ * again, when one of the nodes begins to drain, and when tokens with that key arrive. No call
+ * begins once a node stops, because that node closes its port, and may have the only instance. */
+static void
+new_keys_and_drains_at_random(struct mesh *m)
+{
+    const uint32_t steps = 100;
+
+    machines.jitter_ns = gs_rng_below(&m->rng, 3) * MS;
+    start(m, gs_rng_below(&m->rng, 3) * 50);
+    expect(m, apply(&m->nodes[0], LOGIN ALLOW("i/ann")) == 200 && status_with(m, token_a) == 200);
+    for (uint32_t round = 0; round < 8; round++) {
+        struct node *draining = &m->nodes[gs_rng_below(&m->rng, 2)];
+        uint32_t release_at = gs_rng_below(&m->rng, steps), drain_at = gs_rng_below(&m->rng, steps);
+        bool stops = gs_rng_below(&m->rng, 2);
+
+        mesh_run(m, JWT_UNKNOWN_KEY_MS * MS);
+        issuer.key = NULL;
+        for (uint32_t step = 0; step < steps; step++, mesh_run(m, 20 * MS)) {
+            struct ask a = { "POST", .fields = round % 2 ? token_a : token_b,
+                             .node = &m->nodes[gs_rng_below(&m->rng, 2)] };
+
+            if (step == release_at)
+                release_issuer(round % 2 ? key_a : key_b);
+            if (step == drain_at && stops)
+                whole_restart(draining);
+            else if (step == drain_at)
+                (void)whole_take_over(draining);
+            if (gs_rng_below(&m->rng, 10) == 0 && !(stops && step >= drain_at))
+                (void)ask_start(m, &a);
+        }
+        mesh_until(m, m->calls_open == 0 && m->dying == 0);
+        mesh_run(m, 10 * SECOND);
+        converge_within(m, 10 * SECOND);
+    }
+    GS_LIST_EACH_ENTRY(const struct call, c, &m->calls, link) {
+        if (c->status != 200 || c->arrived != 1)
+            mesh_fail(m, PATH_EXPECTED, "request %llu: %u %s", (unsigned long long)c->id, c->status,
+                      c->proxy_status);
+    }
+    server_stop(&issuer.server);
+}
+
 #define FOUR_WORKERS                                                                               \
     .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2, .workers = 4 }
 #define TWO .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 }
@@ -487,5 +540,7 @@ const struct scenario_of_path token_scenarios[] = {
       FOUR_WORKERS },
     { "tokens.a_silent_issuer_delays_no_drain", a_silent_issuer_delays_no_drain, FOUR_WORKERS },
     { "tokens.an_aborted_download_is_no_cut_request", an_aborted_download_is_no_cut_request, TWO },
+    { "tokens.new_keys_and_drains_at_random", new_keys_and_drains_at_random, .seeds = 4,
+      FOUR_WORKERS },
     { NULL },
 };
