@@ -58,6 +58,8 @@ ipv6: false
 # Named services outside the mesh, such as language-model providers. The fields are those of `external`
 # in gossamer.yaml(5). `headersSecret` names a key of a Secret in gossamer's namespace, which holds
 # lines such as "Authorization: Bearer KEY". Pods call a provider by a Service of the same name without a selector.
+# Running pods use a changed Secret without a restart. So if you move a target to another provider,
+# give it a new `key` and leave the old one unchanged, or the former provider would get the new key.
 #   - name: llm
 #     namespace: ai-agents
 #     targets:

@@ -370,6 +370,8 @@ def helm():
         ns, pods, callers = changes.web_and_clients("helm", STRICT, changes.stranger(), service("llm", selector=None))
         with meanings.outside_servers():
             expect("a provider gets its key", lambda: callers[0].count("http://llm/", "key"), {"Bearer secret": 1})
+            kubectl("-n", SYSTEM, "patch", "secret", "provider-keys", "-p", '{"stringData": {"a": "Authorization: b"}}')
+            expect("and a new one, without a restart", lambda: callers[0].count("http://llm/", "key"), {"b": 1}, 180)
             expect(
                 "egress: deny refuses", lambda: meanings.reaches_outside(callers[0], "files.example"), [False, False], 0
             )
