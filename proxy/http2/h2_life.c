@@ -314,6 +314,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->idle_frames = H2_IDLE_FRAMES_BURST;
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
     gs_list_init(&m->streams);
+    gs_list_init(&m->turns);
     gs_timer_init(&m->resume, on_resume);
     gs_timer_init(&m->probe, h2_request_on_silence);
     gs_defer_init(&m->flush, h2_wire_flush);
@@ -620,6 +621,7 @@ h2_check(const struct h2 *m)
         GS_ASSERT(!hs->in_session || hs->id > 0);
         GS_ASSERT(!hs->in_session || h2_running(m));
         GS_ASSERT(!hs->deferred || hs->in_session);
+        GS_ASSERT(!gs_list_linked(&hs->turn) || (hs->in_session && !hs->deferred));
         GS_ASSERT(hs->window <= H2_WINDOW_MAX);
         /* A peer can exceed the window by one frame, because nghttp2 still delivers that frame. It
          * then resets the stream, but the RST_STREAM may have to wait. */

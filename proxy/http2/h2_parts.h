@@ -45,6 +45,7 @@ struct h2_stream {
     struct stream base;
     struct h2 *h2;
     struct gs_list link;  /* h2->streams */
+    struct gs_list turn;  /* h2->turns, while the stream has data and waits for its turn */
     struct gs_defer work; /* reports events to the sink */
     struct gs_defer deferred_free;
     struct gs_blocks in;  /* received, but not yet accepted by the sink */
@@ -83,6 +84,7 @@ struct h2_stream {
     bool in_session;    /* the HTTP/2 session has this stream */
     bool is_early;      /* the stream was opened before the peer's SETTINGS arrived */
     bool deferred;      /* the session has sent all data and waits for more */
+    bool has_turn;      /* the stream may send one DATA frame; see must_wait() */
     bool connected_due; /* The sink has yet to get the event `connected`. */
     bool drained_due;   /* report `drained` when the queue is at STREAM_LOW_BYTES */
     bool output_ended;  /* The output is complete, so END_STREAM is sent after the queued bytes. */
@@ -108,6 +110,7 @@ struct h2 {
     /* The transport that the session runs on. NULL before the session starts and after it ends. */
     struct stream *below;
     struct gs_list streams;
+    struct gs_list turns; /* the streams that wait to send a DATA frame, in the order of arrival */
     /* For a client session: collects the server's header blocks and shortens oversized strings; see
      * h2_block.h. */
     struct h2_block block;

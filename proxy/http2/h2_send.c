@@ -101,6 +101,35 @@ append_output(struct h2 *m, const void *bytes, size_t len)
     m->output_bytes += len;
 }
 
+/* Streams take turns, one DATA frame each, so that a small call does not wait for the end of a
+ * download. We keep that order ourselves, in h2->turns. Left alone, nghttp2 would send all data of
+ * the oldest stream first, and its newer versions have no option against that for a client.
+ *
+ * So when nghttp2 asks a stream for data out of turn, the stream reports that it has none, and goes
+ * to the end of the line. A stream's first frame needs no turn if the line is empty, which spares
+ * most requests and responses that detour. */
+static bool
+must_wait(const struct h2_stream *hs)
+{
+    return !hs->has_turn && (hs->base.sent > 0 || !gs_list_empty(&hs->h2->turns));
+}
+
+/* Gives the turn to the first stream in the line. Returns false if no stream can send now. While
+ * the window of the whole connection is used up, all streams stay in the line. Otherwise they would
+ * all have their turn when the window opens, and nghttp2 would again prefer the oldest. */
+static bool
+give_turn(struct h2 *m)
+{
+    struct h2_stream *hs;
+
+    if (gs_list_empty(&m->turns) || nghttp2_session_get_remote_window_size(m->session) <= 0)
+        return false;
+    hs = GS_CONTAINER(gs_list_pop_front(&m->turns), struct h2_stream, turn);
+    hs->has_turn = true;
+    (void)nghttp2_session_resume_data(m->session, hs->id);
+    return true;
+}
+
 static ssize_t
 on_read(nghttp2_session *session, int32_t id, uint8_t *buf GS_UNUSED, size_t length,
         uint32_t *flags, nghttp2_data_source *source, void *arg GS_UNUSED)
@@ -112,6 +141,11 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf GS_UNUSED, size_t len
         hs->deferred = true;
         return NGHTTP2_ERR_DEFERRED;
     }
+    if (must_wait(hs)) {
+        gs_list_push_back(&hs->h2->turns, &hs->turn);
+        return NGHTTP2_ERR_DEFERRED;
+    }
+    hs->has_turn = false;
     n = GS_MIN(n, length);
     *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
     if (n < hs->base.queue.bytes || !hs->output_ended)
@@ -204,7 +238,7 @@ note_blocking(struct h2 *m)
 {
     bool has_window = nghttp2_session_get_remote_window_size(m->session) > 0;
 
-    if (has_window && !nghttp2_session_want_write(m->session))
+    if (has_window && gs_list_empty(&m->turns) && !nghttp2_session_want_write(m->session))
         m->blocked_ms = 0;
     else if ((!has_window || below_full(m)) && m->blocked_ms == 0)
         m->blocked_ms = m->loop->now_ms;
@@ -223,8 +257,10 @@ h2_wire_flush(struct gs_defer *t)
     if (!h2_running(m) || m->finished_ms > 0)
         return;
     GS_ASSERT(m->below);
-    while (!below_full(m) && (n = nghttp2_session_mem_send(m->session, &bytes)) > 0)
-        append_output(m, bytes, (size_t)n);
+    do {
+        while (!below_full(m) && (n = nghttp2_session_mem_send(m->session, &bytes)) > 0)
+            append_output(m, bytes, (size_t)n);
+    } while (n == 0 && !below_full(m) && give_turn(m));
     had_room = n == 0 && !below_full(m);
     write_output(m);
     stream_flush(m->below);
@@ -280,7 +316,7 @@ h2_wire_resume(struct h2_stream *hs)
     if (!hs->in_session || !h2_running(hs->h2))
         return;
     if (hs->deferred)
-        (void)nghttp2_session_resume_data(hs->h2->session, hs->id);
+        gs_list_push_back(&hs->h2->turns, &hs->turn);
     hs->deferred = false;
     h2_flush_later(hs->h2);
 }

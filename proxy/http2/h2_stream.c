@@ -248,6 +248,7 @@ h2_stream_left_session(struct h2_stream *hs)
     GS_ASSERT(hs->in_session);
     hs->in_session = false;
     hs->deferred = false;
+    gs_list_remove(&hs->turn);
     gs_blocks_clear(&hs->base.queue, pool_of(hs));
     switch ((enum h2_stream_state)hs->fsm.state) {
     case HS_HEADERS:
@@ -497,6 +498,7 @@ h2_stream_new(struct h2 *m, enum h2_stream_state state)
     hs->base.ops = &hs_ops;
     hs->base.loop = m->loop;
     gs_list_init(&hs->base.dirty);
+    gs_list_init(&hs->turn);
     gs_blocks_init(&hs->base.queue);
     gs_blocks_init(&hs->in);
     gs_list_init(&hs->deferred_free.link);

@@ -107,6 +107,48 @@ fill(struct gs_buf *b, size_t bytes)
     }
 }
 
+/* Given  a slow connection, and eight older streams that always have more to send
+ * When   a newer stream sends a few bytes, in either direction
+ * Then   they wait for only one frame of each other stream, and the eight get equal shares */
+static void
+test_streams_take_turns(void **state)
+{
+    enum { LARGE = 8, STEP = 16384 };
+    static const char block[STEP];
+
+    (void)state;
+    for (int is_upload = 0; is_upload <= 1; is_upload++) {
+        struct pair *p = pair_new(NULL);
+        struct tap t[LARGE + 1];
+        struct tap *from = is_upload ? t : p->taps, *to = is_upload ? p->taps : t;
+        struct mem_end *wire = is_upload ? p->client.end : p->server.end;
+        size_t waited_bytes = 0;
+
+        GS_EACH(struct tap, tap, t, GS_COUNT(t))
+            pair_open(p, tap);
+        pair_run(p);
+        for (int step = 0; step < 1000; step++) {
+            wire->window = STEP;
+            for (int i = 0; i < LARGE; i++) {
+                while (stream_room(from[i].s) > 0)
+                    stream_write_slice(from[i].s, gs_slice(block, STEP));
+            }
+            if (step == 500)
+                tap_write(&from[LARGE], "small");
+            pair_run(p);
+            waited_bytes += step >= 500 && to[LARGE].got.len == 0 ? STEP : 0;
+        }
+        assert_in_range(waited_bytes, 0,
+                        H2_OUT_HIGH_BYTES + LOOP_SCRATCH_BYTES + (LARGE + 1) * STEP);
+        for (int i = 0; i < LARGE; i++)
+            assert_in_range(to[i].got.len, 900 * STEP / LARGE, 1100 * STEP / LARGE);
+        wire->window = SIZE_MAX;
+        GS_EACH(struct tap, tap, t, GS_COUNT(t))
+            tap_end(p, tap);
+        pair_free(p);
+    }
+}
+
 /* Given  a stream whose reader consumes nothing
  * When   a megabyte is written to it, and other streams are used
  * Then   at most its window is sent, the others are not affected, and the rest arrives once it is
@@ -685,6 +727,7 @@ main(void)
         cmocka_unit_test(test_stream),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_one_write_per_turn),
+        cmocka_unit_test(test_streams_take_turns),
         cmocka_unit_test(test_stalled),
         cmocka_unit_test(test_window_grows),
         cmocka_unit_test(test_window_follows_the_round_trip),
