@@ -283,6 +283,7 @@ on_end(void *sink)
     if (!STREAM_HOLDS(c->conn.stream, c->request_state != REQUEST_ENDED))
         return;
     c->request_state = REQUEST_ENDED;
+    c->request_end_ms = c->loop->now_ms;
     if (gs_fsm_is(&c->fsm, CONN_BUSY))
         server_arm_busy(c, 0);
     if (c->request)
@@ -739,7 +740,8 @@ sink_ended(void *sink, enum stream_end how)
 
     while (how == STREAM_RESET && takes_raw_bytes(c) && stream_read_rest(c->conn.stream, &rest))
         sink_data(c, rest);
-    if (how == STREAM_RESET || server_is_abandoned(c)) {
+    if (how == STREAM_RESET || (how == STREAM_EOF && server_fin_is_late(c)) ||
+        server_is_abandoned(c)) {
         count_incomplete(c);
         server_close(c, REASON_CLIENT_LEFT, true);
     } else if (how == STREAM_EOF) {

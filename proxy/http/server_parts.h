@@ -29,6 +29,7 @@ struct server_conn {
     struct gs_defer deferred_free;
     struct gs_buf pipelined; /* start of the next request, received with this one */
     uint64_t input_ms;       /* when the client last sent input */
+    uint64_t request_end_ms; /* when the last byte of the current request was read */
     uint64_t opened_ms;      /* when the connection, or its tunnel, was opened */
     uint64_t sent_before;    /* stream->sent when the timer was armed */
     /* Identifies the endpoint that the connection's memory counts for. It is side_endpoint() at the
@@ -93,5 +94,8 @@ void server_try_hand_over(struct server_conn *c); /* call it in the state IDLE *
 /* After a FIN: has the client closed its whole socket while a response is still due? If the
  * response has been sent, this is false, so that the server still gets the rest of the upload. */
 bool server_is_abandoned(const struct server_conn *c);
+/* Call this when the input ends. Returns true if the client has waited for a response for more than
+ * HALF_CLOSE_MS, so that its FIN means that it has given up. */
+bool server_fin_is_late(const struct server_conn *c);
 /* Arms the timer to call server_is_abandoned() again later. */
 void server_watch_leaving(struct server_conn *c);

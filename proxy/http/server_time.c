@@ -49,6 +49,19 @@ server_watch_leaving(struct server_conn *c)
     server_arm(c, has_just_sent(c) ? LEFT_CHECK_MS : LEFT_FIRST_MS);
 }
 
+/* A client that gives up and one that only half-closes send the same FIN. The kernel can show the
+ * difference, but not for a client in a container, in a pod or on another host. The time shows it
+ * too: a program such as `nc -N` half-closes as soon as it has sent its request, while a client
+ * that gives up has waited first. */
+bool
+server_fin_is_late(const struct server_conn *c)
+{
+    bool waits = gs_fsm_is(&c->fsm, CONN_BUSY) && c->request_state == REQUEST_ENDED &&
+                 c->response_state != RESPONSE_ENDED && !c->switched;
+
+    return waits && !c->shut && c->loop->now_ms - c->request_end_ms > HALF_CLOSE_MS;
+}
+
 bool
 server_is_abandoned(const struct server_conn *c)
 {

@@ -239,6 +239,22 @@ def http_refuses(server, to):
     return verdict(output(*curl(to)), "")
 
 
+@scenario(HttpSocket, b"HTTP")
+def http_late_half_close(server, to):
+    client = server.connect(to)
+    client.sendall(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
+    s = server.accept()
+    s.recv(1 << 16)
+    time.sleep(1.5)
+    client.shutdown(socket.SHUT_WR)
+    time.sleep(0.5)
+    try:
+        s.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+        return client.recv(4) or "lost"
+    except ConnectionError:
+        return "lost"
+
+
 @scenario(HttpSocket, b"rest")
 def http_upload_after_last_response(server, to):
     client = server.connect(to)

@@ -189,6 +189,44 @@ a_slow_client_that_half_closes(struct mesh *m)
     line_close(l);
 }
 
+/* The node cannot see the socket of a client in a container, so it gets only a FIN when that client
+ * gives up. The second counts from the end of the request, and not from its head. */
+static void
+a_late_fin_cancels_the_request(struct mesh *m)
+{
+    static const struct {
+        uint64_t upload, wait;
+        bool cancels;
+    } rows[] = {
+        { 0, 900 * MS, false },
+        { 0, 1100 * MS, true },
+        { 3 * SECOND, 900 * MS, false },
+        { 3 * SECOND, 1100 * MS, true },
+    };
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct call *c = call_new(m, &(struct ask){ .method = "POST", .text = "x", .how = "hold" });
+        struct line *l = line_open(m, &m->nodes[0]);
+        char text[128];
+
+        (void)snprintf(
+            text, sizeof(text),
+            "POST / HTTP/1.1\r\nhost: tools\r\ncontent-length: 1\r\nx-call: %llu\r\n\r\n",
+            (unsigned long long)c->id);
+        line_say(l, text);
+        mesh_run(m, rows[i].upload);
+        line_say(l, "x");
+        mesh_run(m, rows[i].wait);
+        loop_touch(l->loop);
+        stream_shutdown(l->stream);
+        mesh_run(m, 3 * SECOND);
+        expect(m, c->arrived == 1);
+        expect(m, node_counters(&m->nodes[0]).exchanges_open == !rows[i].cancels);
+        line_close(l);
+        mesh_run(m, 2 * SECOND);
+    }
+}
+
 /* ---- a node that stood still ---- */
 
 /* When the node continues, timers and sockets are due together. It must read the sockets first. */
@@ -660,6 +698,7 @@ const struct scenario_of_path limit_scenarios[] = {
     { "limit.a_response_that_does_not_come", a_response_that_does_not_come,
       .setup = { .timeouts = { .response_ms = 1000 }, NO_EJECTION } },
     { "limit.a_client_that_does_not_read", a_client_that_does_not_read },
+    { "limit.a_late_fin_cancels_the_request", a_late_fin_cancels_the_request },
     { "limit.a_slow_client_that_half_closes", a_slow_client_that_half_closes },
     { "limit.what_came_while_the_node_hung_is_in_time", what_came_while_the_node_hung_is_in_time,
       .setup = { .timeouts = { .response_ms = 1000 } } },
