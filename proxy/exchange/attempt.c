@@ -4,7 +4,7 @@
  *              ▲             │               │             │
  *              │           failed     connection lost,   another node reports that the
  *              │             │        timeout, or        instance has not processed it
- *              │             │        unhealthy            │
+ *              │             │        silent node          │
  *              │             ▼               ▼             ▼
  *              └──retry── retry_decide() ──no retry──▶ error response from the proxy
  *

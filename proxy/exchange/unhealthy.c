@@ -1,6 +1,12 @@
 /* unhealthy.c - moves requests that still wait for response headers away from endpoints that have
  * become unhealthy or unreachable. A request moves only if it may be retried and there is a better
- * endpoint for it. */
+ * endpoint for it.
+ *
+ * A report about an endpoint, such as a failed health check, moves only requests that were not sent
+ * yet. A server that stops in good order closes its listener first, and so fails its check while it
+ * finishes its calls. To repeat those would run them twice. Gossip's report that a node is dead is
+ * no proof either, because our own connection to that node may still work. If that connection is
+ * silent too, mesh_out.c detects it sooner than gossip does. */
 #include "proxy/exchange/exchange.h"
 
 #include <gossamer/limits/http.h>
@@ -26,6 +32,14 @@ next_waiting(struct gs_list *waiting, struct endpoint_state *at)
     return GS_LIST_ENTRY(n, struct exchange, attempt.link);
 }
 
+/* There is one exception for a request that was sent. A pod outside the mesh is called directly,
+ * so no PING tests its machine, and only gossip shows that the machine is gone. */
+static bool
+report_moves(const struct exchange *x, const struct endpoint *e)
+{
+    return gs_fsm_is(&x->fsm, X_WAITING) || (e->tier == TIER_LOST && e->origin);
+}
+
 static void
 leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint *e)
 {
@@ -42,7 +56,7 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
         GS_ASSERT(x->attempt.tracker == worker_tracker(w, e));
         /* An unhealthy endpoint stays in its subset only if all others are unhealthy too, and then
          * a retry would not help. */
-        if (same_service(s, x->route.service) && !subset_has(s, x, e))
+        if (report_moves(x, e) && same_service(s, x->route.service) && !subset_has(s, x, e))
             attempt_retry_elsewhere(x);
     }
 }

@@ -393,17 +393,24 @@ expect_moved(struct mesh *m, const struct held *h, unsigned status_of_posts)
     }
 }
 
+/* The instance finishes its calls, whatever is reported about it or its node. */
 static void
-it_becomes_unhealthy(struct mesh *m)
+a_report_moves_no_sent_call(struct mesh *m)
 {
+    static const enum endpoint_tier tiers[] = { TIER_DRAINING, TIER_UNHEALTHY, TIER_PENDING,
+                                                TIER_LOST };
     struct held h;
 
     hold_many(m, &h);
-    m->instances[0].tier = TIER_UNHEALTHY;
-    mesh_publish(m);
-    mesh_run(m, 100 * MS);
-    expect(m, retries_by(m, RETRY_UNHEALTHY) == h.gets);
-    expect_moved(m, &h, 200);
+    for (size_t i = 0; i < GS_COUNT(tiers) - (m->setup.place != THERE); i++) {
+        m->instances[0].tier = tiers[i];
+        mesh_publish(m);
+        mesh_run(m, 100 * MS);
+    }
+    for (uint32_t i = 0; i < m->instance_count; i++)
+        instance_release(&m->instances[i]);
+    mesh_until(m, m->calls_open == 0);
+    expect(m, GS_ALL(i, HELD, h.calls[i]->arrived == 1 && h.calls[i]->status == 200));
 }
 
 static void
@@ -431,8 +438,9 @@ it_stays_in_its_version(struct mesh *m)
         calls[i] = ask_start(m, &(struct ask){ .how = "hold" });
     mesh_run(m, 10 * MS);
     m->weights[0] = 0;
-    m->instances[0].tier = TIER_UNHEALTHY; /* this instance and the next one are of version 1 */
     mesh_publish(m);
+    mesh_run(m, 10 * MS);
+    instance_listen(&m->instances[0], false); /* it and the next instance are of version 1 */
     mesh_run(m, 10 * MS);
     for (size_t i = 0; i < GS_COUNT(calls); i++) {
         moved += calls[i]->arrived == 2;
@@ -521,7 +529,7 @@ const struct scenario_of_path retry_scenarios[] = {
     { "retry.failures_are_not_multiplied", failures_are_not_multiplied, .setup = { NO_EJECTION } },
     { "retry.three_attempts_at_the_most", three_attempts_at_the_most,
       .setup = { .instances = 4, NO_EJECTION } },
-    { "retry.it_becomes_unhealthy", it_becomes_unhealthy },
+    { "retry.a_report_moves_no_sent_call", a_report_moves_no_sent_call },
     { "retry.it_stays_in_its_version", it_stays_in_its_version, .setup = { .instances = 4 } },
     { "retry.its_node_dies", its_node_dies, .where = ONLY_THERE },
     { "retry.a_client_that_leaves", a_client_that_leaves, .setup = { NO_EJECTION } },
