@@ -188,7 +188,7 @@ shortest_delay_ms(const struct exchange *x, uint64_t delay_ms)
     for (uint32_t i = 0; i < s->count && delay_ms > 0; i++) {
         const struct endpoint *e = s->endpoints[i];
         const struct tracker *tracker = worker_tracker(x->worker, e);
-        uint64_t until_ms = cooling_until_ms(x->worker, e, &x->head);
+        uint64_t until_ms = cooling_until_ms(x->worker, e, tried);
 
         if (tracker == x->attempt.tracker || outlier_is_ejected(tracker) ||
             tracker_is_unreachable(tracker))

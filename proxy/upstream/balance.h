@@ -74,7 +74,7 @@ balance_avoids(const struct worker *w, const struct endpoint *e, const struct tr
 
     return outlier_is_ejected(s) || tracker_is_out_of_reach(s, request->is_bound) ||
            (atomic_load_explicit(&s->cooling, memory_order_relaxed) &&
-            cooling_until_ms(w, e, request->head) > 0);
+            cooling_until_ms(w, e, request) > 0);
 }
 /* Is the endpoint usable for this request, and not tried yet? */
 static inline bool
@@ -93,7 +93,7 @@ balance_is_due(const struct worker *w, const struct endpoint *e, const struct tr
     if (ejection == 0 || ejection_until_ms(ejection) > w->loop->now_ms || request->count > 0)
         return false;
     return !tried_has(request, e) && !tracker_is_unreachable(s) &&
-           cooling_until_ms(w, e, request->head) == 0;
+           cooling_until_ms(w, e, request) == 0;
 }
 /* Pick an endpoint of the subset: if possible, one that was not tried and is not ejected. NULL: the
  * subset is empty. trial: set if the endpoint is ejected and this request tests it. */

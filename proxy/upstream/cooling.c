@@ -9,8 +9,10 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/limits/requests.h>
 
+#include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/state/local.h"
+#include "proxy/upstream/balance.h"
 
 #define WAYS 8
 /* The bits for the end time, in ms; enough for 139 years. */
@@ -96,12 +98,27 @@ credential_of(const struct worker *w, const struct endpoint *e, const struct hea
     return hash != 0 ? hash : hash_header(w, e->origin, request, GS_SLICE("cookie"), 0);
 }
 
+/* Returns the hash that replaces `credential` in a cool-down for only one model of the target e. It
+ * uses the target's name for the model, so that all aliases share the cool-down. If the node has
+ * not read a name, the path stands in for it: Gemini and Bedrock have the model there, and files or
+ * speech have limits of their own. */
+static uint64_t
+with_model(uint64_t credential, const struct endpoint *e, const struct tried *request)
+{
+    struct gs_slice name = request->model && request->model->name.ptr
+                               ? model_names_at(e, request->model->name)
+                               : gs_slice_before(request->head->path, '?');
+
+    return gs_hash(name.ptr, name.len, credential);
+}
+
 uint64_t
-cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct head *request)
+cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct tried *request)
 {
     struct tracker *tracker = worker_tracker(w, e);
     const struct tracker_evidence *evidence = trackers_evidence(w->root->trackers, e->tracker);
-    uint64_t until_ms;
+    struct coolings *all = &w->proxy->coolings;
+    uint64_t credential, until_ms;
 
     if (!atomic_load(&tracker->cooling))
         return 0;
@@ -112,7 +129,13 @@ cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct 
         /* Another thread has just started a new cool-down, so set the flag again. */
         atomic_store(&tracker->cooling, true);
     }
-    until_ms = end_of(&w->proxy->coolings, key_of(evidence, credential_of(w, e, request)));
+    credential = credential_of(w, e, request->head);
+    until_ms = end_of(all, key_of(evidence, credential));
+    if (e->origin && request->head) {
+        uint64_t of_model_ms = end_of(all, key_of(evidence, with_model(credential, e, request)));
+
+        until_ms = GS_MAX(until_ms, of_model_ms);
+    }
     return until_ms > w->loop->now_ms ? until_ms : 0;
 }
 
@@ -178,15 +201,17 @@ cooling_delay_ms(const struct head *response, uint64_t wall_ms)
 }
 
 void
-cooling_on_response(struct worker *w, const struct endpoint *e, const struct head *request,
-                    const struct head *response)
+cooling_on_response(struct worker *w, const struct endpoint *e, const struct tried *request,
+                    const struct head *response, bool is_provider)
 {
     uint64_t until_ms = w->loop->now_ms + cooling_delay_ms(response, gs_clock_wall_ms());
     struct observation o = { .kind = OBSERVED_COOLING, .until_ms = (int64_t)until_ms };
 
     if (until_ms == w->loop->now_ms)
         return;
-    o.credential = credential_of(w, e, request);
+    o.credential = credential_of(w, e, request->head);
+    if (is_provider && response->status == 429)
+        o.credential = with_model(o.credential, e, request);
     if (!cooling_put(&w->proxy->coolings, w->root->trackers, e->tracker, o.credential, until_ms))
         return;
     counter_add(&w->counters.coolings, 1);

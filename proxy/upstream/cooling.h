@@ -1,10 +1,12 @@
 /* cooling.h - cool-downs. After 429 or 503 with Retry-After, requests with that credential avoid
- * that endpoint until then. Providers limit each API key, so other keys are not affected. */
+ * that endpoint until then. Providers limit each API key, so other keys are not affected. They
+ * also limit each model by itself, so a provider's 429 holds only for the model of its request. */
 #pragma once
 
 #include <gossamer/head.h>
 #include <gossamer/snapshot.h>
 
+struct tried;
 struct worker;
 
 /* The cool-downs of a node. Any thread may use them. Initially all zero. */
@@ -16,12 +18,13 @@ struct coolings {
  * at least as long is known already. */
 bool cooling_put(struct coolings *c, const struct trackers *trackers, uint32_t tracker,
                  uint64_t credential, uint64_t until_ms);
-/* When the endpoint's cool-down ends for this request; 0: it has none. request: may be NULL. */
+/* When the endpoint's cool-down ends for this request; 0: it has none. */
 uint64_t cooling_until_ms(const struct worker *w, const struct endpoint *e,
-                          const struct head *request);
-/* The endpoint has responded with 429 or 503. */
-void cooling_on_response(struct worker *w, const struct endpoint *e, const struct head *request,
-                         const struct head *response);
+                          const struct tried *request);
+/* Call this when the endpoint has responded with 429 or 503. Set is_provider if the endpoint is a
+ * target, and the request is for the API of a model. */
+void cooling_on_response(struct worker *w, const struct endpoint *e, const struct tried *request,
+                         const struct head *response, bool is_provider);
 /* Returns the delay that a response asks for with Retry-After (RFC 9110 10.2.3) or retry-after-ms,
  * at most COOLING_MAX_MS. Returns 0 if there is no valid one. If Retry-After is a date, the delay
  * is counted from the response's Date header, or else from wall_ms, the current time in ms since

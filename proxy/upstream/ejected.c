@@ -93,7 +93,7 @@ classify(struct worker *w, const struct subset *s, const struct endpoint *e,
     const struct tracker *tracker = worker_tracker(w, e);
     uint64_t ejection = atomic_load_explicit(&tracker->ejection, memory_order_relaxed);
     bool unreachable = tracker_is_unreachable(tracker);
-    uint64_t cooling_ms = cooling_until_ms(w, e, tried->head);
+    uint64_t cooling_ms = cooling_until_ms(w, e, tried);
     bool is_only_cooling = cooling_ms > 0 && ejection == 0 && !unreachable;
 
     c->usable_count += ejection == 0 && !unreachable;
@@ -259,7 +259,7 @@ ejected_pick(struct worker *w, const struct subset *s, const struct tried *tried
     e = c.usable.count > 0 ? better(w, s, &c.usable) : c.next_cooling;
     if (!c.next_ejected || tried->count > 0)
         return e;
-    if (cooling_until_ms(w, c.next_ejected, tried->head) == 0 &&
+    if (cooling_until_ms(w, c.next_ejected, tried) == 0 &&
         may_try_early(w, policy, e, c.next_ejected) &&
         outlier_trial_start(&context, worker_tracker(w, c.next_ejected), true, trial))
         return c.next_ejected;

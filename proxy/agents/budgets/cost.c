@@ -18,19 +18,10 @@ struct priced {
 
 /* ---- which price ---- */
 
-static struct gs_slice
-name_at(const struct endpoint *e, struct gs_slice name)
-{
-    struct gs_slice mapped =
-        e && e->origin && name.ptr ? model_names_map(e->origin->models, name) : GS_SLICE_NONE;
-
-    return mapped.ptr ? mapped : name;
-}
-
 void
 cost_on_attempt(struct exchange *x)
 {
-    struct gs_slice name = name_at(x->attempt.endpoint, x->model->name);
+    struct gs_slice name = model_names_at(x->attempt.endpoint, x->model->name);
 
     x->to.model = name.ptr ? gs_arena_strdup(&x->arena, name) : NULL;
 }
@@ -255,7 +246,7 @@ likely_price(struct exchange *x, const char *model)
     return look_up(x->worker,
                    e && e->origin && e->origin->is_target ? e->origin->name
                                                           : x->route.service->name,
-                   name_at(e, x->model->name), NULL);
+                   model_names_at(e, x->model->name), NULL);
 }
 
 struct spending_amount

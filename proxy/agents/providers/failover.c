@@ -343,7 +343,7 @@ record_error(struct exchange *x, const struct preview *p)
     result_response(x, x->result.status, REASON_NONE);
     if (p->blame == BLAME_SERVER && !x->attempt.is_inner &&
         (x->result.status == 429 || x->result.status == 503))
-        cooling_on_response(x->worker, x->attempt.endpoint, &x->head, &p->head);
+        cooling_on_response(x->worker, x->attempt.endpoint, &x->retries.tried, &p->head, true);
     return r;
 }
 

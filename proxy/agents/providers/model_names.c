@@ -334,6 +334,15 @@ is_utf8(struct gs_slice type)
     return true;
 }
 
+struct gs_slice
+model_names_at(const struct endpoint *e, struct gs_slice name)
+{
+    struct gs_slice mapped =
+        e && e->origin && name.ptr ? model_names_map(e->origin->models, name) : GS_SLICE_NONE;
+
+    return mapped.ptr ? mapped : name;
+}
+
 bool
 model_names_can_read(const struct head *h)
 {

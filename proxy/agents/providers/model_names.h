@@ -8,12 +8,15 @@
 
 #include <gossamer/http.h>
 
+struct endpoint;
 struct origin;
 struct model_names;
 
 /* Looks the name up in origin.models. Returns the target's name for it, which points into `models`,
  * or a NULL ptr if the name stays as it is. */
 struct gs_slice model_names_map(struct gs_slice models, struct gs_slice name);
+/* Returns the name under which the endpoint gets the model. e and name.ptr may be NULL. */
+struct gs_slice model_names_at(const struct endpoint *e, struct gs_slice name);
 /* Returns false if the body is compressed, or is in a character set other than UTF-8. */
 bool model_names_can_read(const struct head *h);
 /* Prepares to replace the model names in a request, and gives h the new length.

@@ -17,23 +17,30 @@
     "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\nconnection: close\r\n"                   \
     "transfer-encoding: chunked\r\n\r\n"
 
+/* `first` and `second` are further fields of the two targets, each with a comma before it. */
 static void
-use_providers(struct mesh *m, const char *first_token)
+use_providers_with(struct mesh *m, const char *first_token, const char *first, const char *second)
 {
     static const struct retry_policy any_method; /* for the oracles */
-    static char text[256];
+    static char text[512];
 
     (void)snprintf(text, sizeof(text),
                    "external: [{ name: tools, first_token: %s, protocol: %s,\n"
-                   "  targets: ['http://0.test:%u', 'http://0.test:%u'] }]\n",
+                   "  targets: [{ url: 'http://0.test:%u'%s }, { url: 'http://0.test:%u'%s }] }]\n",
                    first_token, m->setup.protocol == WORKLOAD_HTTP2 ? "http2" : "http",
-                   m->instances[0].address.port, m->instances[1].address.port);
+                   m->instances[0].address.port, first, m->instances[1].address.port, second);
     converge_within(m, 10 * SECOND);
     m->instances[0].listed = m->instances[1].listed = false;
     m->more_config = text;
     m->setup.retries = &any_method;
     mesh_publish(m);
     mesh_run(m, 5 * SECOND);
+}
+
+static void
+use_providers(struct mesh *m, const char *first_token)
+{
+    use_providers_with(m, first_token, "", "");
 }
 
 static void
@@ -461,6 +468,39 @@ a_follow_up_waits_for_its_first_token(struct mesh *m)
     }
 }
 
+/* Returns the index of the target that has got the request first. */
+static uint32_t
+first_target_of(struct mesh *m, struct ask a)
+{
+    const struct call *c = ask(m, &a);
+
+    return c->arrived > 0 ? c->arrivals[0].at->index : UINT32_MAX;
+}
+
+#define CHAT_WITH(model)                                                                           \
+    .method = "POST", .path = "/v1/chat/completions", .text = "{\"model\":\"" model "\"}",         \
+    .fields = "content-type: application/json\r\n"
+#define GEMINI(model) .method = "POST", .path = "/v1beta/models/" model ":generateContent"
+
+static void
+a_429_moves_only_its_model(struct mesh *m)
+{
+    use_providers(m, "0s");
+    m->response_headers = "Retry-After: 20\r\n";
+    expect(m, repeat(m, 1, (struct ask){ CHAT_WITH("large"), .how = "429", .then = "ok" }) == 1);
+    expect(m, repeat(m, 1, (struct ask){ GEMINI("pro"), .how = "429", .then = "ok" }) == 1);
+    for (int i = 0; i < 10; i++) {
+        expect(m, first_target_of(m, (struct ask){ CHAT_WITH("large") }) == 1);
+        expect(m, first_target_of(m, (struct ask){ CHAT_WITH("code") }) == 0);
+        expect(m, first_target_of(m, (struct ask){ GEMINI("pro") }) == 1);
+        expect(m, first_target_of(m, (struct ask){ GEMINI("flash") }) == 0);
+        expect(m, first_target_of(m, (struct ask){ .path = "/v1/files" }) == 0);
+    }
+    /* A 503 is about the server, and so holds for all models. */
+    expect(m, repeat(m, 1, (struct ask){ CHAT_WITH("code"), .how = "503", .then = "ok" }) == 1);
+    expect(m, first_target_of(m, (struct ask){ GEMINI("flash") }) == 1);
+}
+
 /* Only the oracles judge this. */
 static void
 anything_at_any_time(struct mesh *m)
@@ -537,6 +577,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(impatience_moves_no_other_caller, "", WORKLOAD_HTTP),
     SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),
     SCENARIO(a_follow_up_waits_for_its_first_token, "", WORKLOAD_HTTP),
+    SCENARIO(a_429_moves_only_its_model, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "_h2", WORKLOAD_HTTP2),
     { NULL },
