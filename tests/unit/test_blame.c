@@ -53,6 +53,11 @@ static const struct {
     { BLAME_MODEL, 429,
       "{'error':{'message':'Request too large for gpt-4o in organization org-1 on tokens per "
       "min (TPM): Limit 30000, Requested 36278.','type':'tokens','code':'rate_limit_exceeded'}}" },
+    { BLAME_STORED, 403,
+      "{'error':{'code':403,'message':'You do not have permission to access the File abc or it may "
+      "not exist.','status':'PERMISSION_DENIED'}}" },
+    { BLAME_STORED, 403,
+      "{'error':{'code':403,'message':'CachedContent not found (or permission denied)'}}" },
     { BLAME_STORED, 400,
       "{'error':{'message':'The encrypted content for item rs_1 could not be verified. Reason: "
       "Encrypted content could not be decrypted or "

@@ -8,11 +8,16 @@
  *     a missing stored object   yes                          no
  *     the model                 yes                          no
  *     the server                yes                          yes, unless it is a 429
- *     the account               yes                          yes, unless the caller chose it */
+ *     the account               yes                          yes, unless the caller chose it
+ *
+ * A request for something that a provider stores, such as a file, follows the same table. So if it
+ * names an id, it finds the target that has the object. But a target that lacks the objects would
+ * not refuse to list them, so a list comes only from the *home*, which is the first target. */
 #include "proxy/agents/providers/failover.h"
 
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/preview.h"
+#include "proxy/agents/providers/targets.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/request.h"
@@ -35,16 +40,12 @@ struct failover { /* in the arena of the exchange */
     /* A hash of the caller and the current target; the key of their record in silence.h. */
     uint64_t key;
     bool has_callers_key; /* the caller may have chosen the current target's key or account */
+    enum api_storage storage;
+    bool has_searched; /* a target has lacked the stored object that the request names */
     struct kept_error kept;
 };
 
 /* ---- which requests ---- */
-
-static bool
-names_stored_object(const struct head *h)
-{
-    return api_has_path(API_STORED_PATH, h->path);
-}
 
 /* Is this a call to a model's API? Only such calls fail over by the table at the top of this file,
  * because other APIs use the same statuses differently. For example, a request that a payment
@@ -53,7 +54,8 @@ names_stored_object(const struct head *h)
 static bool
 is_for_model(const struct head *h)
 {
-    return api_path_of(h->path)->kind >= LLM_PATH_NO_PROMPT || names_stored_object(h) ||
+    return api_path_of(h->path)->kind >= LLM_PATH_NO_PROMPT ||
+           api_has_path(API_STORED_PATH, h->path) ||
            (api_of(h)->id == API_ANTHROPIC &&
             gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
 }
@@ -70,14 +72,51 @@ void
 failover_begin(struct exchange *x)
 {
     const struct head *h = &x->head;
+    enum api_storage storage;
 
     if (!exchange_is_balanced(x) || x->affinity.session)
         return;
-    if (h->is_grpc || h->is_connect || h->upgrade.len > 0 || !is_for_model(h))
+    if (h->is_grpc || h->is_connect || h->upgrade.len > 0)
+        return;
+    storage = api_storage_of(h, targets_are_for_models(x->route.service));
+    if (storage == STORAGE_NONE && !is_for_model(h))
         return;
     x->failover = gs_arena_zalloc(&x->arena, sizeof(*x->failover));
-    x->failover->tracks_silence = x->route.subset->count > 1 && !h->idempotent;
+    x->failover->storage = storage;
+    x->failover->tracks_silence =
+        x->route.subset->count > 1 && !h->idempotent && storage == STORAGE_NONE;
     request_wish(x, REQUEST_UNCOMPRESSED);
+}
+
+/* ---- stored objects ---- */
+
+/* Must the request go to the home, even if that is ejected or has a cool-down? It need not once the
+ * home has responded that it lacks what the request names. */
+static bool
+stays_at_home(const struct exchange *x)
+{
+    const struct failover *f = x->failover;
+
+    if (f->storage == STORAGE_NONE || f->has_searched)
+        return false;
+    return x->head.idempotent ? f->storage == STORAGE_COLLECTION
+                              : api_has_path(API_HOME_PATH, x->head.path);
+}
+
+/* Returns the most preferred target that speaks the request's API, or NULL if there is none. */
+static const struct endpoint *
+find_home(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+    const struct endpoint *home = NULL;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct endpoint *e = s->endpoints[i];
+
+        if (endpoint_serves(e, x->model) && (!home || e->priority < home->priority))
+            home = e;
+    }
+    return home;
 }
 
 /* ---- silent targets ---- */
@@ -124,7 +163,9 @@ failover_pick(struct exchange *x, const struct endpoint *picked)
     struct failover *f = x->failover;
     char addr[GS_ADDR_TEXT];
 
-    if (next && x->attempt.trial.token != 0)
+    if (stays_at_home(x))
+        e = find_home(x) ?: e;
+    if (e != picked && x->attempt.trial.token != 0)
         outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
     if (next && f->kept.rank == RANK_NONE)
         f->kept =
@@ -157,7 +198,8 @@ first_token_ms(const struct exchange *x)
 {
     const struct origin *o = x->attempt.endpoint->origin;
 
-    if (!o || o->first_token_ms == 0 || !failover_has_usable(x) || names_stored_object(&x->head))
+    if (!o || o->first_token_ms == 0 || !failover_has_usable(x) ||
+        x->failover->storage != STORAGE_NONE)
         return 0;
     return o->first_token_ms;
 }
@@ -168,6 +210,8 @@ failover_open(struct exchange *x)
     GS_ASSERT(!x->failover->preview); /* the last attempt's preview has been stopped */
     x->failover->has_callers_key = origin_has_callers_key(x);
     x->failover->preview = preview_new(x, first_token_ms(x));
+    /* A stored object may have a field "error" of its own, which does not concern this request. */
+    x->failover->preview->reads_only_errors = x->failover->storage != STORAGE_NONE;
     x->failover->preview->has_alternative =
         x->failover->kept.rank == RANK_RETRYABLE || failover_has_usable(x);
     return &x->failover->preview->side;
@@ -315,6 +359,8 @@ wants_next(const struct exchange *x, const struct preview *p)
      * recently sent no content (silence.h), because it may be the only one that has the object. */
     if (p->blame == BLAME_STORED)
         return true;
+    if (stays_at_home(x))
+        return false;
     /* No untried target is left, except perhaps silent ones, which have recently sent no content
      * (silence.h). Try those only if the current target is a fallback that is broken. */
     if (!find_next(x))
@@ -356,8 +402,9 @@ failover_on_response(struct exchange *x, const struct head *h)
 
     if (p->blame == BLAME_NOBODY)
         return attempt_judge_status(x, h);
-    if (h->status == 404 && names_stored_object(&x->head))
+    if (h->status == 404 && x->failover->storage != STORAGE_NONE)
         p->blame = BLAME_STORED;
+    x->failover->has_searched |= p->blame == BLAME_STORED;
     is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
     if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
         if (attempt_judge_status(x, h)) /* `retries` of the rule decides */

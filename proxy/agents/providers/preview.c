@@ -89,7 +89,7 @@ mask_keys(struct preview *p)
     }
 }
 
-/* Does the request refer to something that the provider has stored, such as an earlier response?
+/* Does the request refer to something that the provider has stored, such as an earlier response or a file?
  * Then no other target can serve it. */
 static bool
 is_follow_up(struct exchange *x)
@@ -101,6 +101,12 @@ is_follow_up(struct exchange *x)
         LEXER_FIELD(".conversation", STORED),
         LEXER_FIELD(".input[].encrypted_content", STORED),
         LEXER_FIELD(".input[].type", TYPE),
+        LEXER_FIELD(".input[].content[].file_id", STORED),
+        LEXER_FIELD(".messages[].content[].file.file_id", STORED),
+        LEXER_FIELD(".messages[].content[].source.file_id", STORED),
+        LEXER_FIELD(".messages[].content[].file_id", STORED),
+        LEXER_FIELD(".tools[].vector_store_ids", STORED),
+        LEXER_FIELD(".cachedContent", STORED),
         { .id = 0 },
     };
     struct gs_slice body = gs_buf_slice(&x->body.kept);

@@ -118,6 +118,27 @@ api_find_signs(struct gs_slice text, enum api_sign of)
     return found;
 }
 
+enum api_storage
+api_storage_of(const struct head *h, bool is_provider)
+{
+    struct gs_slice rest = gs_slice_before(h->path, '?'), segment;
+    enum api_storage found = STORAGE_NONE;
+
+    if (api_has_path(API_STORED_PATH, h->path))
+        return STORAGE_OBJECT;
+    if (!is_provider && !api_has_path(API_SDK_AGENT, head_value(h, GS_SLICE("user-agent"))))
+        return STORAGE_NONE;
+    if (api_path_of(h->path)->kind >= LLM_PATH_NO_PROMPT) /* such as Azure's /deployments/NAME/ */
+        return STORAGE_NONE;
+    while (found != STORAGE_OBJECT && gs_slice_cut(&rest, '/', &segment)) {
+        if (api_has_word(API_COLLECTION, segment))
+            found = STORAGE_COLLECTION;
+        else if (found == STORAGE_COLLECTION && segment.len > 0)
+            found = STORAGE_OBJECT;
+    }
+    return found;
+}
+
 /* ---- signatures ---- */
 
 bool

@@ -78,10 +78,14 @@ enum api_role {
     API_MODEL_PATH,    /* one segment with its slashes; the next one names the model */
     API_SOCKET_PATH,   /* a WebSocket on which each message names its model */
     API_REALTIME_PATH, /* a WebSocket whose query names the model */
+    /* One segment without slashes, such as "files": a kind of object that a provider stores. */
+    API_COLLECTION,
 
-    /* Paths in which "*" stands for any text. */
+    /* Patterns, in which "*" stands for any text. */
     API_LIST_PATH,   /* a GET returns the list of models */
     API_STORED_PATH, /* names an object that only one target has */
+    API_HOME_PATH,   /* a POST that goes to the first target, even if that is ejected */
+    API_SDK_AGENT,   /* the User-Agent of a vendor's SDK */
     API_ROLES,
 };
 
@@ -104,6 +108,15 @@ uint32_t api_find_signs(struct gs_slice text, enum api_sign of);
 const struct api_words *api_words(enum api_role role); /* those of all blocks, in their order */
 bool api_has_word(enum api_role role, struct gs_slice text);
 bool api_has_path(enum api_role role, struct gs_slice path); /* `path` may include a query */
+
+enum api_storage {
+    STORAGE_NONE,
+    STORAGE_COLLECTION, /* the path is like /v1/files, so the request lists objects, or adds one */
+    STORAGE_OBJECT,     /* it is like /v1/files/ID, or /v1/vector_stores/ID/files */
+};
+/* Is the request about something that a provider stores? Many ordinary APIs have paths such as
+ * /files too. So those count only if is_provider is set, or if a vendor's SDK has sent the request. */
+enum api_storage api_storage_of(const struct head *h, bool is_provider);
 
 /* Do the paths of this service mean what the table states? An ordinary service of the mesh may be
  * an agent or a gateway, whose paths can mean anything. */

@@ -501,6 +501,93 @@ a_429_moves_only_its_model(struct mesh *m)
     expect(m, first_target_of(m, (struct ask){ GEMINI("flash") }) == 1);
 }
 
+#define OF_SDK "user-agent: AsyncOpenAI/Python 2.0.0\r\n"
+
+static void
+eject_the_first(struct mesh *m)
+{
+    set_moods(m, "500", "ok");
+    expect(m, repeat(m, 2 * OUTLIER_ERRORS, (struct ask){ CHAT }) == 2 * OUTLIER_ERRORS);
+    expect(m, first_target_of(m, (struct ask){ CHAT }) == 1);
+}
+
+/* The paths are those of the SDKs of OpenAI, Anthropic and Gemini. */
+static void
+stored_objects_are_found_at_an_ejected_target(struct mesh *m)
+{
+    struct ask by_id[] = {
+        { .path = "/v1/files/file-1/content" },
+        { .path = "/v1/batches/batch_1" },
+        { .path = "/v1/batches/batch_1/cancel", .method = "POST" },
+        { .path = "/v1/files/file-1", .method = "DELETE" },
+        { .path = "/v1/vector_stores/vs_1/files" },
+        { .path = "/v1/vector_stores/vs_1/search", .method = "POST", .body = 50 },
+        { .path = "/v1/fine_tuning/jobs/ftjob-1/events" },
+        { .path = "/v1/messages/batches/msgbatch_1/results?beta=true" },
+        { .path = "/v1beta/cachedContents/abc" },
+        { .path = "/v1/vector_stores", .method = "POST", .text = "{\"file_ids\":[\"file-1\"]}" },
+        { .path = "/v1/messages", .method = "POST",
+          .text = "{\"messages\":[{\"content\":[{\"source\":{\"file_id\":\"file_1\"}}]}]}" },
+    }, at_home[] = {
+        { .path = "/v1/batches?limit=2" },
+        { .path = "/v1/agents/sessions" },
+        { .path = "/v1/batches", .method = "POST", .body = 50 },
+        { .path = "/v1/uploads/upload_1/parts", .method = "POST", .body = 50 },
+    };
+
+    use_providers(m, "0s");
+    GS_EACH(struct ask, a, by_id, GS_COUNT(by_id)) {
+        a->fields = OF_SDK;
+        set_moods(m, "ok", "404");
+        expect(m, repeat(m, 1, *a) == 1);
+        set_moods(m, "404", "ok");
+        expect(m, repeat(m, 1, *a) == 1);
+        eject_the_first(m);
+        set_moods(m, "ok", "404");
+        expect(m, repeat(m, 1, *a) == 1);
+    }
+    GS_EACH(struct ask, a, at_home, GS_COUNT(at_home)) {
+        a->fields = OF_SDK;
+        eject_the_first(m);
+        set_moods(m, "ok", "ok");
+        expect(m, first_target_of(m, *a) == 0);
+        set_moods(m, "503", "ok");
+        expect(m, ask(m, a)->status == 503);
+        set_moods(m, "404", "ok");
+        expect(m, repeat(m, 1, *a) == 1);
+    }
+    eject_the_first(m);
+    expect(m, first_target_of(
+                  m, (struct ask){ .method = "POST", .path = "/v1/files", .fields = OF_SDK }) == 1);
+}
+
+static void
+the_files_of_an_ordinary_api_are_not_searched(struct mesh *m)
+{
+    struct ask a = { .method = "POST", .path = "/v1/files/1" };
+
+    use_providers(m, "0s");
+    set_moods(m, "404", "ok");
+    expect(m, ask(m, &a)->status == 404);
+    a.fields = OF_SDK;
+    expect(m, ask(m, &a)->status == 200);
+}
+
+/* A video or a fine-tuning job has a field "error". A failover would start a second one. */
+static void
+the_error_field_of_a_stored_object_is_no_failure(struct mesh *m)
+{
+    struct line *l;
+
+    use_providers_with(m, "0s", ", name: openai", ", name: other");
+    l = ask_by_line(m, "POST", "/v1/videos");
+    instance_say(&m->instances[0],
+                 CHUNKED_JSON "19\r\n{\"error\":{\"message\":\"x\"}}\r\n0\r\n\r\n");
+    mesh_until(m, l->answers == 1);
+    expect(m, l->answer.status == 200 && m->instances[1].asked == 0);
+    line_close(l);
+}
+
 /* Only the oracles judge this. */
 static void
 anything_at_any_time(struct mesh *m)
@@ -578,6 +665,9 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(a_late_first_token_fails_over, "", WORKLOAD_HTTP),
     SCENARIO(a_follow_up_waits_for_its_first_token, "", WORKLOAD_HTTP),
     SCENARIO(a_429_moves_only_its_model, "", WORKLOAD_HTTP),
+    SCENARIO(stored_objects_are_found_at_an_ejected_target, "", WORKLOAD_HTTP),
+    SCENARIO(the_files_of_an_ordinary_api_are_not_searched, "", WORKLOAD_HTTP),
+    SCENARIO(the_error_field_of_a_stored_object_is_no_failure, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "_h2", WORKLOAD_HTTP2),
     { NULL },
