@@ -53,6 +53,10 @@ static const struct {
     { BLAME_MODEL, 429,
       "{'error':{'message':'Request too large for gpt-4o in organization org-1 on tokens per "
       "min (TPM): Limit 30000, Requested 36278.','type':'tokens','code':'rate_limit_exceeded'}}" },
+    { BLAME_MODEL, 413,
+      "{'error':{'message':'Request too large for model `m` in organization `o` on tokens per "
+      "minute (TPM): Limit 8000, Requested 9000','type':'tokens','code':'rate_limit_exceeded'}}" },
+    { BLAME_REQUEST, 413, "{'error':{'type':'request_too_large','message':'Too many bytes'}}" },
     { BLAME_STORED, 403,
       "{'error':{'code':403,'message':'You do not have permission to access the File abc or it may "
       "not exist.','status':'PERMISSION_DENIED'}}" },
