@@ -26,6 +26,7 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/agents/providers/targets.h"
+#include "proxy/agents/read/model_read.h"
 
 /* ---- the request ---- */
 
@@ -181,6 +182,13 @@ static inline bool
 agents_cannot_map_model(const struct exchange *x, const struct endpoint *e)
 {
     return e->origin && e->origin->models.len > 0 && !model_names_can_read(&x->head);
+}
+
+/* Would the node have to replace the name of the model for e, in the messages of a WebSocket? */
+static inline bool
+agents_cannot_map_socket(const struct exchange *x, const struct endpoint *e)
+{
+    return e->origin && e->origin->models.len > 0 && model_read_is_hidden(&x->head);
 }
 
 /* The request is about to be sent on a connection. */

@@ -377,6 +377,8 @@ attempt_use(struct exchange *x)
     agents_on_attempt(x);
     if (x->trace)
         trace_on_attempt(x);
+    if (agents_cannot_map_socket(x, e))
+        return step_refuse(REASON_NEEDS_HTTP, "this target maps models; use HTTP, not a socket");
     if (agents_cannot_map_model(x, e))
         return step_refuse(REASON_DENIED,
                            "this target maps models; send UTF-8 without compression");

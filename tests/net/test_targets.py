@@ -444,3 +444,13 @@ def test_the_only_target_of_a_model_gets_the_session_but_no_credential(mesh):
     first, second = server(mesh, "first", lambda m: error(503, "busy")), server(mesh, "second")
     n = llm(mesh, {"url": first.url, "serves": ["both"]}, {"url": second.url, "serves": ["both", "own"]})
     assert [passed("own", "42"), passed("both", "42"), passed("own", "Bearer k")] == [names[:3], [], []]
+
+
+def test_a_socket_reaches_no_target_that_renames_models(mesh):
+    plain, renaming = server(mesh, "plain"), server(mesh, "renaming")
+    upgrade = [("Connection", "upgrade"), ("Upgrade", "websocket")]
+    n = llm(mesh, plain.url, {"url": renaming.url, "models": {"fast": "renaming-1"}})
+    assert n.ask("GET", "/v1/responses", host="llm", fields=upgrade).status == 200
+    plain.stop()
+    assert n.ask("GET", "/v1/responses", host="llm", fields=upgrade).status == 426
+    assert not renaming.seen and who(n, "fast") == "renaming"
