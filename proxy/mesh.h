@@ -81,8 +81,8 @@ void reach_free(struct reach *r);
 void reach_stop(struct reach *r);
 /* Marks the node's endpoints as suspect. Returns false if they were already unreachable. */
 bool reach_set_unreachable(struct reach *r, const struct gs_id *node);
-/* Turns the suspicion about a node into a certainty. */
-void reach_confirm(struct reach *r, const struct gs_id *node);
+/* Raises the suspicion about a node to `mark`, unless it has a higher one. */
+void reach_confirm(struct reach *r, const struct gs_id *node, enum tracker_reach mark);
 /* Reports that a connection to the node last received input at heard_ms, or never if that is 0. The
  * node then counts as reachable again, unless this input came before the node failed. */
 void reach_on_input(struct reach *r, const struct gs_id *node, uint64_t heard_ms);

@@ -15,7 +15,8 @@
 enum tracker_reach {
     TRACKER_REACHABLE,
     TRACKER_SUSPECT, /* it has not responded for a moment, perhaps because of a few lost packets */
-    TRACKER_GONE,    /* it refuses connections, or has been silent for REACH_CERTAIN_MS */
+    TRACKER_SILENT,  /* it has been silent for REACH_CERTAIN_MS, but may only be paused */
+    TRACKER_GONE,    /* it refuses connections, or has been silent for STREAM_DEAD_MS */
 };
 
 struct tracker {                 /* one cache line; any worker accesses it, with relaxed atomics */
@@ -69,6 +70,9 @@ struct tracker_evidence {
     _Atomic uint64_t cooling_until_ms;
     /* Until when requests fail at once if the endpoint is unreachable (proxy/upstream/reach.c). */
     _Atomic uint64_t lost_until_ms;
+    /* Since when attempts have got no response, and when this node last concluded that the endpoint
+     * no longer serves its sessions (proxy/route/affinity.c). A later response cancels both. */
+    _Atomic uint64_t silent_since_ms, given_up_ms;
     _Atomic uint64_t work_failed_ms; /* when a task or tool call last failed; 0: never */
     _Atomic uint32_t work_successes; /* successful tasks and tool calls, of all callers; it wraps */
     /* The calls in a row that it has won in an auction and then refused, and the auctions that it
@@ -117,11 +121,11 @@ tracker_is_unreachable(const struct tracker *s)
 }
 
 /* Must a request avoid the endpoint because of its node? A request is bound if it belongs to a
- * session or a sticky client, and then a suspicion is not enough. */
+ * sticky client, and then a suspicion is not enough. */
 static inline bool
 tracker_is_out_of_reach(const struct tracker *s, bool is_bound)
 {
-    return tracker_is_unreachable(s) && (!is_bound || tracker_reach(s) == TRACKER_GONE);
+    return tracker_is_unreachable(s) && (!is_bound || tracker_reach(s) >= TRACKER_SILENT);
 }
 
 /* One tracker that all hosts unknown to the mesh share. It is always in use. */

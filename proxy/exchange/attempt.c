@@ -255,7 +255,7 @@ attempt_connect(struct exchange *x)
         (found = inner_find(x)) != INNER_NONE)
         return use_service(x, found);
     if (tracker_is_unreachable(a->tracker) &&
-        reach_is_lost(x->worker->upstream.reach, a->endpoint)) {
+        reach_is_lost(x->worker->upstream.reach, a->endpoint) && !attempt_waits_at_home(x)) {
         x->worker->upstream.failure = "its node has not responded for several seconds";
         return fail_attempt(x, REASON_CONNECT_REFUSED);
     }
@@ -464,10 +464,11 @@ decide(struct exchange *x, const struct failure *why)
      * keep-alive. */
     if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && agents_lack_other_target(x))
         d.action = RETRY_SAME;
-    /* An instance that has only closed an idle connection still has the state of a session, which
-     * no other one has. A crash looks the same, so a new connection finds out which it was, without
+    /* An instance that has only closed one connection still has the state of a session, which no
+     * other one has. A crash looks the same, so a new connection finds out which it was, without
      * spending one of the rule's retries. */
-    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && x->affinity.session)
+    if (d.action == RETRY_OTHER && f.resent == 0 && x->affinity.session &&
+        (f.stale || why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET))
         d.action = RETRY_SAME;
     if (d.action == RETRY_OTHER && !agents_waited_in_vain(x, why->progress) && !retries_spend(x)) {
         f.over_budget = true;
@@ -563,8 +564,8 @@ retry(struct exchange *x, const struct failure *why)
 
 /* timeouts.connect is short, so that requests move to another endpoint quickly, but that means that
  * a single lost SYN causes a timeout. So if no other endpoint is usable, we try this one again,
- * unless a policy has set the connect timeout. A session or a sticky client also stays while its
- * node is only suspect. */
+ * unless a policy has set the connect timeout. A sticky client also stays while its node is only
+ * suspect, and a session for as long as its machine may be paused. */
 static bool
 may_reconnect(struct exchange *x)
 {
@@ -573,7 +574,7 @@ may_reconnect(struct exchange *x)
 
     if (exchange_is_for_node(x) || x->body.state != BODY_KEPT)
         return false;
-    if (affinity_binds(&x->affinity) && attempt_may_be_false_alarm(x))
+    if (attempt_waits_at_home(x) || (x->affinity.key != 0 && attempt_may_be_false_alarm(x)))
         return true;
     if (x->retries.reconnects == RECONNECTS_MAX ||
         (s->connections && s->connections->connect_ms > 0))
@@ -702,7 +703,8 @@ outcome_of(const struct exchange *x, const struct head *h)
 
 /* Handles the response of a node whose instance had no slot for the request. Returns true if the
  * request is sent again. One that has waited there is not, because a second wait would only make
- * its caller give up before it gets the Retry-After. */
+ * its caller give up before it gets the Retry-After. Nor is a call of a session, which another
+ * instance would end with 404. */
 static bool
 slot_refused(struct exchange *x, enum reason r)
 {
@@ -713,7 +715,7 @@ slot_refused(struct exchange *x, enum reason r)
         return true;
     }
     result_failure(x, REASON_NO_SLOT);
-    return (r == REASON_SLOT_TAKEN || !agents_await_slot(x)) &&
+    return (r == REASON_SLOT_TAKEN || !(agents_await_slot(x) || affinity_is_at_home(x))) &&
            retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
 }
 

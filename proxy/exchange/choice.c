@@ -19,7 +19,7 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
     const struct subset *s = x->route.subset;
     const struct retry_policy *retries = exchange_retries(x);
     const struct endpoint *e =
-        x->affinity.session ? affinity_endpoint(s, x->affinity.session) : NULL;
+        x->affinity.session ? affinity_endpoint(x->root, s, x->affinity.session) : NULL;
     struct pick_hints hints = { x->affinity.key, retries && retries->other_groups };
 
     if (e || (s->is_sticky && (e = affinity_recall(x))))

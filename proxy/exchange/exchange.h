@@ -407,6 +407,9 @@ bool attempt_may_reach(const struct exchange *x, const struct endpoint *e);
 void attempt_retry_elsewhere(struct exchange *x);
 /* Could a few lost packets between the nodes be all that has made the connect time out? */
 bool attempt_may_be_false_alarm(const struct exchange *x);
+/* Should a call of a session or a task keep trying to connect to the instance that has it, because
+ * that machine may only be paused? */
+bool attempt_waits_at_home(const struct exchange *x);
 
 /* retries.c */
 enum retry_cause retries_cause(enum reason r); /* the cause under which a retry is counted */

@@ -6,10 +6,14 @@
  * yet. A server that stops in good order closes its listener first, and so fails its check while it
  * finishes its calls. To repeat those would run them twice. Gossip's report that a node is dead is
  * no proof either, because our own connection to that node may still work. If that connection is
- * silent too, mesh_out.c detects it sooner than gossip does. */
+ * silent too, mesh_out.c detects it sooner than gossip does.
+ *
+ * A call of a session or a task never moves here, because no other endpoint could serve it. It
+ * moves only when its connection fails (attempt.c). */
 #include "proxy/exchange/exchange.h"
 
 #include <gossamer/limits/http.h>
+#include <gossamer/limits/io.h>
 
 static bool
 subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
@@ -37,7 +41,8 @@ next_waiting(struct gs_list *waiting, struct endpoint_state *at)
 static bool
 report_moves(const struct exchange *x, const struct endpoint *e)
 {
-    return gs_fsm_is(&x->fsm, X_WAITING) || (e->tier == TIER_LOST && e->origin);
+    return !affinity_is_at_home(x) &&
+           (gs_fsm_is(&x->fsm, X_WAITING) || (e->tier == TIER_LOST && e->origin));
 }
 
 static void
@@ -62,12 +67,12 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
 }
 
 /* The more harm a retry does if the node turns out to be healthy, the longer the request waits. A
- * session or a sticky client would lose its state. And a route that retries a POST after a reset
+ * sticky client would lose its state. And a route that retries a POST after a reset
  * does not mean that a few lost packets should run it twice. */
 static enum mesh_silence
 silence_that_moves(const struct exchange *x)
 {
-    if (affinity_binds(&x->affinity))
+    if (x->affinity.key != 0)
         return MESH_SILENCE_CERTAIN;
     if (x->head.idempotent || retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED)
         return MESH_SILENCE_BRIEF;
@@ -94,6 +99,7 @@ attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence, uin
         const struct subset *newest = retries_newest_subset(x, &service);
 
         if (sent_ms(x) <= before_ms && silence >= silence_that_moves(x) &&
+            !affinity_is_at_home(x) &&
             ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
             attempt_retry_elsewhere(x);
     }
@@ -113,6 +119,24 @@ attempt_may_be_false_alarm(const struct exchange *x)
     if (x->worker->loop->now_ns - a->started_ns >= REACH_CERTAIN_MS * UINT64_C(1000000))
         return false;
     return is_remote && gs_fsm_is(&x->fsm, X_WAITING) && !x->head.is_connect;
+}
+
+/* A silent node becomes TRACKER_GONE by itself. Then the attempt's age does not count, because it
+ * includes the waits on this node. */
+bool
+attempt_waits_at_home(const struct exchange *x)
+{
+    const struct attempt *a = &x->attempt;
+    const struct service *service;
+    const struct subset *newest;
+
+    if (!affinity_is_at_home(x) || affinity_is_given_up(x->root, a->endpoint))
+        return false;
+    newest = retries_newest_subset(x, &service);
+    if (newest && !affinity_endpoint(x->root, newest, x->affinity.session))
+        return false;
+    return tracker_is_unreachable(a->tracker) ||
+           x->worker->loop->now_ns - a->started_ns < STREAM_DEAD_MS * UINT64_C(1000000);
 }
 
 void

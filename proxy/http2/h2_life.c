@@ -229,6 +229,8 @@ below_ended(void *sink, enum stream_end how)
     m->eof_due = how == STREAM_EOF && is_paused(m);
     if (m->eof_due || how == STREAM_FIN)
         return;
+    if (how == STREAM_REFUSED && m->below->no_route) /* the peer is silent, and has not refused */
+        why = REASON_CONNECT_TIMEOUT;
     if (how == STREAM_EOF && m->stream_count == 0)
         why = m->settings_received ? REASON_NONE : REASON_MUX_PREFACE;
     if (mutual_refusal(m->below) != REASON_NONE) {

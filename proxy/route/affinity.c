@@ -7,6 +7,7 @@
 #include <inttypes.h>
 
 #include <gossamer/route.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/services.h>
 
 #include "proxy/exchange/origin.h"
@@ -171,8 +172,59 @@ affinity_on_data(struct exchange *x, struct gs_slice bytes)
     return gs_slice_from(bytes, at);
 }
 
+/* ---- for how long a session stays ----
+ *
+ * Suppose that a server stops in good order. It first fails its health check or its readiness
+ * probe, and then serves its sessions for a while. Any other instance could only respond with 404.
+ * But a server that has crashed or hangs fails the same check, and its clients need that 404 to
+ * start a new session. So the check does not decide, and the requests to the server do. */
+
+/* An instance that becomes healthy again has responded to its health check. */
+static uint64_t
+responded_ms(struct trackers *t, const struct endpoint *e)
+{
+    uint64_t headers_ms = trackers_at(t, e->tracker)->succeeded_ms;
+    uint64_t answer_ms = trackers_evidence(t, e->tracker)->answered_ms;
+
+    return GS_MAX(GS_MAX(headers_ms, answer_ms), e->healthy_since_ms);
+}
+
+void
+affinity_on_no_response(const struct exchange *x, const struct endpoint *e, bool has_refused)
+{
+    struct trackers *t = x->worker->root->trackers;
+    struct tracker_evidence *evidence = trackers_evidence(t, e->tracker);
+    uint64_t now_ms = x->worker->loop->now_ms, last_ms = responded_ms(t, e);
+
+    if (evidence->silent_since_ms < last_ms || evidence->silent_since_ms == 0)
+        evidence->silent_since_ms = GS_MAX(x->attempt.started_ns / 1000000, last_ms);
+    if (has_refused || now_ms >= evidence->silent_since_ms + STREAM_DEAD_MS)
+        evidence->given_up_ms = now_ms;
+}
+
+bool
+affinity_is_given_up(const struct snapshot *root, const struct endpoint *e)
+{
+    struct trackers *t = root->trackers;
+
+    return tracker_reach(trackers_at(t, e->tracker)) == TRACKER_GONE ||
+           trackers_evidence(t, e->tracker)->given_up_ms > responded_ms(t, e);
+}
+
+bool
+affinity_may_respond(const struct snapshot *root, const struct endpoint *e)
+{
+    return e->tier == TIER_HEALTHY || e->tier == TIER_DRAINING || !affinity_is_given_up(root, e);
+}
+
+bool
+affinity_is_at_home(const struct exchange *x)
+{
+    return x->affinity.session != 0 && x->affinity.session == x->attempt.endpoint->hash;
+}
+
 const struct endpoint *
-affinity_endpoint(const struct subset *s, uint64_t session)
+affinity_endpoint(const struct snapshot *root, const struct subset *s, uint64_t session)
 {
     for (uint32_t i = 0; i < s->count; i++) {
         if (s->endpoints[i]->hash == session)
@@ -181,7 +233,7 @@ affinity_endpoint(const struct subset *s, uint64_t session)
     for (uint32_t i = 0; i < s->other_count; i++) {
         const struct endpoint *e = s->others[i];
 
-        if (e->hash != session || (e->tier != TIER_HEALTHY && e->tier != TIER_DRAINING))
+        if (e->hash != session || !affinity_may_respond(root, e))
             continue;
         if (e->excluded == EXCLUDE_NONE && !(e->maintenance && e->maintenance->closed))
             return e;
@@ -201,7 +253,7 @@ affinity_backend(const struct snapshot *s, const struct route_rule *r, uint64_t 
         if (r->rollout && r->rollout->is_rolled_back && i == r->rollout->backends[ROLLOUT_CANARY])
             continue;
         if (to && b->subset < to->subset_count &&
-            affinity_endpoint(&to->subsets[b->subset], session))
+            affinity_endpoint(s, &to->subsets[b->subset], session))
             return b;
     }
     return NULL;
@@ -346,7 +398,7 @@ affinity_recall(const struct exchange *x)
         const struct tracker *tracker = worker_tracker(x->worker, e);
 
         if ((uint32_t)e->hash == (uint32_t)word && !tried_has(&x->retries.tried, e) &&
-            !outlier_is_ejected(tracker) && tracker_reach(tracker) != TRACKER_GONE)
+            !outlier_is_ejected(tracker) && !tracker_is_out_of_reach(tracker, true))
             return e;
     }
     return NULL;

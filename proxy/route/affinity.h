@@ -42,8 +42,20 @@ const struct route_backend *affinity_backend(const struct snapshot *s, const str
                                              uint64_t session);
 /* Sets the key and the cookie of x->affinity. Only for a subset that has `balance`. */
 void affinity_on_request(struct exchange *x);
-/* Returns the endpoint that has the session, even if it is draining. NULL if it is gone. */
-const struct endpoint *affinity_endpoint(const struct subset *s, uint64_t session);
+/* Returns the endpoint that has the session, even if it is draining, unhealthy or not ready. NULL
+ * if it is gone, if an operator has closed it, or if affinity_may_respond() is false. */
+const struct endpoint *affinity_endpoint(const struct snapshot *root, const struct subset *s,
+                                         uint64_t session);
+/* Is it worth sending the endpoint a request that no other one can serve? It is not if the endpoint
+ * is reported as down, and this node's own attempts have confirmed that. */
+bool affinity_may_respond(const struct snapshot *root, const struct endpoint *e);
+/* Records that an attempt at `e` has ended without a response. The node gives up the sessions there
+ * if `e` has refused the connection, or has responded to no attempt for STREAM_DEAD_MS. */
+void affinity_on_no_response(const struct exchange *x, const struct endpoint *e, bool has_refused);
+/* Has that happened since the endpoint's last response, or is its node gone? */
+bool affinity_is_given_up(const struct snapshot *root, const struct endpoint *e);
+/* Does the attempt go to the endpoint that has the request's session or task? */
+bool affinity_is_at_home(const struct exchange *x);
 /* For a subset with sessionAffinity: returns the endpoint that this client had last, or NULL if it
  * had none or that one is not usable. */
 const struct endpoint *affinity_recall(const struct exchange *x);

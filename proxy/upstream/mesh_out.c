@@ -258,7 +258,7 @@ raise_alarm(struct link *l, enum mesh_silence silence)
          * get a response. */
         h2_drain(l->mux);
         if (!is_replaced)
-            reach_confirm(o->worker->upstream.reach, &l->peer->node);
+            reach_confirm(o->worker->upstream.reach, &l->peer->node, TRACKER_SILENT);
     }
     GS_LIST_EACH_ENTRY(struct endpoint_state, at, &o->watched, watched) {
         if (gs_id_eq(&at->owner, &l->peer->node))
@@ -519,7 +519,7 @@ on_failure(const struct link *l, enum reason why)
         }
         watch_later(o);
     } else if (h2_heard_ms(l->mux) == 0 && why != REASON_CONNECT_TIMEOUT) {
-        reach_confirm(o->worker->upstream.reach, &l->peer->node);
+        reach_confirm(o->worker->upstream.reach, &l->peer->node, TRACKER_GONE);
     }
 }
 

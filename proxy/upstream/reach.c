@@ -6,8 +6,9 @@
  *        every REACH_PROBE_MS a new connection is tried ─▶ the node responds ─▶ usable again
  *
  * At first that is only a suspicion (TRACKER_SUSPECT), which steers the requests that could go
- * anywhere. Sessions and sticky clients stay until it is certain (TRACKER_GONE), because the node
- * refuses a new connection, or is silent for REACH_CERTAIN_MS.
+ * anywhere. Sticky clients stay until the node has been silent for REACH_CERTAIN_MS
+ * (TRACKER_SILENT). Sessions and tasks have no other place, so they stay until the node refuses a
+ * new connection, or has been silent for as long as an open connection survives (TRACKER_GONE).
  *
  * Unreachable endpoints are picked only if there is no other. A request then waits for several
  * connect timeouts, which gets it through a short partition. But once the node has been silent for
@@ -51,14 +52,14 @@ static void
 set_mark(const struct reach *r, uint32_t tracker, enum tracker_reach mark)
 {
     _Atomic uint8_t *shared = &trackers_at(r->worker->root->trackers, tracker)->unreachable;
-    uint8_t expected = TRACKER_REACHABLE;
+    uint8_t former = TRACKER_REACHABLE;
 
-    if (mark == TRACKER_SUSPECT)
-        (void)atomic_compare_exchange_strong(shared, &expected, TRACKER_SUSPECT);
-    else
-        atomic_store_explicit(shared, (uint8_t)mark, memory_order_relaxed);
-    if (mark == TRACKER_REACHABLE)
+    while (former < mark && !atomic_compare_exchange_strong(shared, &former, (uint8_t)mark))
+        continue;
+    if (mark == TRACKER_REACHABLE) {
+        atomic_store_explicit(shared, TRACKER_REACHABLE, memory_order_relaxed);
         trackers_evidence(r->worker->root->trackers, tracker)->lost_until_ms = 0;
+    }
 }
 
 static void
@@ -115,7 +116,7 @@ probe(struct reach *r, struct unreachable_node *u)
     const struct endpoint *e;
 
     if (silent_ms >= GS_MAX(patience_ms, REACH_CERTAIN_MS))
-        u->mark = TRACKER_GONE;
+        u->mark = GS_MAX(u->mark, silent_ms >= STREAM_DEAD_MS ? TRACKER_GONE : TRACKER_SILENT);
     e = mark_endpoints(r, u);
     if (!e || !mesh_out_probe(r->worker->upstream.mesh_out,
                               &(struct mesh_target){ .node = e->owner, .mesh = e->mesh }))
@@ -183,13 +184,13 @@ reach_set_unreachable(struct reach *r, const struct gs_id *node)
 }
 
 void
-reach_confirm(struct reach *r, const struct gs_id *node)
+reach_confirm(struct reach *r, const struct gs_id *node, enum tracker_reach mark)
 {
     struct unreachable_node *u = find_node(r, node);
 
-    if (!u || u->mark == TRACKER_GONE)
+    if (!u || u->mark >= mark)
         return;
-    u->mark = TRACKER_GONE;
+    u->mark = mark;
     (void)mark_endpoints(r, u);
 }
 
@@ -217,7 +218,7 @@ reach_on_failure(struct reach *r, const struct gs_id *node, enum reason why, uin
     u->was_silent |= heard_ms != 0 && now_ms - heard_ms >= STREAM_DEAD_MS / 2;
     if (why != REASON_CONNECT_TIMEOUT || (!u->was_silent && now_ms - u->since_ms < REACH_LOST_MS))
         return;
-    reach_confirm(r, node);
+    reach_confirm(r, node, TRACKER_SILENT);
     for (size_t i = 0; i < u->trackers.count; i++)
         trackers_evidence(root->trackers, u->trackers.items[i])->lost_until_ms =
             now_ms + root->settings.connect_ms + REACH_LOST_MS;

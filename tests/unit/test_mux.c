@@ -720,12 +720,28 @@ test_streams_are_shed_before_their_connection(void **state)
     pair_free(p);
 }
 
+/* A session leaves a node that refuses, but waits for one that the network cannot find. */
+static void
+test_no_route_is_no_refusal(void **state GS_UNUSED)
+{
+    for (uint8_t no_route = 0; no_route < 2; no_route++) {
+        struct pair *p = pair_new(NULL);
+
+        p->client.end->base.no_route = no_route;
+        h2_sink_ops.ended(p->client.mux, STREAM_REFUSED);
+        assert_int_equal(h2_failure(p->client.mux),
+                         no_route ? REASON_CONNECT_TIMEOUT : REASON_CONNECT_REFUSED);
+        pair_free(p);
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_stream),
         cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_no_route_is_no_refusal),
         cmocka_unit_test(test_one_write_per_turn),
         cmocka_unit_test(test_streams_take_turns),
         cmocka_unit_test(test_stalled),

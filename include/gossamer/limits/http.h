@@ -138,8 +138,8 @@
 /* How long a node waits for the response to its PING (see REACH_WATCH_MS) before it suspects that
  * the other process is frozen. If timeouts.connect is longer, that applies instead. */
 #define REACH_SILENT_MS 1000
-/* Only after so long a silence does a node give up a connection to another node, and move sessions
- * and sticky clients. TCP may need 1.4 s to recover from a loss of 0.7 s. */
+/* Only after so long a silence does a node give up a connection to another node, and move sticky
+ * clients. Sessions wait for STREAM_DEAD_MS. TCP may need 1.4 s to recover from a loss of 0.7 s. */
 #define REACH_CERTAIN_MS 3000
 /* On a slow link, a node waits at least so many round trips for another node, whatever the connect
  * timeout is. TCP, TLS, HTTP/2's settings and the first stream take up to one each. */

@@ -496,6 +496,7 @@ on_connected(struct tcp *t)
     getsockopt(t->poll.fd, SOL_SOCKET, SO_ERROR, &err, &len);
     if (err != 0) {
         t->broken = true;
+        t->base.no_route = err == EHOSTUNREACH;
         poll_set(t, 0);
         t->base.sink_ops->ended(t->base.sink, STREAM_REFUSED);
         return;

@@ -363,6 +363,7 @@ on_ended(void *sink, enum stream_end how)
     if (how == STREAM_FIN)
         return;
     t->lower_state = how == STREAM_EOF ? LOWER_EOF : LOWER_RESET;
+    t->base.no_route = t->lower->no_route;
     if (how == STREAM_REFUSED)
         report_failure(t);
     else

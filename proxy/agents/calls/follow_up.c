@@ -6,7 +6,7 @@
  *
  *     kind of id             if the table has it, the request goes to    if the table lacks it
  *     a task, or a stored    that instance, even while the instance      the node searches
- *     response               drains or is ejected
+ *     response               drains, is ejected or is unhealthy
  *     MCP's requestState     that instance, as for a task                the balancer chooses
  *     A2A's context          that instance, if it may get new work       the balancer chooses
  *
@@ -104,14 +104,6 @@ get_backend(const struct exchange *x, uint32_t i, struct place *out)
     return true;
 }
 
-/* Is the endpoint healthy or draining? Finding it in a subset does not show that, because a subset
- * lists its unhealthy endpoints if it has no healthy ones. */
-static bool
-is_up(const struct endpoint *e)
-{
-    return e->tier == TIER_HEALTHY || e->tier == TIER_DRAINING;
-}
-
 /* Looks for the endpoint among the backends of the rule, whatever their weights. */
 static bool
 find_in_rule(const struct exchange *x, uint64_t endpoint, struct place *out)
@@ -119,7 +111,7 @@ find_in_rule(const struct exchange *x, uint64_t endpoint, struct place *out)
     for (uint32_t i = 0; i < backend_count(x); i++) {
         if (!get_backend(x, i, out))
             continue;
-        out->endpoint = affinity_endpoint(out->subset, endpoint);
+        out->endpoint = affinity_endpoint(x->root, out->subset, endpoint);
         if (out->endpoint)
             return true;
     }
@@ -135,8 +127,8 @@ find_in_services(const struct exchange *x, uint64_t endpoint, struct place *out)
     for (uint32_t i = 0; i < backend_count(x); i++) {
         for (uint32_t k = get_backend(x, i, out) ? out->service->subset_count : 0; k-- > 0;) {
             out->subset = for_caller(x, &out->service->subsets[k]);
-            if ((out->endpoint = affinity_endpoint(out->subset, endpoint)))
-                return is_up(out->endpoint);
+            if ((out->endpoint = affinity_endpoint(x->root, out->subset, endpoint)))
+                return affinity_may_respond(x->root, out->endpoint);
         }
     }
     return false;
@@ -170,7 +162,8 @@ find_state(struct exchange *x, const struct handle *h, struct place *out)
 
 /* Finds the instance that has a conversation, but only if that instance can still get new work,
  * because each turn of a conversation is new work. It is better to lose the conversation's history
- * than to fail all further turns. A cool-down after Retry-After passes, so it is no such reason. */
+ * than to fail all further turns. A cool-down after Retry-After passes, so it is no such reason,
+ * and neither is a node that gossip reports as dead while it may only be paused. */
 static bool
 find_conversation(const struct exchange *x, const struct handle *h, struct place *out)
 {
@@ -180,8 +173,8 @@ find_conversation(const struct exchange *x, const struct handle *h, struct place
     if (h->key == 0 || !find_in_rule(x, h->endpoint, out))
         return false;
     tracker = worker_tracker(x->worker, out->endpoint);
-    if (out->endpoint->tier != TIER_HEALTHY || outlier_is_ejected(tracker) ||
-        tracker_reach(tracker) == TRACKER_GONE)
+    if ((out->endpoint->tier != TIER_HEALTHY && out->endpoint->tier != TIER_LOST) ||
+        outlier_is_ejected(tracker) || tracker_reach(tracker) == TRACKER_GONE)
         return false;
     return !(r && r->is_rolled_back &&
              out->backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]]);
@@ -296,16 +289,26 @@ note_asked(struct search *s, uint64_t endpoint)
 static bool
 may_ask(const struct exchange *x, const struct search *s, const struct endpoint *e)
 {
-    return is_up(e) && !was_asked(s, e->hash) && !tried_has(&x->retries.tried, e) &&
+    return affinity_may_respond(x->root, e) && !was_asked(s, e->hash) &&
+           !tried_has(&x->retries.tried, e) &&
            tracker_reach(worker_tracker(x->worker, e)) != TRACKER_GONE;
 }
 
+static bool
+seems_up(const struct exchange *x, const struct endpoint *e)
+{
+    return (e->tier == TIER_HEALTHY || e->tier == TIER_DRAINING) &&
+           !tracker_is_unreachable(worker_tracker(x->worker, e));
+}
+
 /* Finds an instance that has not been asked yet. It begins at a random place, so a client that
- * tries again reaches other instances of a large service. */
+ * tries again reaches other instances of a large service. An instance that seems to be down comes
+ * last, because it may keep the request waiting. */
 static bool
 find_next(const struct exchange *x, const struct search *s, struct place *out)
 {
     uint32_t start = gs_rng_below(&x->worker->loop->rng, UINT16_MAX);
+    struct place last = { .endpoint = NULL };
 
     for (uint32_t i = 0; i < backend_count(x); i++) {
         uint32_t count = get_backend(x, (start + i) % backend_count(x), out)
@@ -317,11 +320,16 @@ find_next(const struct exchange *x, const struct search *s, struct place *out)
 
             out->endpoint = at < out->subset->count ? out->subset->endpoints[at]
                                                     : out->subset->others[at - out->subset->count];
-            if (may_ask(x, s, out->endpoint) && affinity_endpoint(out->subset, out->endpoint->hash))
+            if (!may_ask(x, s, out->endpoint) ||
+                !affinity_endpoint(x->root, out->subset, out->endpoint->hash))
+                continue;
+            if (seems_up(x, out->endpoint))
                 return true;
+            last = *out;
         }
     }
-    return false;
+    *out = last;
+    return last.endpoint != NULL;
 }
 
 /* Returns true if the search is allowed to ask one more instance. A caller can invent task ids, and

@@ -9,6 +9,7 @@
 #include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
+#include "tests/sim/node/sessions.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/agents.h"
 #include "tests/sim/path/end.h"
@@ -269,9 +270,10 @@ a_false_alarm_ends_no_session(struct mesh *m)
 
 /* The request `a` belongs to the instance `home`. It stays there during a loss of packets and a
  * pause of that node, whether it begins before the alarm or after it. It moves if the silence
- * lasts, and does not fail then. */
+ * lasts for patience_ms, and does not fail then. */
 static void
-expect_to_stay(struct mesh *m, const struct ask *a, const struct instance *home)
+expect_to_stay(struct mesh *m, const struct ask *a, const struct instance *home,
+               uint64_t patience_ms)
 {
     uint32_t node = home->machine->index;
     struct call *calls[5], *c;
@@ -292,7 +294,7 @@ expect_to_stay(struct mesh *m, const struct ask *a, const struct instance *home)
     (void)ask_start(m, a);
     mesh_run(m, 2 * NOTICED_NS);
     c = ask_start(m, a);
-    mesh_run(m, REACH_CERTAIN_MS * MS);
+    mesh_run(m, patience_ms * MS);
     expect(m, c->status == 200 && served_by(c) != home);
     trouble_cut_off(m, node, false);
     mesh_until(m, m->calls_open == 0);
@@ -311,31 +313,18 @@ a_false_alarm_moves_no_hash_key(struct mesh *m)
     for (size_t i = 0; i < GS_COUNT(policies); i++) {
         whole_use_policy(m, policies[i]);
         mesh_run(m, REACH_ALARMS_MS * MS);
-        expect_to_stay(m, &a, served_by(ask(m, &a)));
+        expect_to_stay(m, &a, served_by(ask(m, &a)), REACH_CERTAIN_MS);
     }
-}
-
-/* Starts a session of MCP, writes its header to `field`, and returns its instance. */
-static const struct instance *
-begin_session(struct mesh *m, char field[static 128])
-{
-    const struct instance *home;
-
-    begin(m);
-    m->response_headers = "mcp-session-id: a\r\n";
-    home = served_by(get(m));
-    (void)snprintf(field, 128, "mcp-session-id: %.*s\r\n",
-                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
-    return home;
 }
 
 static void
 a_false_alarm_moves_no_call_of_a_session(struct mesh *m)
 {
     char field[128];
-    const struct instance *home = begin_session(m, field);
+    const struct instance *home = sessions_begin(m, field);
 
-    expect_to_stay(m, &(struct ask){ .method = "POST", .fields = field }, home);
+    expect_to_stay(m, &(struct ask){ .method = "POST", .fields = field }, home,
+                   SESSION_PATIENCE_MS);
 }
 
 /* The instance closes a reused connection just as a call of its session arrives. */
@@ -343,7 +332,7 @@ static void
 a_stale_connection_moves_no_session(struct mesh *m)
 {
     char field[128];
-    const struct instance *home = begin_session(m, field);
+    const struct instance *home = sessions_begin(m, field);
     const struct call *c = ask(m, &(struct ask){ .how = "close", .then = "ok", .fields = field });
 
     expect(m, c->status == 200 && c->arrived == 2 && served_by(c) == home);
@@ -355,7 +344,7 @@ static void
 a_crash_leaves_a_session_its_retry(struct mesh *m)
 {
     char field[128];
-    struct instance *home = &m->instances[begin_session(m, field) - m->instances];
+    struct instance *home = &m->instances[sessions_begin(m, field) - m->instances];
     const struct call *c;
 
     expect(m, apply(&m->nodes[0], "{ apiVersion: networking.istio.io/v1, kind: VirtualService, "
@@ -376,7 +365,7 @@ static void
 a_wait_for_the_pool_is_no_silence(struct mesh *m)
 {
     char field[128];
-    const struct instance *home = begin_session(m, field);
+    const struct instance *home = sessions_begin(m, field);
     const struct call *c;
 
     whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 1 }, "
@@ -406,7 +395,7 @@ a_false_alarm_moves_no_conversation(struct mesh *m)
     (void)snprintf(text, sizeof(text),
                    "{\"method\":\"SendMessage\",\"params\":{\"message\":{\"contextId\":\"c%s\"}}}",
                    t.id + 1);
-    expect_to_stay(m, &turn, t.at);
+    expect_to_stay(m, &turn, t.at, SESSION_PATIENCE_MS);
 }
 
 /* The user 1000 has a service account, and with certificates from files also a link, of its own.
@@ -421,7 +410,7 @@ begin_session_of(struct mesh *m, uint32_t uid, char field[static 128])
     m->more_config = "services: [{ name: agent, identity: { uid: 1000, service_account: a } }]\n";
     node_publish(&m->nodes[0]);
     machines.at[0].client_uid = uid;
-    return begin_session(m, field);
+    return sessions_begin(m, field);
 }
 
 /* A firewall forgets the link of one account, and the probe's link has another. The first call
@@ -464,7 +453,7 @@ a_refused_extra_link_moves_no_session(struct mesh *m)
     (void)ask_start(m, &call);
     for (int ms = 0; ms < 2 * REACH_CERTAIN_MS; ms++) {
         mesh_run(m, MS);
-        expect(m, tracker_reach(node_tracker(&m->nodes[0], home)) != TRACKER_GONE);
+        expect(m, tracker_reach(node_tracker(&m->nodes[0], home)) < TRACKER_SILENT);
     }
     expect(m, node_counters(full).mesh_refused > 0);
     machines.at[0].client_uid = 1001;

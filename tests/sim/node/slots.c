@@ -91,6 +91,28 @@ calls_in_slots_do_not_hold_up_the_line(struct mesh *m)
     mesh_until(m, m->calls_open == 0);
 }
 
+/* Another instance has room, but could only end the session. */
+static void
+a_full_queue_moves_no_session(struct mesh *m)
+{
+    char field[128];
+    struct ask a = { POST, .how = "hold", .leaves_ms = 5000, .fields = field };
+    const struct call *c;
+
+    use_slots(m, 1);
+    m->response_headers = "mcp-session-id: a\r\n";
+    (void)get(m);
+    (void)snprintf(field, sizeof(field), "mcp-session-id: %.*s\r\n",
+                   GS_SLICE_FMT(message_field(&m->last_response, "mcp-session-id")));
+    for (uint32_t i = 0; i <= SLOT_WAITING_MAX; i++) {
+        (void)ask_start(m, &a);
+        mesh_run(m, MS);
+    }
+    c = ask(m, &a);
+    expect(m, c->status == 503 && c->arrived == 0);
+    mesh_until(m, m->calls_open == 0);
+}
+
 /* Each of the two processes counts for itself, but only while the old one still has requests. */
 static void
 a_take_over_keeps_the_limit(struct mesh *m)
@@ -815,6 +837,8 @@ const struct scenario_of_path slot_scenarios[] = {
       .where = ONLY_HERE, .setup = { WHOLE, .instances = 1 } },
     { "slots.calls_in_slots_do_not_hold_up_the_line", calls_in_slots_do_not_hold_up_the_line,
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 2 } },
+    { "slots.a_full_queue_moves_no_session", a_full_queue_moves_no_session, .where = ONLY_THERE,
+      .seeds = 1, .setup = { WHOLE } },
     { "slots.a_large_body_waits", a_large_body_waits, .setup = { WHOLE } },
     { "slots.a_new_policy_applies_to_a_wait", a_new_policy_applies_to_a_wait,
       .setup = { WHOLE, .instances = 1 } },

@@ -314,6 +314,26 @@ a_task_outlasts_a_drain_and_a_split(struct mesh *m)
     expect(m, served_by(continue_conversation(m, &t)) != t.at);
 }
 
+/* A pod that is not ready is pending. The other node has to search for each task. */
+static void
+a_task_stays_at_an_instance_that_is_not_ready(struct mesh *m)
+{
+    for (int i = 0; i < 8; i++) {
+        struct task t = start_task(m, (struct ask){ .how = WORKS });
+
+        t.at->tier = i % 2 ? TIER_PENDING : TIER_UNHEALTHY;
+        mesh_publish(m);
+        mesh_run(m, SECOND);
+        expect(m, went_straight_to(poll_task(m, &t, (struct ask){ .how = WORKS }), t.at));
+        expect(m, served_by(poll_task(m, &t, (struct ask){ .how = WORKS, .node = &m->nodes[1] })) ==
+                      t.at);
+        expect(m, served_by(continue_conversation(m, &t)) != t.at);
+        t.at->tier = TIER_HEALTHY;
+        mesh_publish(m);
+        mesh_run(m, SECOND);
+    }
+}
+
 static void
 another_node_searches_once(struct mesh *m)
 {
@@ -470,9 +490,12 @@ a_task_whose_instance_is_away_is_not_unknown(struct mesh *m)
     struct task t = start_task(m, (struct ask){ .how = WORKS });
 
     t.at->tier = TIER_UNHEALTHY;
+    instance_listen(t.at, false);
     mesh_publish(m);
     mesh_run(m, SECOND);
-    expect(m, poll_task(m, &t, (struct ask){ .how = WORKS })->status == 503);
+    for (int i = 0; i < 2; i++)
+        expect(m, poll_task(m, &t, (struct ask){ .how = WORKS })->status == 503);
+    instance_listen(t.at, true);
     t.at->tier = TIER_HEALTHY;
     mesh_publish(m);
     mesh_run(m, SECOND);
@@ -640,6 +663,9 @@ const struct scenario_of_path agent_scenarios[] = {
     { "agents.follow_ups_return_to_their_instance", follow_ups_return_to_their_instance,
       .setup = { .instances = 4 } },
     { "agents.a_task_outlasts_a_drain_and_a_split", a_task_outlasts_a_drain_and_a_split },
+    { "agents.a_task_stays_at_an_instance_that_is_not_ready",
+      a_task_stays_at_an_instance_that_is_not_ready, .where = ONLY_EVERYWHERE,
+      .setup = { .instances = 3, .nodes = 2 } },
     { "agents.another_node_searches_once", another_node_searches_once, .where = ONLY_EVERYWHERE,
       .seeds = 3, .setup = { .instances = 4, .nodes = 3, .clients = MIXED_CLIENTS } },
     { "agents.an_exception_does_not_move_a_task", an_exception_does_not_move_a_task,
