@@ -89,8 +89,8 @@ mask_keys(struct preview *p)
     }
 }
 
-/* Does the request refer to something that the provider has stored, such as an earlier response or a file?
- * Then no other target can serve it. */
+/* Does the request refer to something that the provider has stored, such as an earlier response
+ * or a file? Then no other target can serve it. */
 static bool
 is_follow_up(struct exchange *x)
 {

@@ -115,7 +115,8 @@ enum api_storage {
     STORAGE_OBJECT,     /* it is like /v1/files/ID, or /v1/vector_stores/ID/files */
 };
 /* Is the request about something that a provider stores? Many ordinary APIs have paths such as
- * /files too. So those count only if is_provider is set, or if a vendor's SDK has sent the request. */
+ * /files too. So those count only if is_provider is set, or if a vendor's SDK has sent the
+ * request. */
 enum api_storage api_storage_of(const struct head *h, bool is_provider);
 
 /* Do the paths of this service mean what the table states? An ordinary service of the mesh may be
