@@ -603,6 +603,32 @@ test_data_after_close(void **state)
     attack_free(a);
 }
 
+/* Many servers and clients keep the window of the whole connection at 64 KiB. That window, and not
+ * the network, then decides when a stream can send. */
+static void
+test_streams_take_turns_in_a_small_window(void **state)
+{
+    enum { STREAMS = 3, FRAME = 16384 };
+    static const char block[64 * FRAME];
+    struct attack *a = attack_new(true);
+
+    (void)state;
+    for (uint32_t i = 0; i < STREAMS; i++) {
+        put_connect(a, 1 + 2 * i, NULL);
+        put(a, WINDOW_UPDATE, 0, 1 + 2 * i, GS_SLICE("\1\0\0\0"));
+    }
+    strike(a);
+    GS_EACH(struct tap, t, a->pair->taps, STREAMS)
+        stream_write_slice(t->s, gs_slice(block, sizeof(block)));
+    for (int i = 0; i < 10 * STREAMS; i++) {
+        put(a, WINDOW_UPDATE, 0, 0, GS_SLICE("\0\0\x40\0"));
+        strike(a);
+    }
+    GS_EACH(struct tap, t, a->pair->taps, STREAMS)
+        assert_in_range(t->s->sent, 9 * FRAME, 13 * FRAME);
+    attack_free(a);
+}
+
 int
 main(void)
 {
@@ -620,6 +646,7 @@ main(void)
         cmocka_unit_test(test_window_overrun),
         cmocka_unit_test(test_the_frame_beyond_a_window_breaks_no_invariant),
         cmocka_unit_test(test_window_updates),
+        cmocka_unit_test(test_streams_take_turns_in_a_small_window),
         cmocka_unit_test(test_violations),
         cmocka_unit_test(test_unread_responses),
         cmocka_unit_test(test_unread_refusals),
