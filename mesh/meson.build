@@ -15,6 +15,7 @@ mesh_sources = files(
     'api/check/check_quarantine.c',
     'api/check/check_routes.c',
     'api/check/check_traffic.c',
+    'api/check/check_overdue.c',
     'api/check/check_recent.c',
     'api/check/check_refusals.c',
     'api/confirm.c',

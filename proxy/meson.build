@@ -181,6 +181,7 @@ proxy_sources = files(
     'telemetry/breakdown.c',
     'telemetry/details.c',
     'telemetry/open.c',
+    'telemetry/overdue.c',
     'telemetry/tap.c',
     'telemetry/trace.c',
     'telemetry/trace_context.c',

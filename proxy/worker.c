@@ -574,6 +574,7 @@ on_sample(struct gs_timer *t)
     atomic_store_explicit(&w->counters.loop_lag_us, w->loop->lag_max_us, memory_order_relaxed);
     w->loop->lag_max_us = 0;
     overload_update(w);
+    open_find_overdue(w);
     if (!gs_list_empty(&w->clients.conns) || w->loop->blocks.used_bytes > 0)
         gs_loop_arm(w->loop, &w->sample_timer, SAMPLE_MS);
 }

@@ -234,6 +234,7 @@ struct tap_filter { /* which requests a tap shows; an empty member matches any *
     char status[4];                    /* "503", "5xx" */
     char id[PROXY_REQUEST_ID_MAX + 1]; /* the beginning of a request id or a trace id */
     bool headers;                      /* the output includes the request's headers */
+    bool only_overdue;                 /* for open requests: list only those that are overdue */
 };
 /* A tap shows live requests (`gossamer tap`). This starts one, or keeps it for another
  * TAP_LEASE_MS, and writes the requests that have ended since the last call as JSON objects. The

@@ -175,6 +175,7 @@ struct stat_cell { /* only one worker writes a cell, with relaxed stores */
     _Atomic uint64_t retries[RETRY_CAUSES];
     _Atomic uint64_t tcp[STAT_TCP_COUNTS];
     _Atomic uint32_t active;
+    _Atomic uint32_t overdue; /* the part of `active` that is overdue (proxy/telemetry/overdue.h) */
     struct {
         _Atomic uint32_t status;
         _Atomic uint64_t count;

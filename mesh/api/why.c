@@ -8,6 +8,7 @@
  *     GET /api/v1/why?open=true&..., open-requests?...         the same for those that are open
  *
  * id: a request id or a trace id, or its beginning. It finds slow and open requests, too.
+ * overdue=true: of the open requests, list only those that are overdue.
  *
  *     GET /api/v1/tap?id=N[&service=&namespace=&caller=&method=&path=&status=&headers=]
  *                                  {"tap": [...], "missing"}: all requests since the last call
@@ -120,6 +121,8 @@ ask_workers(struct question *q, const struct admin_request *r)
 {
     struct tap_filter f = { .headers = false };
 
+    if (!params_switch(q->call, r, "overdue", &f.only_overdue))
+        return;
     (void)read_text(r, "id", f.id, sizeof(f.id)); /* its beginning is enough */
     if (!read_text(r, "service", f.service, sizeof(f.service)) ||
         !read_text(r, "namespace", f.ns, sizeof(f.ns))) {

@@ -1,6 +1,7 @@
 /* causes.c - makes the default table of `gossamer why`. It groups the failed attempts of many
  * requests into causes, each with one service, instance and reason. The causes are sorted by how
- * much they have harmed callers, so that the likeliest root cause comes first. */
+ * much they have harmed callers, so that the likeliest root cause comes first. In a chain of
+ * services that wait for each other, that is the last one. */
 #include "mesh/cli/causes.h"
 
 #include <time.h>
@@ -19,11 +20,12 @@
  * cause with the same enum harm has occurred more than OVER_MS after it, and within the last
  * OVER_MS. */
 #define OVER_MS 30000
+#define CHAIN_MAX 8 /* a longer chain of services, or a circle, counts as this long */
 #define OUTPUT_BYTES_MAX (64u << 20)
 
 /* What a cause has done to the caller, the worst first. */
 enum harm {
-    HARM_FAILED, /* the caller got a failure */
+    HARM_FAILED, /* the caller got a failure, or its call is overdue */
     /* The caller got a failure, but the service's own calls to other services have failed too. So
      * the root cause may lie further on. */
     HARM_RELAYED,
@@ -38,9 +40,21 @@ struct cause {
     /* The service itself responded or took too long, so it may only have passed on the failure of
      * another service. */
     bool may_be_relayed;
+    bool is_cancelled; /* the caller gave up, perhaps because the service waited for another one */
     bool is_over;
+    unsigned distance; /* that of its service, if the service's own calls explain it; otherwise 0 */
     size_t count;
     uint64_t last_ms;
+};
+
+struct caller {               /* a service, with its calls to others */
+    size_t failed, cancelled; /* `failed` includes overdue calls */
+    /* How many services follow it in the longest chain of such calls. It is 0 for the last one. */
+    unsigned distance;
+};
+
+struct edge { /* a call that has failed, was cancelled or is overdue */
+    struct caller *from, *to;
 };
 
 struct causes {
@@ -48,7 +62,8 @@ struct causes {
     GS_VEC(struct cause *) all;
     struct gs_map by_key;
     struct gs_map sent;    /* the set of hop_key() values of the outbound requests */
-    struct gs_map callers; /* for each service, how many of its calls to others failed */
+    struct gs_map callers; /* a struct caller for each name of a service */
+    GS_VEC(struct edge) edges;
 };
 
 /* Does this request or attempt have a response flag, such as UF? */
@@ -150,30 +165,12 @@ end_of(const struct tree *request, const struct tree *attempt, bool is_last)
 }
 
 static void
-add_attempt(struct causes *c, const struct tree *request, const struct tree *attempt, bool is_last)
+count_cause(struct causes *c, struct cause new, const struct tree *request,
+            const struct tree *attempt, uint64_t time_ms)
 {
-    /* For the last attempt, we usually read the outcome from the request and not from the attempt.
-     * For example, if another node refuses a request with a 4xx, that status is recorded only in
-     * the request. */
-    bool explains_itself =
-        !is_last || (tree_text(attempt, "reason") && tree_number(request, "status") >= 500);
-    const struct tree *outcome = explains_itself ? attempt : request;
-    const char *reason = tree_text_or(outcome, "why", tree_text(attempt, "reason")), *key;
-    struct cause new = {
-        .service = causes_service_of(c->arena, request),
-        .instance = tree_text_or(attempt, "endpoint", "-"),
-        .node = tree_text_or(attempt, "node", "-"),
-        .harm = is_failure(request) ? HARM_FAILED : is_last ? HARM_CALLER : HARM_RETRIED,
-        .may_be_relayed = !has_flag(outcome) || tree_is(outcome, "flag", "UT"),
-    }, *cause;
-    uint64_t time_ms = end_of(request, attempt, is_last);
+    struct cause *cause;
+    const char *key;
 
-    if (reason || has_flag(outcome) || tree_number(outcome, "status") >= 400) {
-        new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
-                                sequel_of(request, new.harm));
-    } else {
-        return;
-    }
     if (tree_text(attempt, "version"))
         new.instance =
             gs_arena_printf(c->arena, "%s (%s)", new.instance, tree_text(attempt, "version"));
@@ -191,27 +188,111 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
     }
 }
 
-static double *
-failed_calls(struct causes *c, const char *service)
+static void
+add_attempt(struct causes *c, const struct tree *request, const struct tree *attempt, bool is_last)
+{
+    /* For the last attempt, we usually read the outcome from the request and not from the attempt.
+     * For example, if another node refuses a request with a 4xx, that status is recorded only in
+     * the request. */
+    bool explains_itself =
+        !is_last || (tree_text(attempt, "reason") && tree_number(request, "status") >= 500);
+    const struct tree *outcome = explains_itself ? attempt : request;
+    const char *reason = tree_text_or(outcome, "why", tree_text(attempt, "reason"));
+    struct cause new = {
+        .service = causes_service_of(c->arena, request),
+        .instance = tree_text_or(attempt, "endpoint", "-"),
+        .node = tree_text_or(attempt, "node", "-"),
+        .harm = is_failure(request) ? HARM_FAILED
+                : is_last           ? HARM_CALLER
+                                    : HARM_RETRIED,
+        .may_be_relayed = !has_flag(outcome) || tree_is(outcome, "flag", "UT"),
+        .is_cancelled = tree_is(outcome, "flag", "DC"),
+    };
+
+    if (reason || has_flag(outcome) || tree_number(outcome, "status") >= 400) {
+        new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
+                                sequel_of(request, new.harm));
+    } else {
+        return;
+    }
+    count_cause(c, new, request, attempt, end_of(request, attempt, is_last));
+}
+
+static struct caller *
+caller_of(struct causes *c, const char *service)
 {
     if (!gs_map_find(&c->callers, gs_slice_str(service)))
         (void)gs_map_put(&c->callers, gs_slice_str(service),
-                         gs_arena_zalloc(c->arena, sizeof(double)));
+                         gs_arena_zalloc(c->arena, sizeof(struct caller)));
     return gs_map_find(&c->callers, gs_slice_str(service));
+}
+
+static void
+add_edge(struct causes *c, const struct tree *request, bool is_cancelled)
+{
+    struct edge e = { caller_of(c,
+                                causes_short_name(c->arena, tree_text_or(request, "caller", ""))),
+                      caller_of(c, causes_service_of(c->arena, request)) };
+
+    if (e.from == e.to)
+        return;
+    e.from->cancelled += is_cancelled;
+    e.from->failed += !is_cancelled;
+    *GS_VEC_PUSH(&c->edges) = e;
 }
 
 static void
 add_request(struct causes *c, const struct tree *request)
 {
     const struct tree *tries = tree_list(request, "tries");
-    const char *caller = causes_short_name(c->arena, tree_text_or(request, "caller", ""));
 
     if (tries->count == 0) /* no instance was chosen */
         add_attempt(c, request, request, true);
     for (size_t i = 0; i < tries->count; i++)
         add_attempt(c, request, tries->items[i], i + 1 == tries->count);
-    if (is_failure(request) && strcmp(caller, causes_service_of(c->arena, request)) != 0)
-        ++*failed_calls(c, caller);
+    if (is_failure(request) || tree_is(request, "flag", "DC"))
+        add_edge(c, request, !is_failure(request));
+}
+
+static void
+add_overdue(struct causes *c, const struct tree *request)
+{
+    const struct tree *tries = tree_list(request, "tries");
+    const struct tree *attempt = tries->count > 0 ? tries->items[tries->count - 1] : request;
+    const struct cause new = {
+        .service = causes_service_of(c->arena, request),
+        .instance = tree_text_or(attempt, "endpoint", "-"),
+        .node = tree_text_or(attempt, "node", "-"),
+        .text = gs_arena_printf(c->arena, "overdue: the call still waits for %s",
+                                tree_text_or(request, "waits_for", "?")),
+        .harm = HARM_FAILED,
+        .may_be_relayed = true,
+    };
+
+    count_cause(c, new, request, attempt, end_of(request, attempt, true));
+    add_edge(c, request, false);
+}
+
+/* Marks the causes that the service's own calls can explain, and finds how far each is from the end
+ * of its chain. */
+static void
+follow_chains(struct causes *c)
+{
+    for (unsigned round = 0; round < CHAIN_MAX; round++) {
+        GS_VEC_EACH(const struct edge, e, &c->edges) {
+            if (e->from->distance <= e->to->distance && e->to->distance < CHAIN_MAX)
+                e->from->distance = e->to->distance + 1;
+        }
+    }
+    GS_VEC_EACH_POINTER(struct cause, r, &c->all) {
+        const struct caller *s = caller_of(c, r->service);
+
+        if (r->harm == HARM_FAILED && r->may_be_relayed && 2 * s->failed >= r->count)
+            r->harm = HARM_RELAYED;
+        if (r->harm == HARM_RELAYED ||
+            (r->is_cancelled && 2 * (s->failed + s->cancelled) >= r->count))
+            r->distance = s->distance;
+    }
 }
 
 /* Both the calling and the called node record a request. Returns a key that is the same for these
@@ -253,6 +334,8 @@ compare_causes(const void *x, const void *y)
         return a->harm < b->harm ? -1 : 1;
     if (a->is_over != b->is_over)
         return a->is_over ? 1 : -1;
+    if (a->distance != b->distance)
+        return GS_CMP(a->distance, b->distance);
     return GS_CMP(b->count, a->count) ?: GS_CMP(b->last_ms, a->last_ms);
 }
 
@@ -278,7 +361,7 @@ print_table(const struct causes *c)
 }
 
 void
-causes_print(struct gs_arena *arena, const struct tree *requests)
+causes_print(struct gs_arena *arena, const struct tree *requests, const struct tree *overdue)
 {
     struct causes c = { .arena = arena };
     uint64_t newest_ms[HARM_CALLER + 1] = { 0 };
@@ -287,12 +370,11 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
     gs_map_init(&c.sent, gs_clock_ns());
     gs_map_init(&c.callers, gs_clock_ns());
     add_requests(&c, requests);
-    GS_VEC_EACH_POINTER(struct cause, r, &c.all) {
-        if (r->harm == HARM_FAILED && r->may_be_relayed &&
-            2 * *failed_calls(&c, r->service) >= (double)r->count)
-            r->harm = HARM_RELAYED;
+    GS_VEC_EACH_POINTER(const struct tree, r, overdue)
+        add_overdue(&c, r);
+    follow_chains(&c);
+    GS_VEC_EACH_POINTER(const struct cause, r, &c.all)
         newest_ms[r->harm] = GS_MAX(newest_ms[r->harm], r->last_ms);
-    }
     GS_VEC_EACH_POINTER(struct cause, r, &c.all) {
         r->is_over = r->last_ms + OVER_MS < newest_ms[r->harm] &&
                      newest_ms[r->harm] + OVER_MS > gs_clock_wall_ms();
@@ -302,5 +384,6 @@ causes_print(struct gs_arena *arena, const struct tree *requests)
     gs_map_fini(&c.callers);
     gs_map_fini(&c.sent);
     gs_map_fini(&c.by_key);
+    gs_free(c.edges.items);
     gs_free(c.all.items);
 }

@@ -4,8 +4,9 @@
 #include <gossamer/base/arena.h>
 #include <gossamer/base/tree.h>
 
-/* Prints a table, the likeliest cause first. requests: the list of GET /api/v1/why. */
-void causes_print(struct gs_arena *arena, const struct tree *requests);
+/* Prints a table, the likeliest cause first. requests: the list of GET /api/v1/why. overdue: the
+ * open requests that are overdue. */
+void causes_print(struct gs_arena *arena, const struct tree *requests, const struct tree *overdue);
 
 /* For the cells of tables. "default/web:80" becomes "web", and "shop/web" becomes "web.shop". */
 const char *causes_short_name(struct gs_arena *a, const char *name);

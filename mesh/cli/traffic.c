@@ -39,6 +39,7 @@ static struct {
     { "REFUSED", "refused", LIST_TEXT, LIST_IF_ANY },                                              \
     { "CHALLENGED", "challenged", LIST_TEXT, LIST_IF_ANY },                                        \
     { "CANCELLED", "cancelled", LIST_TEXT, LIST_IF_ANY },                                          \
+    { "OVERDUE", "overdue", LIST_TEXT, LIST_IF_ANY },                                              \
     { "4XX", "client_errors", LIST_TEXT, LIST_IF_ANY }
 #define PERIOD_COLUMN { "LAST", "period", LIST_TEXT, LIST_IF_PRESENT }
 /* clang-format on */

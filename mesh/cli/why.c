@@ -250,8 +250,9 @@ add_open_row(struct cli_table *t, const struct tree *r, const struct gs_map *hel
                         tree_text(r, "mirror") ? " (mirror)" : ""),
         tree_text_or(r, "endpoint", "-"),
         causes_short_id(a, tree_text_or(r, "id", "-")),
-        gs_arena_printf(a, "%s (%s)", tree_text_or(waiting, "waits_for", "?"),
-                        span_text(a, tree_number(waiting, "waited_ms"))),
+        gs_arena_printf(a, "%s (%s%s)", tree_text_or(waiting, "waits_for", "?"),
+                        span_text(a, tree_number(waiting, "waited_ms")),
+                        tree_text(r, "overdue") ? ", overdue" : ""),
         tree_text_or(waiting, "due_to", "?"),
         tree_text_or(r, "at", "?"),
         tree_text_or(r, "node", "-"),
@@ -427,12 +428,8 @@ static const struct cli_option options[] = {
  * records may be of a service that no longer exists. If that finds nothing, it may be web in the
  * namespace shop. */
 static int
-fetch(struct ask *a, const char *id, const struct list_period *period)
+fetch_path(struct ask *a, const char *path)
 {
-    const char *list = given.slow   ? "/api/v1/why?slow=true"
-                       : given.open ? "/api/v1/why?open=true"
-                                    : "/api/v1/why";
-    const char *path = ask_param(a, list_period_path(a, list, period), "id", id);
     const char *service = given.service, *ns = given.ns;
     int code = list_get(a, path, service, ns);
 
@@ -441,6 +438,37 @@ fetch(struct ask *a, const char *id, const struct list_period *period)
         return code;
     code = ask_service_name(a, &service, &ns);
     return code == CLI_GO_ON ? list_get(a, path, service, ns) : code;
+}
+
+static int
+fetch(struct ask *a, const char *id, const struct list_period *period)
+{
+    const char *list = given.slow   ? "/api/v1/why?slow=true"
+                       : given.open ? "/api/v1/why?open=true"
+                                    : "/api/v1/why";
+
+    return fetch_path(a, ask_param(a, list_period_path(a, list, period), "id", id));
+}
+
+/* Returns the open requests that are overdue, and leaves a->root as it was. If that question fails,
+ * its error is printed, and the failures are still worth showing. */
+static struct tree
+fetch_overdue(struct ask *a)
+{
+    struct tree *root = a->root, overdue = { .kind = TREE_SEQ };
+
+    if (fetch_path(a, "/api/v1/why?open=true&overdue=true") == CLI_GO_ON) {
+        const struct tree *open = tree_list(a->root, "why");
+
+        /* The list may have notes, and an older node lists all its open requests. */
+        overdue.items = gs_arena_alloc(&a->arena, (open->count + 1) * sizeof(*overdue.items));
+        GS_VEC_EACH_POINTER(struct tree, r, open) {
+            if (tree_text(r, "overdue"))
+                overdue.items[overdue.count++] = r;
+        }
+    }
+    a->root = root;
+    return overdue;
 }
 
 /* Prints the request or trace with this id. A trace may have many calls, so only the longest one is
@@ -491,6 +519,7 @@ run(struct invocation *in)
     const char *id = in->operands[0];
     bool has_period = given.period.since || given.period.until;
     bool is_recent = !id && !has_period && !given.open && a->format == CLI_TABLE;
+    struct tree overdue = { .kind = TREE_SEQ };
     const struct tree *list;
     const char *period;
     int code;
@@ -500,7 +529,9 @@ run(struct invocation *in)
     if (given.open && (given.slow || has_period))
         return cli_refuse_both("why", "--open", given.slow ? "--slow" : "a period");
     code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
-    if (code == CLI_GO_ON && is_recent && tree_list(a->root, "why")->count == 0) {
+    if (code == CLI_GO_ON && is_recent && !given.slow)
+        overdue = fetch_overdue(a);
+    if (code == CLI_GO_ON && is_recent && tree_list(a->root, "why")->count + overdue.count == 0) {
         is_recent = false;
         code = fetch(a, id, &given.period);
     }
@@ -523,7 +554,7 @@ run(struct invocation *in)
                                                      : "no request is open\n");
     } else if (given.open) {
         print_open(&a->arena, list, a->format == CLI_WIDE);
-    } else if (list->count == 0) {
+    } else if (list->count + overdue.count == 0) {
         (void)printf(has_period || given.service || given.ns
                          ? "no failed or retried request matches these options\n"
                          : "no request has failed or was retried\n");
@@ -532,7 +563,7 @@ run(struct invocation *in)
     } else if (a->format == CLI_WIDE) {
         print_requests(list);
     } else {
-        causes_print(&a->arena, list);
+        causes_print(&a->arena, list, &overdue);
         (void)fflush(stdout);
         (void)fprintf(stderr, "\nCOUNT is of the attempts that the nodes have kept from %s.\n%s\n",
                       period, cli_hint(&a->arena, "For one request, run gossamer why EXAMPLE."));
@@ -546,6 +577,7 @@ const struct command cmd_why = {
     .help =
         "Group the failures of the whole mesh by service, instance and cause, the likeliest\n"
         "first. That covers the last 5 minutes, or the last day if they had no failures.\n"
+        "Without a period, it adds the open calls that are overdue, as at a service that hangs.\n"
         "-o wide lists each request that failed, was retried, got a 4xx response, or was\n"
         "cancelled. Each node lists at most 256 failures and 256 others. It keeps examples of\n"
         "each kind of failure for a day, but not the 4xx with which an MCP client negotiates.\n\n"

@@ -102,8 +102,8 @@ read_cell(struct reading *r, const struct stat_label *l, struct stat_cell *c)
 
     if (r->only_changes && is_still && s->is_settled)
         return;
-    sample =
-        (struct sample){ key_of(l, c), &r->now, active, opened > closed ? opened - closed : 0 };
+    sample = (struct sample){ key_of(l, c), &r->now, active, opened > closed ? opened - closed : 0,
+                              c->overdue };
     tally_read_cell(&r->now, c);
     if (r->only_changes) {
         s = take_change(r, &c->sampled);
@@ -112,7 +112,7 @@ read_cell(struct reading *r, const struct stat_label *l, struct stat_cell *c)
         s->changed_ms = is_still ? s->changed_ms : r->now_ms;
     }
     r->each(r->arg, &sample);
-    sample.active = sample.open = 0;
+    sample.active = sample.open = sample.overdue = 0;
     for (struct stat_model *m = c->models; m; m = m->next) {
         tally_read_model(&r->now, m);
         if (r->only_changes)

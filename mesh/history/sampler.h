@@ -18,6 +18,7 @@ struct sample {
     struct history_key key;
     const struct tally *tally;
     uint64_t active, open; /* requests and TCP connections that are in flight now */
+    uint64_t overdue;      /* the part of `active` that seems to hang */
 };
 typedef void (*sample_cb)(void *arg, const struct sample *s);
 

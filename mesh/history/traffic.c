@@ -61,6 +61,7 @@ enum count {
     TOOL_ERRORS,
     RETRIES,
     ACTIVE,
+    OVERDUE,
     INPUT,
     OUTPUT,
     RELAYED,
@@ -112,6 +113,7 @@ static const struct {
     { "tool_errors", TALLY_TOOL_ERRORS, FOR_TOOL },
     { "retries", DERIVED, ALWAYS },
     { "active", DERIVED, ALWAYS },
+    { "overdue", DERIVED, ALWAYS },
     { "input_tokens", TALLY_TOKENS + TOKENS_INPUT, ALWAYS },
     { "output_tokens", TALLY_TOKENS + TOKENS_OUTPUT, ALWAYS },
     { "relayed_tokens", TALLY_TOKENS + TOKENS_RELAYED, ALWAYS },
@@ -342,6 +344,7 @@ add_sample(struct traffic *t, const struct traffic_input *in, const struct sampl
 
     GS_ASSERT(!t->is_settled);
     r->counts[ACTIVE] += s->active;
+    r->counts[OVERDUE] += s->overdue;
     r->counts[OPEN] += s->open;
     if (in->parts & TRAFFIC_RATES) {
         tally_add(&r->recent, s->tally);
@@ -567,18 +570,19 @@ write_quantiles(const struct traffic *t, const struct row *r, struct json_out *j
 }
 
 /* The challenge with which a login begins is left out, because the client then repeats its request.
- * But a caller that has got nothing else has had no success. */
+ * But a caller that has got nothing else has had no success. Nor has a call that is overdue,
+ * although it is still open. */
 static double
 success_rate(const struct traffic *t, const struct row *r)
 {
     /* Without recent requests, the success rate comes from the totals. Otherwise a service that
      * gets no more requests after an outage would show 100 % success. */
-    bool is_idle = r->counts[RECENT] == 0;
-    double requests = (double)r->counts[is_idle ? REQUESTS : RECENT];
+    bool is_idle = r->counts[RECENT] + r->counts[OVERDUE] == 0;
+    double requests = (double)r->counts[is_idle ? REQUESTS : RECENT] + (double)r->counts[OVERDUE];
     double all = requests - (double)r->counts[is_idle ? CHALLENGED : RECENT_CHALLENGED];
     double bad = is_idle ? (double)r->counts[FAILED] + (double)r->counts[CANCELLED] +
                                (double)r->counts[REFUSED]
-                         : (double)r->counts[RECENT_FAILED];
+                         : (double)r->counts[RECENT_FAILED] + (double)r->counts[OVERDUE];
 
     if (has_key(t, TOOL)) /* a call of a tool that got a 4xx has had no result */
         bad += (double)r->counts[is_idle ? CLIENT_ERRORS : RECENT_CLIENT_ERRORS];

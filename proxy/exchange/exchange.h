@@ -66,6 +66,7 @@ struct attempt {
     /* An interim response has arrived, so the endpoint has read the request. */
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
+    bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
     bool is_full;              /* the upload waits for room in the connection */
     /* The node has added the headers that are configured for the target, such as its API key. */
     bool has_key;

@@ -27,6 +27,7 @@
 #include "proxy/exchange/tunnel.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/breakdown.h"
+#include "proxy/telemetry/overdue.h"
 #include "proxy/upstream/latency.h"
 
 /* How long shows_success() remembers a failed task. That is longer than any ejection. */
@@ -803,6 +804,7 @@ result_end(struct exchange *x, enum reason r)
     struct attempt *a = &x->attempt;
     uint64_t now_ns = x->worker->loop->now_ns;
 
+    overdue_on_attempt_end(x, r);
     if (x->canary)
         judge_answer(x, r);
     if (a->undecided && !x->tunnel)

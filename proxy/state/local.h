@@ -238,6 +238,7 @@ struct worker_exchanges {
     struct gs_list open; /* all of them, oldest first */
     /* Operators' questions about those; see telemetry/open.c. */
     _Atomic(struct open_part *) questions;
+    uint64_t next_sample_ms; /* when overdue.c next looks at a quick call */
     /* The requests in flight that authorization has admitted, linked by attempt.admitted. They are
      * checked again when the policy changes. */
     struct gs_list admitted;

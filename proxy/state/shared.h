@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 
+#include <gossamer/limits/services.h>
 #include <gossamer/proxy.h>
 #include <gossamer/totals.h>
 
@@ -116,6 +117,8 @@ struct proxy {
     _Atomic uint64_t rejections[PROMPT_REJECTIONS_MAX];
     /* The same for the pairs that have accepted such a request. */
     _Atomic uint64_t acceptances[PROMPT_REJECTIONS_MAX];
+    /* The longest recent answer to each kind of call (proxy/telemetry/overdue.c). */
+    _Atomic uint64_t long_answers[OVERDUE_KINDS_MAX];
     /* Hashes of what endpoints have done before, such as marking the end of a stream
      * (agents/models/llm.c). A new one may replace another, which is then learned again. */
     _Atomic uint64_t habits[MODEL_HABITS_MAX];

@@ -14,6 +14,7 @@
 #include "proxy/agents/calls/call.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/telemetry/access.h"
+#include "proxy/telemetry/overdue.h"
 
 enum part_state { PART_ASKED, PART_ANSWERED, PART_GIVEN_UP };
 
@@ -98,6 +99,17 @@ waited_us(const struct exchange *x)
 
 /* ---- on a worker ---- */
 
+void
+open_find_overdue(struct worker *w)
+{
+    GS_LIST_EACH_ENTRY(struct exchange, x, &w->exchanges.open, open) {
+        if (w->loop->now_ns - x->time.started_ns < OVERDUE_MIN_MS * UINT64_C(1000000))
+            return; /* all later ones are younger still */
+        overdue_update(x,
+                       hold_waits[wait_of(x)].due_to == DUE_TO_ENDPOINT ? waited_us(x) / 1000 : 0);
+    }
+}
+
 static void
 begin_item(struct open_part *part, struct json_out *j)
 {
@@ -132,6 +144,8 @@ write_request(struct open_part *part, const struct exchange *x, const struct acc
     json_kstr(&j, "waits_for", wait->text);
     json_kstr(&j, "due_to", causes[wait->due_to]);
     json_ku64(&j, "waited_ms", waited_us(x) / 1000);
+    if (x->attempt.is_overdue)
+        json_kbool(&j, "overdue", true);
     if (x->route.is_mirror)
         json_kbool(&j, "mirror", true);
     if (wait->due_to == DUE_TO_NOBODY)
@@ -168,7 +182,7 @@ write_list(struct worker *w, struct open_part *part)
         enum open_kind kind = kind_of(x);
         size_t before = part->json.len;
 
-        if (!is_listed(x))
+        if (!is_listed(x) || (part->filter.only_overdue && !x->attempt.is_overdue))
             continue;
         access_log_view(w->access, x, &view);
         if (!tap_matches(&part->filter, &view.entry))

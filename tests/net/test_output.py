@@ -102,7 +102,8 @@ def test_ports_and_refusals_are_not_hidden(stub, command):
 
 
 @pytest.mark.parametrize(
-    "command, longer", [("stat", ["since=1h", "since=24h"]), ("edges", ["since=1h", "since=24h"]), ("why", ["why"])]
+    "command, longer",
+    [("stat", ["since=1h", "since=24h"]), ("edges", ["since=1h", "since=24h"]), ("why", ["overdue=true", "why"])],
 )
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
@@ -146,6 +147,23 @@ def test_why_starts_with_the_likeliest_cause(stub):
         ("api", "api1", "1", "403 UAEX: denied"),
     ]
     assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)
+
+
+@pytest.mark.parametrize("status, flag", [(500, "-"), (0, "DC")])
+def test_why_starts_with_the_end_of_a_chain(stub, status, flag):
+    chain = [("me", "agent", 9), ("agent", "tool", 8), ("tool", "gateway", 7), ("gateway", "llm", 6)]
+    records = [record(a, b, status, (b, status, flag), flag=flag) for a, b, count in chain for _ in range(count)]
+    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["llm", "gateway", "tool", "agent"]
+
+
+def test_why_shows_overdue_calls_although_none_has_failed(stub):
+    def waits(caller, name, **more):
+        return record(caller, name, 0, (name, 0, "-"), waits_for="the response", **more)
+
+    open_now = [waits("me", "gateway", overdue=True)] * 3 + [waits("gateway", "llm", overdue=True)] * 2
+    rows = table(cli("why", *stub({"why": []}, {"why": [*open_now, waits("me", "queue")]}))[0])
+    assert [(r["SERVICE"], r["COUNT"]) for r in rows] == [("llm", "2"), ("gateway", "3")]
+    assert rows[0]["CAUSE"] == "overdue: the call still waits for the response"
 
 
 def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):

@@ -409,6 +409,29 @@ rare_calls_are_judged(void **state GS_UNUSED)
     }
 }
 
+/* Each line is from one node. That of the second node is broken, which must not hide the third. */
+static void
+the_end_of_a_chain_is_the_cause_of_overdue_calls(void **state)
+{
+    static const struct {
+        const char *lines, *finding;
+    } rows[] = {
+        { "a/me>a/agent:9,a/agent>a/llm:1,\nbroken>\na/agent>a/llm:2,a/llm>a/llm:1,",
+          "usual: 4 to a/llm. Services that wait for those have overdue calls too: 9 to "
+          "a/agent\"" },
+        { "a/one>a/two:1,\na/two>a/one:2,", "usual: 1 to a/two, 2 to a/one\"" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        GS_BUF_LOCAL(text, 4096);
+        struct json_out j = { &text };
+
+        check_overdue_judge(&(struct check_lines){ &j }, gs_slice_str(rows[i].lines));
+        assert_non_null(strstr(gs_buf_cstr(&text), rows[i].finding));
+    }
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int
@@ -424,6 +447,7 @@ main(void)
         CASE(a_service_without_a_virtual_service),
         CASE(recent_failures_are_judged),
         cmocka_unit_test(rare_calls_are_judged),
+        cmocka_unit_test(the_end_of_a_chain_is_the_cause_of_overdue_calls),
         CASE(objects_without_effect),
         CASE(the_digest_covers_active_objects),
     };

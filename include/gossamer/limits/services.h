@@ -90,6 +90,15 @@
 #define TAP_LEASE_MS 5000      /* a tap that is not read for this long ends */
 /* Bytes of requests that a tap buffers between two reads. Further requests are only counted. */
 #define TAP_BYTES_MAX (128 * 1024)
+/* No call counts as overdue before it has waited this long without any progress. */
+#define OVERDUE_MIN_MS 20000
+/* A call is overdue only after this many times the longest recent answer to a call of its kind. */
+#define OVERDUE_RATIO 3
+/* The wait after which a call is overdue if no call of its kind was answered recently. It also
+ * holds for a call to a model whose endpoint answers other calls. */
+#define OVERDUE_UNKNOWN_MS 120000
+#define OVERDUE_REMEMBERED_MS 3600000 /* for how long a node remembers that longest answer */
+#define OVERDUE_KINDS_MAX 1024        /* the kinds of call for which it does */
 /* `gossamer why --open` gets this many of a worker's oldest requests that have no response yet, and
  * as many whose response has begun. Further ones are only counted. */
 #define OPEN_REQUESTS_MAX 200

@@ -15,7 +15,7 @@
  * "failing" has the destinations to which its requests fail. "refused" and "overflowed" have the
  * callers that it refuses. "troubled" may lead to a second question (check_recent.c). "stray_cards"
  * has the services whose A2A agent card names a host that bypasses the mesh. "doubtful" has the
- * objects that may have been deleted while it was away. */
+ * objects that may have been deleted while it was away. "overdue" has its calls that hang. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits/http.h>
@@ -211,8 +211,10 @@ api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
     json_kstr(j, "failing", check_names_text(&failures[CHECK_ERROR]));
     json_kstr(j, "refused", check_names_text(&refusals[CHECK_WARNING]));
     json_kstr(j, "overflowed", check_names_text(&refusals[CHECK_ERROR]));
-    if (!r->limited)
+    if (!r->limited) {
         check_recent_put_troubled(n, j);
+        check_overdue_write(n, j);
+    }
     json_kstr(j, "stray_cards", check_names_text(&cards));
     json_kstr(j, "doubtful", check_names_text(&doubtful));
     admin_json_send(c);

@@ -70,6 +70,12 @@ enum check_result check_judge(struct check_count minute, struct check_count seco
 void check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
 /* The same for the callers on this node that the mesh has refused. */
 void check_find_refusals(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
+/* The first adds the member "overdue" to this node's digest. The second reports the overdue calls
+ * of all nodes. */
+void check_overdue_write(const struct node *n, struct json_out *j);
+void check_overdue_put(struct check_lines *l, const struct node *n, const struct survey *digests);
+/* Adds that finding. `lines` has a line for each node, with the text of its member "overdue". */
+void check_overdue_judge(struct check_lines *l, struct gs_slice lines);
 void check_refusals_put(struct check_lines *l, const struct node *n, const struct survey *digests);
 
 /* check_digest() hashes the versions of the policy objects that this node routes by. Two nodes have

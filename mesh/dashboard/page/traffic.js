@@ -10,7 +10,7 @@ const DEGRADED_SHARE = 0.001;
 const COUNTS = ['requests', 'failed', 'cancelled', 'refused', 'challenged', 'client_errors',
   'tool_errors', 'retries', 'first_attempts',
   'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
-  'open_connections', 'active', 'usage_unknown', 'usage_partial', 'estimated_input_tokens',
+  'open_connections', 'active', 'overdue', 'usage_unknown', 'usage_partial', 'estimated_input_tokens',
   'estimated_output_tokens'];
 const QUANTILES = ['p50_ms', 'p95_ms', 'p99_ms', 'first_token_p95_ms'];
 const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
@@ -104,6 +104,14 @@ export function byHealth(a, b) {
 
 // Returns { level, text, share }.
 export function healthOf(row) {
+  const ended = healthOfEnded(row);
+  if (!row?.overdue) return ended;
+  const share = row.overdue / (row.overdue + row.requests);
+  const open = { level: share >= FAILING_SHARE ? 'failing' : 'degraded', text: `${row.overdue} overdue`, share };
+  return [ended, open].sort(byHealth)[0];
+}
+
+function healthOfEnded(row) {
   if (!row?.requests) return { level: row?.open_connections || row?.active ? 'ok' : 'idle' };
   if (judged(row) === 0) return { level: 'idle', text: 'needs login' };
   const [failed, limited] = [failedShare(row), limitedShare(row)];

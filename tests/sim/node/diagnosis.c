@@ -77,6 +77,77 @@ timeouts_that_recur(struct mesh *m)
     expect(m, strstr(operator_get(&m->nodes[2], "/api/v1/edges?since=60s"), "\"p99_ms\":5242."));
 }
 
+static bool
+is_overdue(struct mesh *m)
+{
+    bool in_check = reports(m, 2, "far longer than usual: 1 to default/tools");
+    bool in_why = strstr(operator_get(&m->nodes[2], "/api/v1/why?open=true&overdue=true"),
+                         "\"overdue\":true");
+    bool in_edges = strstr(operator_get(&m->nodes[2], "/api/v1/edges"), "\"overdue\":1");
+
+    expect(m, in_check == in_edges && in_why == in_edges);
+    expect(m, !in_edges || !strstr(operator_response(), "\"success_rate\":1,"));
+    return in_edges;
+}
+
+static void
+a_call_that_hangs_is_overdue(struct mesh *m)
+{
+    struct ask quick = { .node = &m->nodes[1] }, hangs = quick;
+
+    hangs.how = "hang";
+    hangs.leaves_ms = 150000;
+    converge_within(m, 5 * SECOND);
+    ask_start(m, &hangs); /* nothing shows yet how long the service usually takes */
+    mesh_run(m, 110 * SECOND);
+    expect(m, !is_overdue(m));
+    mesh_run(m, 15 * SECOND);
+    expect(m, is_overdue(m));
+    mesh_run(m, 30 * SECOND);
+    expect(m, !is_overdue(m) && ask(m, &quick)->status == 200);
+    mesh_run(m, SECOND);
+    ask_start(m, &hangs);
+    mesh_run(m, 15 * SECOND);
+    expect(m, !is_overdue(m));
+    mesh_run(m, 7 * SECOND);
+    expect(m, is_overdue(m) && reports(m, 1, "requests-overdue"));
+    expect(m, ask(m, &quick)->status == 200);
+    mesh_run(m, 2 * SECOND);
+    expect(m, !is_overdue(m));
+    mesh_run(m, 150 * SECOND);
+}
+
+static void
+a_long_poll_is_not_overdue(struct mesh *m)
+{
+    static const struct {
+        const char *quick_path; /* of a call that is answered at once, before the poll */
+        struct ask poll;
+        bool is_overdue;
+    } rows[] = {
+        { "/register", { .path = "/next" }, false },
+        { "/Queue/PollTask", { .path = "/Queue/PollTask" }, false },
+        { "/pods", { .path = "/pods?watch=1" }, false },
+        { "/events", { .path = "/events", .fields = "accept: text/event-stream\r\n" }, false },
+        { "/jobs/1", { .path = "/jobs/2" }, true },  /* nothing shows that it is a poll */
+        { "/jobs/3", { .path = "/jobs/4" }, false }, /* but one like it has been answered now */
+    };
+
+    converge_within(m, 5 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct ask poll = rows[i].poll;
+
+        expect(m, ask(m, &(struct ask){ .path = rows[i].quick_path })->status == 200);
+        mesh_run(m, SECOND);
+        poll.how = "late:60000";
+        ask_start(m, &poll);
+        mesh_run(m, 55 * SECOND);
+        expect(m, is_overdue(m) == rows[i].is_overdue);
+        mesh_run(m, 6 * SECOND);
+        expect(m, !is_overdue(m));
+    }
+}
+
 /* Node 0 has the instance, so it refuses the call of node 1 too. */
 static void
 refusals_are_no_success(struct mesh *m)
@@ -290,6 +361,8 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(failing_requests),
     CASE(a_quiet_outage),
     CASE(timeouts_that_recur),
+    CASE(a_call_that_hangs_is_overdue),
+    CASE(a_long_poll_is_not_overdue),
     CASE(refusals_are_no_success),
     CASE(only_repeated_challenges_are_reported),
     CASE(unusable_instances),

@@ -1,0 +1,165 @@
+/* overdue.c - decides which open calls are overdue.
+ *
+ * The difficulty is that a long poll, or a task that always takes minutes, looks just like a call
+ * that hangs. So a call is compared only with the recent calls of its own kind. And it is not
+ * overdue if its path shows that it waits for events, or if its endpoint answers other calls. */
+#include "proxy/telemetry/overdue.h"
+
+#include "proxy/agents/calls/call.h"
+#include "proxy/agents/inference/placement.h"
+
+#define SAMPLE_EVERY_MS 10 /* how often a worker records the answer to a quick call */
+
+/* ---- the longest answers ---- */
+
+/* An item of proxy.long_answers. Two workers that write at once can lose one answer, and two kinds
+ * can displace each other. That only changes when a call is shown as overdue. */
+union long_answer {
+    struct {
+        uint16_t kind; /* the upper bits of kind_of() */
+        uint16_t took_s;
+        uint32_t until_s; /* when it is forgotten */
+    };
+    uint64_t word;
+};
+
+static bool
+has_digit(struct gs_slice text)
+{
+    return GS_ANY(i, text.len, text.ptr[i] >= '0' && text.ptr[i] <= '9');
+}
+
+/* Calls are of one kind if they have the same service, method, path, tool and model. The parts of a
+ * path that have digits are left out, because they are probably ids. */
+static uint64_t
+kind_of(const struct exchange *x)
+{
+    const char *const names[] = { call_tool(x), x->to.model };
+    struct gs_slice rest = gs_slice_before(x->head.path, '?'), part;
+    uint64_t kind =
+        gs_hash(x->head.method.ptr, x->head.method.len, x->worker->opts->seed + x->service_id);
+
+    rest.len = GS_MIN(rest.len, (size_t)ACCESS_TEXT_MAX);
+    while (gs_slice_cut(&rest, '/', &part))
+        kind = has_digit(part) ? kind : gs_hash(part.ptr, part.len, kind);
+    for (size_t i = 0; i < GS_COUNT(names); i++)
+        kind = names[i] ? gs_hash(names[i], strlen(names[i]), kind) : kind;
+    return kind;
+}
+
+/* Returns the longest recent answer to a call of this kind, rounded up to a second, or 0 if there
+ * was none. */
+static uint64_t
+longest_ms(const struct worker *w, uint64_t kind)
+{
+    union long_answer a = { .word = w->proxy->long_answers[kind % OVERDUE_KINDS_MAX] };
+
+    return a.kind == kind >> 48 && a.until_s > w->loop->now_ms / 1000 ? a.took_s * 1000ULL : 0;
+}
+
+/* An answer that is nearly as long as the longest one keeps that from being forgotten. */
+static void
+remember(struct worker *w, uint64_t kind, uint64_t took_ms)
+{
+    uint64_t known_ms = longest_ms(w, kind);
+    union long_answer a = {
+        .kind = (uint16_t)(kind >> 48),
+        .took_s =
+            (uint16_t)GS_MIN(GS_MAX(took_ms / 1000 + 1, known_ms / 1000), (uint64_t)UINT16_MAX),
+        .until_s = (uint32_t)((w->loop->now_ms + OVERDUE_REMEMBERED_MS) / 1000),
+    };
+
+    if ((took_ms + 1000) * OVERDUE_RATIO >= known_ms)
+        w->proxy->long_answers[kind % OVERDUE_KINDS_MAX] = a.word;
+}
+
+/* ---- open calls ---- */
+
+/* Does the request show that it waits for events, as /v1/pods?watch=1 and /Queue/PollTask do? */
+static bool
+seems_to_poll(const struct head *h)
+{
+    struct gs_slice path = gs_slice_head(h->path, GS_MIN(h->path.len, (size_t)ACCESS_TEXT_MAX));
+    char lower[ACCESS_TEXT_MAX];
+
+    if (access_only_listens(h) || gs_slice_contains(head_value(h, GS_SLICE("prefer")), "wait"))
+        return true;
+    for (size_t i = 0; i < path.len; i++)
+        lower[i] = path.ptr[i] >= 'A' && path.ptr[i] <= 'Z' ? path.ptr[i] - 'A' + 'a' : path.ptr[i];
+    for (struct gs_slice rest = GS_SLICE("poll watch wait timeout listen subscribe"), word;
+         gs_slice_cut(&rest, ' ', &word);) {
+        if (memmem(lower, path.len, word.ptr, word.len))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the evidence of the endpoint from which the call awaits its answer, or NULL if it awaits
+ * none. A download that has begun has its answer, but the stream of a model or an agent has it only
+ * at its end. */
+static const struct tracker_evidence *
+awaited_endpoint(const struct exchange *x)
+{
+    const struct attempt *a = &x->attempt;
+
+    if (!x->cell || !a->tracker || x->tunnel || x->time.answered_ns != 0 ||
+        !exchange_is_balanced(x))
+        return NULL;
+    if (a->undecided)
+        return a->undecided->evidence;
+    return x->root ? worker_endpoint(x->worker, a->endpoint)->evidence : NULL;
+}
+
+static bool
+is_overdue(const struct exchange *x, uint64_t waited_ms)
+{
+    const struct tracker_evidence *endpoint = awaited_endpoint(x);
+    uint64_t known_ms;
+    bool answers_others;
+
+    if (!endpoint || waited_ms < OVERDUE_MIN_MS)
+        return false;
+    answers_others = endpoint->answered_ms + waited_ms > x->worker->loop->now_ms;
+    /* A call to a model is never a long poll, and one model can hang while others respond. */
+    if (!placement_is_model_call(&x->head) && (answers_others || seems_to_poll(&x->head)))
+        return false;
+    known_ms = longest_ms(x->worker, kind_of(x));
+    if ((known_ms == 0 || answers_others) && waited_ms < OVERDUE_UNKNOWN_MS)
+        return false;
+    return waited_ms > OVERDUE_RATIO * known_ms;
+}
+
+static void
+set_overdue(struct exchange *x, bool is)
+{
+    struct stat_cell *const cells[] = { x->cell, x->attempt.cell };
+
+    if (x->attempt.is_overdue == is)
+        return;
+    x->attempt.is_overdue = is;
+    for (size_t i = 0; i < GS_COUNT(cells); i++) {
+        if (cells[i])
+            atomic_fetch_add_explicit(&cells[i]->overdue, is ? 1 : UINT32_MAX,
+                                      memory_order_relaxed);
+    }
+}
+
+void
+overdue_update(struct exchange *x, uint64_t waited_ms)
+{
+    set_overdue(x, is_overdue(x, waited_ms));
+}
+
+void
+overdue_record(struct exchange *x, enum reason r)
+{
+    struct worker *w = x->worker;
+    bool is_answered = x->time.answered_ns >= x->attempt.started_ns && x->attempt.tracker &&
+                       r == REASON_NONE && x->result.status < 500;
+
+    set_overdue(x, false);
+    if (!is_answered || !exchange_is_balanced(x))
+        return;
+    w->exchanges.next_sample_ms = w->loop->now_ms + SAMPLE_EVERY_MS;
+    remember(w, kind_of(x), (x->time.answered_ns - x->attempt.started_ns) / 1000000);
+}

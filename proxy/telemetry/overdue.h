@@ -1,0 +1,27 @@
+/* overdue.h - counts the calls that are still open although their answer should have come long ago.
+ *
+ * All other figures count a call when it ends. So if a provider hangs, and its callers wait for ten
+ * minutes, it would look healthy for that long. Only the caller's node counts overdue calls, and
+ * only for the views: no request is moved or cut because of them. */
+#pragma once
+
+#include <gossamer/limits/services.h>
+
+#include "proxy/exchange/exchange.h"
+
+/* Decides whether an open call is overdue, and counts it so. waited_ms is the time for which it has
+ * waited for its endpoint without progress, or 0 if it waits for something else. */
+void overdue_update(struct exchange *x, uint64_t waited_ms);
+
+void overdue_record(struct exchange *x, enum reason r);
+/* Call this when an attempt ends with r, while it still has its counters. Of the quick calls, it
+ * looks at only a sample, so that a busy worker spends nearly nothing on them. */
+static inline void
+overdue_on_attempt_end(struct exchange *x, enum reason r)
+{
+    const struct gs_loop *loop = x->worker->loop;
+
+    if (loop->now_ms >= x->worker->exchanges.next_sample_ms ||
+        loop->now_ns - x->time.started_ns >= OVERDUE_MIN_MS / OVERDUE_RATIO * UINT64_C(1000000))
+        overdue_record(x, r);
+}
