@@ -150,7 +150,8 @@ def test_a_task_is_remembered_where_a_search_has_found_it(mesh):
         attempts("/pushNotificationConfigs/none")
         first.raw = response(task("WORKING"))
         assert attempts() == 1
-    first.healthy, others[0].raw = False, first.raw
+    others[0].raw = first.raw
+    first.stop()
     mesh.wait_endpoints("billing", {first.address: "unhealthy"})
     wait_for("a search", lambda: attempts() > 1)
     assert [attempts() for _ in range(12)] == [1] * 12
