@@ -73,6 +73,7 @@ proxy_sources = files(
     'agents/calls/mcp_hold.c',
     'agents/calls/mcp_list.c',
     'agents/calls/siblings.c',
+    'agents/calls/work.c',
     'agents/models/llm.c',
     'agents/models/prompt.c',
     'agents/models/relayed.c',

@@ -60,6 +60,10 @@ struct tracker_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
     struct latency_record latency;
     _Atomic uint64_t asked_ms; /* when this node last picked it for a request */
+    /* Corrections of its load (proxy/agents/calls/work.h): the tasks that run there without an open
+     * request, as a union task_counts, and the open requests that only listen. */
+    _Atomic uint64_t tasks;
+    _Atomic uint32_t listeners;
     /* When the endpoint last answered anybody, when a caller last gave up waiting for it, and when
      * that last counted as a fault (proxy/exchange/hang.h); 0: never. */
     _Atomic uint64_t answered_ms, timed_out_ms, hung_ms;

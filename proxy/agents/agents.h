@@ -18,6 +18,7 @@
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/calls/follow_up.h"
 #include "proxy/agents/calls/mcp_hold.h"
+#include "proxy/agents/calls/work.h"
 #include "proxy/agents/inference/placement.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/models/prompt.h"
@@ -146,6 +147,8 @@ agents_before_pick(struct exchange *x)
 {
     if (x->route.service->has_serving || x->placement)
         placement_on_pick(x);
+    if (atomic_load_explicit(&x->worker->proxy->listening_streams, memory_order_relaxed) > 0)
+        x->worker->places_listener = work_opens_listener(&x->head);
 }
 
 /* Sets x->attempt.picked to the balancer's choice e, or to a better endpoint. The result is that of
@@ -272,8 +275,11 @@ agents_on_attempt_end(struct exchange *x, enum reason r)
     agents_on_disconnect(x, r);
     if (r != REASON_NONE && (x->llm || x->route.charge))
         llm_on_failed_attempt(x, r);
+    if (x->attempt.only_listens)
+        work_end_listening(x);
     if (!x->call)
         return;
+    work_leave_task(x);
     follow_up_on_attempt_end(x);
     call_on_attempt_end(x);
 }
@@ -412,6 +418,8 @@ agents_on_response(struct exchange *x, struct head *h)
         llm_on_response(x, h);
     if (x->prompt && prompt_on_response(x, h))
         llm_hide_usage(x, h);
+    if (x->result.is_event_stream || h->status == 101)
+        work_on_stream(x);
 }
 
 /* The same for a request that has x->placement, also for gRPC. A stream may now give up its
@@ -572,6 +580,13 @@ static inline bool
 agents_is_work(const struct exchange *x)
 {
     return call_is_work(x);
+}
+
+/* Returns took_ns, or 0 if the balancer should not judge the endpoint by that latency. */
+static inline uint64_t
+agents_latency_ns(const struct exchange *x, uint64_t took_ns)
+{
+    return x->call ? work_latency_ns(x, took_ns) : took_ns;
 }
 
 /* Has a model begun an answer that it has not finished yet? */

@@ -63,5 +63,6 @@ attempt_pick(struct exchange *x)
     if (!e)
         e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
                                        : choose_endpoint(x, exchange_tried(x, &room));
+    x->worker->places_listener = false; /* agents_before_pick() may have set it */
     return e ? agents_on_pick(x, e) : step_refuse(REASON_NO_ENDPOINT, details_of_subset(x));
 }

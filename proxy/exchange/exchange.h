@@ -67,7 +67,8 @@ struct attempt {
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
     bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
-    bool is_full;              /* the upload waits for room in the connection */
+    bool only_listens; /* the response is a stream that counts as no load (agents/calls/work.h) */
+    bool is_full;      /* the upload waits for room in the connection */
     /* The node has added the headers that are configured for the target, such as its API key. */
     bool has_key;
     /* The provider's error was too long to hold, and preview.c has already counted it in

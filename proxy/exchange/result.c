@@ -355,7 +355,7 @@ decide_by_verdict(struct exchange *x, struct endpoint_state *at, enum reason r)
 
     if (agents_is_work(x) && find_subject(x, &to)) {
         if (x->time.answered_ns != 0 && (v == VERDICT_SUCCESS || v == VERDICT_STARTED))
-            balance_observe(x->worker, to.endpoint, latency_ns(x));
+            balance_observe(x->worker, to.endpoint, agents_latency_ns(x, latency_ns(x)));
         else
             balance_observe_error(x->worker, to.endpoint, latency_ns(x));
     }
@@ -644,7 +644,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     else if (!is_work)
         /* An agent task or tool call is left out here. Its latency lasts until its answer, which
          * comes after the headers. */
-        balance_observe(x->worker, e, latency_ns(x));
+        balance_observe(x->worker, e, agents_latency_ns(x, latency_ns(x)));
     if (hidden != REASON_NONE)
         at->evidence->hidden_failure = (uint8_t)hidden;
     /* Count no fault if the caller may have caused it. Also count none for a target that is a
@@ -722,7 +722,7 @@ record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t to
         evidence->answered_ms = now_ms;
     if (!exchange_is_balanced(x))
         return;
-    if (is_good && evidence->latency.at_ms < now_ms)
+    if (is_good && evidence->latency.at_ms < now_ms && agents_latency_ns(x, took_ns) == took_ns)
         latency_add(&evidence->latency, took_ns, now_ms);
     if (hang_is_possible(evidence, now_ms) && !x->failover)
         silence_on_content(&x->worker->proxy->silences, hang_key(x, evidence), took_ns / 1000000,

@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 
+#include <gossamer/limits/agents.h>
 #include <gossamer/h1.h>
 #include <gossamer/http.h>
 #include <gossamer/base/listener.h>
@@ -289,6 +290,7 @@ struct worker {
     struct snapshot *root; /* current snapshot; changes only between two events */
     struct h1_pool *h1;
     struct overload overload;
+    bool places_listener; /* only while an endpoint is picked; see worker_active() */
 
     struct worker_clients clients;
     struct worker_peers peers;
@@ -385,7 +387,45 @@ worker_tracker(const struct worker *w, const struct endpoint *e)
 {
     return trackers_at(w->root->trackers, e->tracker);
 }
-/* Returns the number of exchanges in flight at the endpoint. It already includes those that wait
+/* The running tasks of an endpoint, by the period in which each was last seen. */
+union task_counts {
+    struct {
+        uint32_t period;
+        uint16_t by_age[2]; /* of that period, and of the one before */
+    };
+    uint64_t bits;
+};
+static inline uint32_t
+task_period(uint64_t now_ms)
+{
+    return (uint32_t)(now_ms / TASK_LOAD_MS);
+}
+/* Returns the counts without those that have expired. Another worker's clock may be ahead. */
+static inline union task_counts
+task_counts_at(union task_counts c, uint64_t now_ms)
+{
+    uint32_t period = task_period(now_ms);
+
+    if (period <= c.period)
+        return c;
+    return (union task_counts){ { period, { 0, period == c.period + 1 ? c.by_age[0] : 0 } } };
+}
+/* Returns how many tasks this node's callers have left running at the endpoint. */
+static inline uint32_t
+worker_tasks(const struct worker *w, const struct tracker_evidence *e)
+{
+    union task_counts c = { .bits = atomic_load_explicit(&e->tasks, memory_order_relaxed) };
+
+    if (c.bits == 0)
+        return 0;
+    c = task_counts_at(c, w->loop->now_ms);
+    return (uint32_t)c.by_age[0] + c.by_age[1];
+}
+/* Returns the endpoint's load: its running tasks, and the exchanges in flight there, except for the
+ * streams that only listen. Those count only for a request that will open another one. Otherwise
+ * the nearest of several idle instances would get all sessions, and later all their calls.
+ *
+ * The load already includes the exchanges that wait
  * for a connection, so do not add them again. If they counted twice, an endpoint with a low weight,
  * which has few open connections, would appear overloaded whenever a few requests arrive at
  * once.
@@ -393,13 +433,19 @@ worker_tracker(const struct worker *w, const struct endpoint *e)
  * The requests of other nodes are left out. This node sees them only at its own instances, so these
  * would always seem busier than the others. */
 static inline uint32_t
+worker_load(const struct worker *w, const struct tracker *s, const struct tracker_evidence *evidence)
+{
+    uint32_t active = atomic_load_explicit(&s->active, memory_order_relaxed);
+    uint32_t left_out = atomic_load_explicit(&s->inbound, memory_order_relaxed);
+
+    if (!w->places_listener)
+        left_out += atomic_load_explicit(&evidence->listeners, memory_order_relaxed);
+    return (active > left_out ? active - left_out : 0) + worker_tasks(w, evidence);
+}
+static inline uint32_t
 worker_active(const struct worker *w, const struct endpoint *e)
 {
-    const struct tracker *s = worker_tracker(w, e);
-    uint32_t active = atomic_load_explicit(&s->active, memory_order_relaxed);
-    uint32_t inbound = atomic_load_explicit(&s->inbound, memory_order_relaxed);
-
-    return active > inbound ? active - inbound : 0;
+    return worker_load(w, worker_tracker(w, e), trackers_evidence(w->root->trackers, e->tracker));
 }
 static inline struct outlier_context
 worker_outlier_context(const struct worker *w, const struct subset *s)

@@ -64,6 +64,7 @@ struct proxy {
     /* For sessionAffinity, the endpoint that each client had last. STICKY_CLIENTS_MAX entries; see
      * route/affinity.c. */
     _Atomic uint64_t *sticky;
+    _Atomic uint32_t listening_streams; /* the sum of all tracker_evidence.listeners */
     /* The state of the brakes, which limit the traffic to a failing canary. ROLLOUT_BRAKES_MAX
      * entries; see exchange/canary.c. */
     _Atomic uint64_t *brakes;

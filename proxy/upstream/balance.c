@@ -323,16 +323,31 @@ take_turns(const struct worker *w, const struct load *a, const struct load *b)
            w->loop->now_ms < GS_MAX(x->asked_ms, y->asked_ms) + TURN_GAP_MS;
 }
 
+/* Returns latency_ratio(), but now and then 1, so that a slow endpoint's recovery shows. */
+static double
+explored_ratio(struct worker *w, const struct tracker_evidence *a, const struct tracker_evidence *b)
+{
+    double ratio = latency_ratio(&a->latency, &b->latency, w->loop->now_ms);
+
+    return ratio != 1 && gs_rng_below(&w->loop->rng, EXPLORE_ONE_IN) == 0 ? 1 : ratio;
+}
+
+double
+balance_slowness(struct worker *w, const struct tracker_evidence *e,
+                 const struct tracker_evidence *other)
+{
+    double ratio = explored_ratio(w, e, other);
+
+    return ratio >= SIMILAR_RATIO ? ratio : 1;
+}
+
 /* Is b better than a? Similar latencies count as equal. Otherwise the slightly faster endpoint
  * would get all requests of a client that sends one at a time. */
 static bool
 costs_less(struct worker *w, const struct load *b, const struct load *a)
 {
-    double ratio =
-        latency_ratio(&b->at->evidence->latency, &a->at->evidence->latency, w->loop->now_ms);
+    double ratio = explored_ratio(w, b->at->evidence, a->at->evidence);
 
-    if (ratio != 1 && gs_rng_below(&w->loop->rng, EXPLORE_ONE_IN) == 0)
-        ratio = 1;
     ratio *= failure_factor(w, b, a) / failure_factor(w, a, b);
     if (ratio >= SIMILAR_RATIO || ratio <= 1 / SIMILAR_RATIO)
         return b->requests * ratio < a->requests;

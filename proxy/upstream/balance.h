@@ -127,6 +127,10 @@ double balance_health(struct worker *w, const struct subset *s, const struct end
  * 1 for a provider, because the operator chooses between those. */
 double balance_recent_score(struct worker *w, const struct subset *s, const struct endpoint *e);
 double balance_reliability(struct worker *w, const struct subset *s, const struct endpoint *e);
+/* Returns by what factor the load of `e` counts more than that of `other`, because its calls have
+ * proved slower. It is 1 if they are similar or faster, and now and then by chance. */
+double balance_slowness(struct worker *w, const struct tracker_evidence *e,
+                        const struct tracker_evidence *other);
 /* May `other` get the request instead of `first`? Not if it has more errors: failures are fast, so
  * its lower load must not attract requests. */
 bool balance_may_replace(struct worker *w, const struct endpoint *first,

@@ -62,3 +62,7 @@
 /* A task that no request has named for this long counts as abandoned, so `deregister` does not wait
  * for it. */
 #define TASK_IDLE_MS 45000
+/* A task counts as load of its instance for one to two times this long after it was last seen to
+ * run. With a longer time, tasks that have ended unseen would send all new ones to a new
+ * instance. */
+#define TASK_LOAD_MS 10000

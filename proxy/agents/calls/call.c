@@ -10,6 +10,7 @@
 
 #include "proxy/agents/calls/cards.h"
 #include "proxy/agents/calls/siblings.h"
+#include "proxy/agents/calls/work.h"
 #include "proxy/authz/record.h"
 #include "proxy/exchange/request.h"
 
@@ -305,6 +306,7 @@ record_task(struct exchange *x, enum task_state state)
     c->state = state;
     c->recorded_ms = x->worker->loop->now_ms;
     former = handles_put(x->worker->proxy->handles, h, cleared);
+    work_forget_task(x, &former);
     if (h.turn_ms != 0)
         former.flags &= (uint8_t)~OF_A_TURN;
     return former;
@@ -579,6 +581,7 @@ on_reply(struct exchange *x)
         record_context(x);
     if (call_only_listens(x))
         call_on_attempt_end(x);
+    work_on_stream(x);
     if (!may_go_on || state > TASK_WAITING)
         c->step = CALL_READ;
     if (!may_go_on || state >= TASK_WAITING)

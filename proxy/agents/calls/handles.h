@@ -32,6 +32,7 @@ struct handle {
     uint32_t seen_ms;
     uint16_t caller; /* a hash of the caller's name */
     uint8_t flags;
+    uint8_t counted; /* if not 0, the task counts as load of its instance; see work.c */
 };
 
 struct handles;

@@ -12,6 +12,7 @@
 #include "proxy/accept/callers.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/upstream/latency.h"
 
 #define RANDOM_BIDDERS (BIDDERS_MAX / 4)
 #define RACES_MAX 2 /* after so many moves, a request stays even if it has lost a race for a slot */
@@ -152,13 +153,41 @@ is_home(const struct auction *a, const struct bidder *b)
     return !GS_ANY(i, a->count, &a->bidders[i] != b && a->bidders[i].bid.seen >= b->bid.seen);
 }
 
+/* Returns the bidder whose calls have been quickest, or any if none has been measured. */
+static const struct bidder *
+quickest(const struct auction *a)
+{
+    const struct bidder *best = a->bidders;
+    double best_ns = 0;
+
+    GS_EACH(const struct bidder, b, a->bidders, a->count) {
+        double usual_ns = latency_usual_ns(&b->evidence->latency);
+
+        if (usual_ns > 0 && (best_ns == 0 || usual_ns < best_ns)) {
+            best = b;
+            best_ns = usual_ns;
+        }
+    }
+    return best;
+}
+
+/* Returns the factor for what a bid does not show. It counts work in blocks, however long the
+ * instance needs for one, so the speed that this node has measured is added. An instance also looks
+ * idle if it runs tasks in the background, or if it hangs and its callers have given up. */
+static double
+surcharge(struct exchange *x, const struct bidder *b, const struct bidder *quickest)
+{
+    return balance_slowness(x->worker, b->evidence, quickest->evidence) *
+           (1 + worker_tasks(x->worker, b->evidence) + hang_load(x, b->endpoint));
+}
+
 /* Returns NULL if there is no bid. */
 static const struct bidder *
 cheapest(struct auction *a)
 {
     struct exchange *x = a->exchange;
     uint32_t slots = complete_bids(a);
-    const struct bidder *best = NULL;
+    const struct bidder *best = NULL, *quick = quickest(a);
     double best_cost = 0;
 
     count_turn(a);
@@ -174,9 +203,8 @@ cheapest(struct auction *a)
         }
         if (!b->has_bid || (best && b->sits_out && !best->sits_out))
             continue;
-        /* An instance that hangs looks idle once its callers have given up. */
-        cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) *
-               (1 + hang_load(x, b->endpoint)) / (b->endpoint->weight * chance);
+        cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) * surcharge(x, b, quick) /
+               (b->endpoint->weight * chance);
         wins_at_any_cost = !best || (best->sits_out && !b->sits_out);
         if (wins_at_any_cost || cost < best_cost ||
             (cost == best_cost && bid_wins_tie(&b->bid, &best->bid, x->placement->claim.model))) {
@@ -464,6 +492,18 @@ leave(struct auction *a)
     ask(&a->bidders[0], GS_SLICE_NONE, gs_slice_str(id));
 }
 
+/* Returns how much longer a call takes at the bidder than at the instance for which it waits, if
+ * that is proven. A free slot there is worth having only once the call has waited for that long. */
+static double
+slower_by_ms(const struct exchange *x, const struct bidder *b)
+{
+    const struct latency_record *here =
+        &trackers_evidence(x->root->trackers, x->attempt.endpoint->tracker)->latency;
+
+    return (latency_ratio(&b->evidence->latency, here, x->worker->loop->now_ms) - 1) *
+           latency_usual_ns(here) / 1e6;
+}
+
 /* Returns true if the request leaves its queue. The bidders of `a` have then been replaced. */
 static bool
 move_if_free(struct auction *a, const struct bidder *b)
@@ -472,10 +512,11 @@ move_if_free(struct auction *a, const struct bidder *b)
     uint32_t seen_blocks = prefix_blocks(b->bid.seen);
     uint64_t lost_blocks = a->seen_blocks > seen_blocks ? a->seen_blocks - seen_blocks : 0;
     uint64_t waited_ms = wait_us(x->placement, x->worker->loop->now_ns) / 1000;
-    bool is_overdue =
-        waited_ms >= lost_blocks * PATIENCE_MS_PER_BLOCK || waited_ms >= PATIENCE_MAX_MS;
 
-    if (!can_leave(x) || b->bid.position > 0 || !is_overdue || !has_sat_out(b))
+    if (!can_leave(x) || b->bid.position > 0 || !has_sat_out(b))
+        return false;
+    if (waited_ms < PATIENCE_MAX_MS &&
+        (double)waited_ms < (double)(lost_blocks * PATIENCE_MS_PER_BLOCK) + slower_by_ms(x, b))
         return false;
     b->evidence->auctions_to_skip = 0;
     leave(a);
