@@ -103,6 +103,15 @@ stays_at_home(const struct exchange *x)
                               : api_has_path(API_HOME_PATH, x->head.path);
 }
 
+/* Suppose that the home is ejected, and an agent uploads a file and starts a batch with it. The
+ * batch goes to the home, so the file must be there too, unless the home does not accept it. */
+static bool
+starts_at_home(const struct exchange *x)
+{
+    return x->failover->storage == STORAGE_COLLECTION && x->retries.tried.count == 0 &&
+           api_has_path(API_FILE_PATH, x->head.path);
+}
+
 /* Returns the most preferred target that speaks the request's API, or NULL if there is none. */
 static const struct endpoint *
 find_home(const struct exchange *x)
@@ -163,7 +172,7 @@ failover_pick(struct exchange *x, const struct endpoint *picked)
     struct failover *f = x->failover;
     char addr[GS_ADDR_TEXT];
 
-    if (stays_at_home(x))
+    if (stays_at_home(x) || starts_at_home(x))
         e = find_home(x) ?: e;
     if (e != picked && x->attempt.trial.token != 0)
         outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
