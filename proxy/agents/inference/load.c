@@ -253,7 +253,7 @@ wake(struct loads *t, struct ticket *ticket)
 static void
 fill_slots(struct loads *t, struct load *l, uint64_t now_ns)
 {
-    for (struct ticket *next; (next = queue_next(&l->queue));) {
+    for (struct ticket *next; (next = queue_next(&l->queue, now_ns / 1000000));) {
         struct stay *s = GS_CONTAINER(next, struct stay, ticket);
 
         s->served_ns = now_ns;
@@ -312,7 +312,7 @@ load_enter(struct worker *w, const struct endpoint *e, uint64_t caller, const st
     l->stays++;
     l->model = c->model ?: l->model;
     l->used_ms = w->loop->now_ms;
-    dropped = queue_enter(&l->queue, &s->ticket, caller);
+    dropped = queue_enter(&l->queue, &s->ticket, caller, w->loop->now_ms);
     if (dropped && dropped != &s->ticket)
         wake(t, dropped);
     state = s->ticket.state;
@@ -406,6 +406,15 @@ load_on_success(struct stay *s)
     struct load *l = s->load;
 
     l->call_ns += (l->call_ns > 0 ? CALL_STEP : 1) * (served_for_ns(s) - l->call_ns);
+    unlock(t);
+}
+
+void
+load_on_gave_up(struct stay *s)
+{
+    struct loads *t = lock(s->worker->proxy);
+
+    queue_on_gave_up(&s->load->queue, &s->ticket, s->worker->loop->now_ms);
     unlock(t);
 }
 

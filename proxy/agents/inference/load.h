@@ -50,6 +50,8 @@ void load_on_body(struct stay *s);
 void load_on_stream(struct stay *s);
 /* Call it before load_leave() if the instance has served the request well. */
 void load_on_success(struct stay *s);
+/* Call it before load_leave() if the caller has left, or its time is over, before the answer. */
+void load_on_gave_up(struct stay *s);
 void load_leave(struct stay *s); /* does nothing if s->load is NULL */
 
 /* ---- lists of models that change ---- */

@@ -214,6 +214,9 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
         auction_cancel(p->auction);
         auction_on_result(p->auction, is_good, is_refused);
     }
+    if (p->stay.load && !p->has_responded &&
+        (r == REASON_CLIENT_LEFT || r == REASON_DEADLINE || r == REASON_RESPONSE_TIMEOUT))
+        load_on_gave_up(&p->stay);
     if (p->stay.load && wait_is_open(x))
         load_forget_prompt(&p->stay, &p->claim.prefix);
     else if (p->stay.load && is_refused)

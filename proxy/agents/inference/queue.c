@@ -9,6 +9,9 @@ struct line {
     struct gs_list tickets; /* the oldest first */
     uint64_t caller;
     uint32_t count;
+    /* When this caller last gave a request up, and after how long. Each line has its own, so that
+     * an impatient caller does not change the order for others. */
+    uint64_t gave_up_ms, patience_ms;
 };
 
 static struct line *
@@ -87,12 +90,14 @@ drop_from_longest(struct queue *q, struct line *longest)
 }
 
 struct ticket *
-queue_enter(struct queue *q, struct ticket *t, uint64_t caller)
+queue_enter(struct queue *q, struct ticket *t, uint64_t caller, uint64_t now_ms)
 {
     struct line *l;
 
     GS_ASSERT(t->state == TICKET_OUTSIDE);
     gs_list_init(&t->link);
+    t->caller = caller;
+    t->since_ms = now_ms;
     if (q->waiting == 0 && has_free_slot(q)) {
         t->state = TICKET_SERVED;
         q->in_flight++;
@@ -109,6 +114,17 @@ queue_enter(struct queue *q, struct ticket *t, uint64_t caller)
     t->state = TICKET_WAITING;
     l->count++;
     return ++q->waiting > SLOT_WAITING_MAX ? drop_from_longest(q, l) : NULL;
+}
+
+void
+queue_on_gave_up(struct queue *q, const struct ticket *t, uint64_t now_ms)
+{
+    struct line *l = find_line(q, t->caller);
+
+    if (!l || now_ms <= t->since_ms)
+        return;
+    l->gave_up_ms = now_ms;
+    l->patience_ms = now_ms - t->since_ms;
 }
 
 void
@@ -139,10 +155,24 @@ queue_withdraw(struct queue *q, uint64_t caller, uint32_t id)
     return NULL;
 }
 
-struct ticket *
-queue_next(struct queue *q)
+/* A request that has used up a quarter of the caller's patience may not be answered in time. But
+ * one that has waited twice as long as that patience evidently has more, and keeps its place. */
+static struct ticket *
+next_of_line(struct line *l, uint64_t now_ms)
 {
-    struct ticket *oldest;
+    struct ticket *oldest = GS_LIST_ENTRY(l->tickets.next, struct ticket, link);
+    bool is_at_risk = now_ms > oldest->since_ms + l->patience_ms / 4 &&
+                      now_ms < oldest->since_ms + 2 * l->patience_ms;
+
+    if (is_at_risk && now_ms < l->gave_up_ms + 2 * l->patience_ms)
+        return GS_LIST_ENTRY(l->tickets.prev, struct ticket, link);
+    return oldest;
+}
+
+struct ticket *
+queue_next(struct queue *q, uint64_t now_ms)
+{
+    struct ticket *next;
     struct line *l;
 
     GS_ASSERT((q->waiting == 0) == gs_list_empty(&q->lines));
@@ -150,8 +180,8 @@ queue_next(struct queue *q)
         return NULL;
     l = line_of(gs_list_pop_front(&q->lines));
     gs_list_push_back(&q->lines, &l->link);
-    oldest = GS_LIST_ENTRY(l->tickets.next, struct ticket, link);
-    stop_waiting(q, oldest, TICKET_SERVED);
+    next = next_of_line(l, now_ms);
+    stop_waiting(q, next, TICKET_SERVED);
     q->in_flight++;
-    return oldest;
+    return next;
 }
