@@ -12,12 +12,14 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/limits/services.h>
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/route/rate.h"
 #include "proxy/upstream/balance.h"
 #include "proxy/upstream/dial_cache.h"
+#include "proxy/upstream/judgement.h"
 
 enum kind {
     RATE_SECRET = 1, /* for this kind and the next three, the key is an index into a table */
@@ -33,6 +35,9 @@ enum kind {
     HANDLE = 11, /* Which instance has a task or conversation of an agent; see put_handle(). */
     /* What was learned about a service's protocols. The first value is a word of proxy.traits. */
     TRAITS = 12,
+    /* An endpoint's shares of failed and late calls, and the logarithm of its calm latency. The key
+     * and the units are those of RATES. */
+    JUDGEMENT = 13,
 };
 
 #define RATE_UNITS 1e6
@@ -70,6 +75,7 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
         const struct tracker *tracker = trackers_at(trackers, e->tracker);
         const struct tracker_evidence *more = trackers_evidence(trackers, e->tracker);
         struct balance_rates rates = balance_rates(p, tracker, e, now_ms);
+        struct judgement_shares shares = judgement_shares(&more->judgement, now_ms);
 
         put(out, (struct item){ FAULTS,
                                 more->id,
@@ -87,6 +93,11 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
                                 { (uint64_t)(rates.errors * RATE_UNITS),
                                   (uint64_t)(rates.failures * RATE_UNITS),
                                   (uint64_t)(rates.lasting * RATE_UNITS) } });
+        put(out, (struct item){ JUDGEMENT,
+                                more->id,
+                                { (uint64_t)(shares.failing * RATE_UNITS),
+                                  (uint64_t)(shares.late * RATE_UNITS),
+                                  (uint64_t)(more->latency.calm * RATE_UNITS) } });
     }
 }
 
@@ -245,6 +256,14 @@ import_endpoint(struct proxy *p, const struct trackers *trackers, const struct e
 
         for (uint32_t k = 0; k < p->opts.workers; k++)
             balance_set_rates(p->workers[k], e, rates);
+    } else if (i->kind == JUDGEMENT) {
+        uint64_t now_ms = gs_clock_ns() / 1000000;
+        struct judgement_shares shares = { (float)((double)i->values[0] / RATE_UNITS),
+                                           (float)((double)i->values[1] / RATE_UNITS) };
+
+        judgement_set(&more->judgement, shares, now_ms);
+        more->latency.calm = (double)i->values[2] / RATE_UNITS;
+        more->latency.at_ms = now_ms;
     }
 }
 

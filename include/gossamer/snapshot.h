@@ -273,6 +273,10 @@ struct balance_policy { /* loadBalancer of a DestinationRule */
     struct warmup_policy warmup;
     const struct endpoint_group *groups; /* the preferred one first */
     uint32_t group_count;
+    /* All groups of the first priority together, without a table. Their endpoints are compared with
+     * each other (proxy/upstream/judgement.h), and share the calls if the near ones have no
+     * room. */
+    struct endpoint_group peers;
     bool distributes; /* requests are spread over the groups by weight, not sent to the first */
 };
 
@@ -737,8 +741,9 @@ struct snapshot_settings { /* settings from the node's configuration; a timeout 
     /* The share of requests that are traced, in millionths, among those that arrive without a
      * sampling decision. */
     uint32_t trace_share;
-    bool llm_ignored;   /* the responses of models are not read for metrics */
-    bool egress_denied; /* applications cannot leave the mesh through this node */
+    bool llm_ignored;    /* the responses of models are not read for metrics */
+    bool egress_denied;  /* applications cannot leave the mesh through this node */
+    bool is_unprotected; /* proxy.overload_protection is off */
 };
 
 /* The names of services that no longer exist. The control thread writes them, and any thread may

@@ -52,6 +52,21 @@ struct latency_record {
     _Atomic float weight;               /* about how many samples the averages cover */
     _Atomic float age_ms;               /* the mean age of those samples, at at_ms */
     _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
+    /* The logarithm of latency_calm_ns(), or 0. It rises in steps too small for a float. */
+    _Atomic double calm;
+};
+
+/* The shares of an endpoint's recent calls that have failed or were late; see
+ * proxy/upstream/judgement.h. Initially all zero. */
+struct judgement_record {
+    _Atomic uint64_t at_ms; /* of the last sample; judgement_shares() lets them fade from then on */
+    _Atomic float failing, late;
+    _Atomic uint64_t strained_ms; /* when the endpoint last seemed to lack room; 0: never */
+    /* When a caller last gave up while the endpoint was late and answered nobody, and after how
+     * long. */
+    _Atomic uint64_t collapsed_ms, patience_ms;
+    /* The highest load at which a call has begun, and was then answered on time. */
+    _Atomic uint32_t proven_load;
 };
 
 /* The rest of an endpoint's state. It is kept apart from struct tracker, because most requests only
@@ -59,6 +74,7 @@ struct latency_record {
 struct tracker_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
     struct latency_record latency;
+    struct judgement_record judgement;
     _Atomic uint64_t asked_ms; /* when this node last picked it for a request */
     /* Corrections of its load (proxy/agents/calls/work.h): the tasks that run there without an open
      * request, as a union task_counts, and the open requests that only listen. */
@@ -68,8 +84,6 @@ struct tracker_evidence {
      * that last counted as a fault (proxy/exchange/hang.h); 0: never. */
     _Atomic uint64_t answered_ms, timed_out_ms, hung_ms;
     _Atomic uint64_t hung_key; /* the consistent hash of that request; 0: it had none */
-    /* Until then, a burst may use the endpoint beside its trial; see balance_share_burst(). */
-    _Atomic uint64_t burst_until_ms;
     /* When the last pause ends that the endpoint has asked for with Retry-After. */
     _Atomic uint64_t cooling_until_ms;
     /* Until when requests fail at once if the endpoint is unreachable (proxy/upstream/reach.c). */

@@ -360,6 +360,19 @@ print_table(const struct causes *c)
     cli_table_fini(&t);
 }
 
+/* Someone who has written `attempts: 3`, and sees one try, will suspect the rule. */
+static void
+print_missing_retries(const struct tree *requests)
+{
+    GS_MAP_LOCAL(printed, gs_clock_ns());
+    GS_VEC_EACH_POINTER(struct tree, r, requests) {
+        const char *reason = tree_text(r, "not_retried");
+
+        if (reason && !gs_map_put(&printed, gs_slice_str(reason), r))
+            cli_printf("%sSome were not retried: %s.\n", printed.count == 1 ? "\n" : "", reason);
+    }
+}
+
 void
 causes_print(struct gs_arena *arena, const struct tree *requests, const struct tree *overdue)
 {
@@ -381,6 +394,7 @@ causes_print(struct gs_arena *arena, const struct tree *requests, const struct t
     }
     GS_VEC_SORT(&c.all, compare_causes);
     print_table(&c);
+    print_missing_retries(requests);
     gs_map_fini(&c.callers);
     gs_map_fini(&c.sent);
     gs_map_fini(&c.by_key);

@@ -358,6 +358,8 @@ print_request(struct ask *a, const struct tree *r)
                    tree_text(r, "mirror") ? "a mirror's copy of" : "request",
                    causes_short_id(&a->arena, tree_text_or(r, "id", "-")),
                    span_text(&a->arena, tree_number(r, "waited_ms")), tree_text(r, "waits_for"));
+    if (tree_text(r, "runs_on"))
+        cli_printf("    it runs on after perTryTimeout, because a retry would only add load\n");
     if (tree_text(r, "tool"))
         cli_printf("    MCP tool: %s\n", tree_text(r, "tool"));
     if (tree_text(r, "queued_ms") && !tree_is(r, "wait", "slot"))

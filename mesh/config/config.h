@@ -206,6 +206,7 @@ struct config {
         struct gs_addr outbound, inbound;
         struct gs_addr advertise;    /* family 0: that of `inbound` */
         uint32_t workers, buffer_mb; /* 0: auto */
+        bool overload_protection;
         struct config_forwards forward;
     } proxy;
     struct {

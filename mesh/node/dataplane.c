@@ -152,6 +152,7 @@ node_proxy_configure(struct node *n)
                     .buffer_mb = n->peers.buffer_mb,
                     .traces = c->tracing.endpoint != NULL,
                     .trace_share = config_trace_share(c->tracing.sample),
+                    .is_unprotected = !c->proxy.overload_protection,
                     .llm_ignored = !c->metrics.llm,
                     .egress_denied = c->egress == CONFIG_EGRESS_DENY });
     traces_configure(n->traces);

@@ -30,6 +30,7 @@
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/request.h"
 #include "proxy/pods/pod_path.h"
+#include "proxy/exchange/trouble.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/telemetry/details.h"
@@ -54,6 +55,8 @@ attempt_cancel(struct exchange *x, enum reason r)
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->upstream.pool, &a->waiter);
     gs_list_remove(&a->link);
+    gs_list_remove(&a->untimed);
+    a->is_judged = false;
     gs_list_remove(&a->admitted);
     if (a->record)
         record_end(x);
@@ -76,6 +79,7 @@ fail_exchange(struct exchange *x, enum reason r)
     char details[400];
     char addr[GS_ADDR_TEXT];
     const struct endpoint *e = x->attempt.endpoint;
+    const char *withheld = retries_withheld(x);
 
     pod_path_on_failure(x, r);
     if (!e) {
@@ -86,10 +90,11 @@ fail_exchange(struct exchange *x, enum reason r)
         exchange_fail(x, r, details_of_egress(x, r));
         return;
     }
-    snprintf(details, sizeof(details), "%s, endpoint %s%s%.*s, attempt %u/%u",
+    snprintf(details, sizeof(details), "%s, endpoint %s%s%.*s, attempt %u/%u%s%s",
              details_of_reason(x, r), endpoint_address(e, addr), e->origin ? "" : " node ",
              e->origin ? 0 : (int)e->node.len, e->node.ptr, x->retries.attempts,
-             exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX);
+             exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX,
+             withheld ? "; not retried: " : "", withheld ?: "");
     exchange_fail(x, r, details);
 }
 
@@ -255,7 +260,7 @@ attempt_connect(struct exchange *x)
         (found = inner_find(x)) != INNER_NONE)
         return use_service(x, found);
     if (tracker_is_unreachable(a->tracker) &&
-        reach_is_lost(x->worker->upstream.reach, a->endpoint) && !attempt_waits_at_home(x)) {
+        reach_is_lost(x->worker->upstream.reach, a->endpoint) && !attempt_waits_for_node(x)) {
         x->worker->upstream.failure = "its node has not responded for several seconds";
         return fail_attempt(x, REASON_CONNECT_REFUSED);
     }
@@ -327,6 +332,8 @@ await_response(struct exchange *x)
     if (hang_is_possible(at->evidence, w->loop->now_ms))
         silence_on_call(&w->proxy->silences, hang_key(x, at->evidence), w->loop->now_ms);
     gs_list_push_back(&at->awaiting, &a->link);
+    if (x->retries.attempts == 1)
+        trouble_on_attempt(x, at);
     if (at->remote && !gs_list_linked(&at->watched))
         mesh_out_watch(w->upstream.mesh_out, at);
 }
@@ -440,6 +447,39 @@ struct failure {
     bool is_listed; /* treat the failure as if `retryOn` listed it */
 };
 
+static bool
+is_lost_connection(const struct failure *why)
+{
+    return why->progress != REQUEST_UNPROCESSED &&
+           (why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET);
+}
+
+/* Would a retry give the service more to do? That is not so if the endpoint has not read the
+ * request, or has only reported its rate limit. A closed idle connection or a silent node shows
+ * nothing about the service, and on_timer() has decided about a timeout already. */
+static bool
+repeats_work(const struct exchange *x, const struct failure *why)
+{
+    return why->progress != REQUEST_UNPROCESSED && !why->stale && !x->retries.tried.limited &&
+           why->reason != REASON_MOVED && why->reason != REASON_RESPONSE_TIMEOUT;
+}
+
+/* Pays for a retry at another endpoint, or returns the limit that allows none. */
+static enum retry_limit
+pay_for_retry(struct exchange *x, const struct failure *why)
+{
+    if (x->retries.losses >= LOST_CONNECTIONS_MAX) {
+        retries_count_withheld(x);
+        return RETRY_SUSPECT;
+    }
+    if (repeats_work(x, why) && !trouble_take_repeat(x)) {
+        retries_count_withheld(x);
+        return RETRY_IN_TROUBLE;
+    }
+    return agents_waited_in_vain(x, why->progress) || retries_spend(x) ? RETRY_UNLIMITED
+                                                                       : RETRY_OVER_BUDGET;
+}
+
 static struct retry_decision
 decide(struct exchange *x, const struct failure *why)
 {
@@ -447,7 +487,7 @@ decide(struct exchange *x, const struct failure *why)
     struct retry_facts f = { .policy = policy,
                              .listed = why->reason == REASON_NONE || why->is_listed ||
                                        retry_lists_failure(policy, why->reason),
-                             .retries = x->retries.attempts - 1,
+                             .retries = x->retries.attempts - 1 + x->retries.extensions,
                              .progress = why->progress,
                              .body = x->body.state,
                              .idempotent = x->head.idempotent,
@@ -470,10 +510,9 @@ decide(struct exchange *x, const struct failure *why)
     if (d.action == RETRY_OTHER && f.resent == 0 && x->affinity.session &&
         (f.stale || why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET))
         d.action = RETRY_SAME;
-    if (d.action == RETRY_OTHER && !agents_waited_in_vain(x, why->progress) && !retries_spend(x)) {
-        f.over_budget = true;
+    x->retries.losses += is_lost_connection(why);
+    if (d.action == RETRY_OTHER && (f.refused_by = pay_for_retry(x, why)) != RETRY_UNLIMITED)
         d = retry_decide(&f);
-    }
     return d;
 }
 
@@ -519,6 +558,8 @@ retry(struct exchange *x, const struct failure *why)
     struct access_try failed;
 
     x->retries.used_up = d.exhausted && r != REASON_MOVED;
+    if (d.exhausted && x->retries.extensions > 0)
+        d.limit = RETRY_IN_TROUBLE;
     if (d.limit != RETRY_UNLIMITED && d.limit != x->retries.limit) {
         /* Count a limit only once, even if it prevents several retries of this request. */
         counter_add(&w->counters.retries_too_large, d.limit == RETRY_TOO_LARGE);
@@ -565,7 +606,7 @@ retry(struct exchange *x, const struct failure *why)
 /* timeouts.connect is short, so that requests move to another endpoint quickly, but that means that
  * a single lost SYN causes a timeout. So if no other endpoint is usable, we try this one again,
  * unless a policy has set the connect timeout. A sticky client also stays while its node is only
- * suspect, and a session for as long as its machine may be paused. */
+ * suspect. A request that has no other place stays for as long as its machine may be paused. */
 static bool
 may_reconnect(struct exchange *x)
 {
@@ -574,7 +615,7 @@ may_reconnect(struct exchange *x)
 
     if (exchange_is_for_node(x) || x->body.state != BODY_KEPT)
         return false;
-    if (attempt_waits_at_home(x) || (x->affinity.key != 0 && attempt_may_be_false_alarm(x)))
+    if (attempt_waits_for_node(x) || (x->affinity.key != 0 && attempt_may_be_false_alarm(x)))
         return true;
     if (x->retries.reconnects == RECONNECTS_MAX ||
         (s->connections && s->connections->connect_ms > 0))
@@ -664,6 +705,24 @@ attempt_timed_out(struct exchange *x)
     fail_exchange(x, REASON_RESPONSE_TIMEOUT);
 }
 
+/* Call this at perTryTimeout. If a retry would not help, the attempt keeps its place instead. That
+ * uses up one retry, so the rule keeps its total time. */
+static bool
+runs_on(struct exchange *x)
+{
+    const struct retry_policy *policy = exchange_retries(x);
+
+    if (!policy || !gs_fsm_is(&x->fsm, X_SENT) || result_waits_for_caller(x) ||
+        !retry_lists_failure(policy, REASON_RESPONSE_TIMEOUT) ||
+        x->retries.attempts + x->retries.extensions > GS_MIN(policy->count, (uint32_t)UINT8_MAX))
+        return false;
+    if (trouble_may_cut(x))
+        return false;
+    retries_count_withheld(x);
+    x->retries.extensions++;
+    return true;
+}
+
 static void
 on_timer(struct gs_timer *t)
 {
@@ -678,6 +737,8 @@ on_timer(struct gs_timer *t)
         result_trial_lasts(x);
     } else if (x->hold) {
         hold_end(x, HOLD_TIMED_OUT);
+    } else if (runs_on(x)) {
+        attempt_restart_timer(x);
     } else {
         attempt_failed(x, REASON_RESPONSE_TIMEOUT);
     }
@@ -922,6 +983,7 @@ void
 attempt_init(struct exchange *x)
 {
     gs_list_init(&x->attempt.link);
+    gs_list_init(&x->attempt.untimed);
     gs_list_init(&x->attempt.admitted);
     x->retries.tried.head = &x->head;
     x->to = (struct access_target){

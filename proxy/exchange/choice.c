@@ -4,6 +4,7 @@
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/request.h"
+#include "proxy/exchange/trouble.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/details.h"
 
@@ -21,13 +22,15 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
     const struct endpoint *e =
         x->affinity.session ? affinity_endpoint(x->root, s, x->affinity.session) : NULL;
     struct pick_hints hints = { x->affinity.key, retries && retries->other_groups };
+    const struct endpoint *in_turn;
 
     if (e || (s->is_sticky && (e = affinity_recall(x))))
         return e;
     e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
                    : balance_pick(x->worker, s, tried, &x->attempt.trial);
-    if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s))
-        e = balance_share_burst(x->worker, s, e, tried, retries, &x->attempt.trial);
+    if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s) && trouble_is_judged(x) &&
+        (in_turn = pick_in_turn(x->worker, s, e, tried, &x->attempt.trial)))
+        return in_turn;
     return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
 }
 

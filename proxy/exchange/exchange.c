@@ -73,7 +73,7 @@ exchange_check(const struct exchange *x)
         GS_HOLDS(!(waiting || sent) || x->retries.attempts > 0) &&
         GS_HOLDS(x->attempt.trial.token == 0 || waiting || sent || x->attempt.undecided ||
                  x->hold) &&
-        GS_HOLDS(!x->retries.used_up || x->retries.attempts > 1) &&
+        GS_HOLDS(!x->retries.used_up || x->retries.attempts + x->retries.extensions > 1) &&
         GS_HOLDS(!(x->request_ended && x->response_ended) || gs_fsm_is(&x->fsm, X_DONE)))
         return;
     /* An invariant does not hold, so fail the client's connection. The exchange of a mirror has no

@@ -28,7 +28,8 @@ struct attempt {
     struct upstream *connection;              /* what STEP_CONNECT passes on to STEP_SEND */
     /* The endpoint's tracker, which counts this attempt as active, or NULL if none counts it. */
     struct tracker *tracker;
-    struct gs_list link; /* in endpoint_state.awaiting until the response headers arrive */
+    struct gs_list link;    /* in endpoint_state.awaiting until the response headers arrive */
+    struct gs_list untimed; /* in endpoint_state.untimed */
     /* The link in worker.exchanges.admitted, the list of attempts that are checked again when the
      * policy changes. An attempt whose endpoint is on another node is not in that list. */
     struct gs_list admitted;
@@ -55,6 +56,7 @@ struct attempt {
     /* The subset's stat_out, the id of its counters. It identifies the same subset in a later
      * snapshot. */
     uint32_t subset_stat;
+    uint32_t load; /* of the endpoint, when a first attempt began */
     /* Reads the error responses of a target, unless x->failover does that. Otherwise NULL. */
     struct preview *errors;
     struct dial_peer peer;  /* where the connection to an external server has ended up */
@@ -66,6 +68,7 @@ struct attempt {
     /* An interim response has arrived, so the endpoint has read the request. */
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
+    bool is_judged;            /* its result has yet to count for the judgement (trouble.h) */
     bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
     bool only_listens; /* the response is a stream that counts as no load (agents/calls/work.h) */
     bool is_full;      /* the upload waits for room in the connection */
@@ -129,6 +132,10 @@ struct exchange_retries {
     uint8_t resent;
     /* How often the node has connected to the same endpoint again after a connect timeout. */
     uint8_t reconnects;
+    /* The retries that were spent on letting an attempt run on after perTryTimeout. */
+    uint8_t extensions;
+    uint8_t repeats;    /* that trouble_refund() would give back */
+    uint8_t losses;     /* connections that were lost after the request had been sent */
     uint8_t limit;      /* enum retry_limit: what has prevented a retry */
     bool first_counted; /* stat_cell.first_attempts already counts this request */
     bool used_up;       /* the last failure was not retried because no attempt was left */
@@ -409,9 +416,9 @@ bool attempt_may_reach(const struct exchange *x, const struct endpoint *e);
 void attempt_retry_elsewhere(struct exchange *x);
 /* Could a few lost packets between the nodes be all that has made the connect time out? */
 bool attempt_may_be_false_alarm(const struct exchange *x);
-/* Should a call of a session or a task keep trying to connect to the instance that has it, because
- * that machine may only be paused? */
-bool attempt_waits_at_home(const struct exchange *x);
+/* Should the request keep trying to connect, because the endpoint's machine may only be paused? It
+ * should if no other endpoint can serve it, as with a session or a service's only instance. */
+bool attempt_waits_for_node(const struct exchange *x);
 
 /* retries.c */
 enum retry_cause retries_cause(enum reason r); /* the cause under which a retry is counted */
@@ -425,6 +432,9 @@ enum request_progress retries_progress(const struct exchange *x, enum reason r);
 enum reason retries_credible_reason(const struct exchange *x, enum reason r);
 /* Adds the attempt that is about to be retried to x->retries, for the log, and returns it. */
 struct access_try retries_record(struct exchange *x, enum reason r);
+/* Returns why the node has made fewer retries than the rule asks for, for Proxy-Status, or NULL. */
+const char *retries_withheld(const struct exchange *x);
+void retries_count_withheld(struct exchange *x);
 void retries_end(struct exchange *x); /* stops counting the exchange as a retry in flight */
 /* Is there an endpoint that was not tried yet? */
 bool retries_have_endpoint(const struct exchange *x);

@@ -2,6 +2,7 @@
  * such a timeout also concerns other callers. */
 #include "proxy/exchange/hang.h"
 
+#include "proxy/exchange/trouble.h"
 #include "proxy/upstream/latency.h"
 
 /* hang_key() distinguishes the clients of one caller by headers such as User-Agent, but only into
@@ -12,12 +13,18 @@
 /* A wait below SILENCE_MIN_MS is still a timeout if it was this many times the usual latency, as
  * with a deadline of 100 ms for a cache. */
 #define EXTREME_RATIO 20
-#define WITNESSES_MAX 64 /* other endpoints among which has_witness() looks */
 
 static struct tracker_evidence *
 evidence_of(const struct exchange *x, const struct endpoint *e)
 {
     return trackers_evidence(x->worker->root->trackers, e->tracker);
+}
+
+static bool
+peers_struggle(const struct exchange *x, const struct subset *s, const struct endpoint *e)
+{
+    return judgement_peers_reach(x->worker->root->trackers, s, e, PEERS_STRUGGLE,
+                                 x->worker->loop->now_ms);
 }
 
 /* Applications without an identity share one name, although one may wait much longer than another.
@@ -98,6 +105,9 @@ hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried
     uint32_t load = may_go_anywhere(x) ? hang_load(x, picked) : 0, best_load = load;
     struct tried seen = *tried;
 
+    /* If calls go badly at the other endpoints too, the caller would time out there as well. */
+    if (peers_struggle(x, x->route.subset, picked))
+        return picked;
     while (load > 0 && seen.count < TRIED_MAX) {
         seen.trackers[seen.count++] = e->tracker;
         e = pick_other(x, &seen);
@@ -129,20 +139,17 @@ answered_ms(const struct exchange *x, const struct endpoint *e)
     return GS_MAX(answer_ms, headers_ms);
 }
 
-/* Has another endpoint answered since then? One at which a caller has timed out even later does not
- * count, because the callers then seem to give up everywhere. Nor does one at which this caller has
- * given up too, as a worker does that keeps long polls open at all endpoints. */
+/* A caller can make its calls slow at will, and so give up wherever it likes. So unlike an error, a
+ * timeout counts only while the other endpoints do well, and one of them has lately had none. */
 static bool
-has_witness(const struct exchange *x, const struct subset *s, uint64_t since_ms)
+is_alone(const struct exchange *x, const struct subset *s, const struct endpoint *e,
+         uint64_t waited_ms)
 {
-    for (uint32_t i = 0; i < s->count; i += s->count / WITNESSES_MAX + 1) {
-        uint64_t at_ms = answered_ms(x, s->endpoints[i]);
+    uint64_t now_ms = x->worker->loop->now_ms;
+    uint64_t since_ms = now_ms - GS_MIN(OUTLIER_ERRORS * waited_ms, now_ms);
 
-        if (at_ms >= since_ms && at_ms > evidence_of(x, s->endpoints[i])->timed_out_ms &&
-            hang_load(x, s->endpoints[i]) == 0)
-            return true;
-    }
-    return false;
+    return !peers_struggle(x, s, e) &&
+           GS_ANY(i, s->count, evidence_of(x, s->endpoints[i])->timed_out_ms <= since_ms);
 }
 
 /* A client that is bound to the endpoint returns there after each long poll that it has ended. That
@@ -171,7 +178,10 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
     silence_on_nothing(&x->worker->proxy->silences, hang_key(x, evidence), waited_ms, now_ms);
     if ((double)waited_ns <= UNUSUAL_RATIO * usual_ns)
         return HANG_NONE;
-    if (answered_ms(x, e) > began_ms || !has_witness(x, s, began_ms + 1))
+    if (answered_ms(x, e) > began_ms)
+        return HANG_UNCLEAR;
+    trouble_add_result(x, evidence, true);
+    if (!is_alone(x, s, e, waited_ms))
         return HANG_UNCLEAR;
     /* A worker that stops ends all its long polls in one moment, which counts only once. */
     if (now_ms < evidence->hung_ms + SILENCE_MIN_MS || may_be_same_client(x, evidence))
@@ -182,14 +192,10 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
 }
 
 bool
-hang_on_own_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
-                    uint64_t waited_ns)
+hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waited_ns)
 {
     uint64_t now_ms = x->worker->loop->now_ms, began_ms = now_ms - waited_ns / 1000000;
 
     evidence_of(x, e)->timed_out_ms = now_ms;
-    if (answered_ms(x, e) > began_ms || (x->affinity.session != 0 && x->retries.attempts > 1))
-        return false;
-    return s->count == 1 ||
-           GS_ANY(i, s->count, evidence_of(x, s->endpoints[i])->timed_out_ms <= began_ms);
+    return answered_ms(x, e) <= began_ms && (x->affinity.session == 0 || x->retries.attempts == 1);
 }

@@ -6,7 +6,7 @@
  *
  *     for the caller itself    its next calls prefer other endpoints, at once (silence.h)
  *     for all other callers    it counts towards an ejection, but only if the endpoint has
- *                              answered nobody meanwhile, while another endpoint has */
+ *                              answered nobody meanwhile, while its peers do well */
 #pragma once
 
 #include "proxy/exchange/exchange.h"
@@ -38,9 +38,7 @@ enum hang_verdict {
 enum hang_verdict hang_on_timeout(struct exchange *x, const struct subset *s,
                                   const struct endpoint *e, uint64_t waited_ns);
 /* Records that a timeout of the node, such as perTryTimeout, has ended the wait for `e`. Returns
- * true if that counts as a fault. It does not if the endpoint has answered others meanwhile, or if
- * calls time out at all endpoints. The service is then overloaded, or the timeout is too short,
- * and an ejection would make that worse. The retries of a session stay at `e`, so only its first
- * attempt counts. */
-bool hang_on_own_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
-                         uint64_t waited_ns);
+ * true if that counts as a fault. It does not if the endpoint has answered others meanwhile,
+ * because it is then only busy. The retries of a session stay at `e`, so only its first attempt
+ * counts. */
+bool hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waited_ns);

@@ -54,6 +54,21 @@ send_rest_of_body(struct exchange *x, struct head *h GS_UNUSED)
         side_resume(x->downstream);
 }
 
+/* The response is the endpoint's own, so this member of the list has no `error` (RFC 9209 2). */
+static void
+name_withheld_retry(struct exchange *x, struct head *h)
+{
+    if (!retries_withheld(x))
+        return;
+    head_keep(h, &x->arena);
+    h->fields[h->count++] = (struct field){
+        .name = GS_SLICE("proxy-status"),
+        .value =
+            GS_ARENA_SLICE(&x->arena, "gossamer; received-status=%u; details=\"not retried: %s\"",
+                           h->status, retries_withheld(x)),
+    };
+}
+
 static void
 commit(struct exchange *x, struct head *h)
 {

@@ -24,6 +24,7 @@
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/trouble.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/breakdown.h"
@@ -164,7 +165,22 @@ count_fault(struct exchange *x, const struct subject *to, enum outlier_fault f)
     case OUTLIER_AT_LIMIT:
         counter_add(&x->worker->counters.ejections_held, 1);
         break;
+    case OUTLIER_WITHHELD:
+        counter_add(&x->worker->counters.ejections_withheld, 1);
+        break;
     }
+}
+
+static void
+review_ejections(struct exchange *x, const struct subset *s)
+{
+    struct outlier_context pool = worker_outlier_context(x->worker, s);
+    uint32_t ended = outlier_review(&pool);
+
+    if (ended == 0)
+        return;
+    counter_add(&x->worker->counters.ejections_withheld, ended);
+    proxy_ejections_changed(x->worker->proxy);
 }
 
 /* Has the attempt asked an HTTP/2 endpoint for an upgrade? That needs HTTP/1.1, which the endpoint
@@ -188,7 +204,11 @@ blame_endpoint(struct exchange *x, enum outlier_fault f, uint64_t since_ms)
     if (!exchange_is_balanced(x) || !find_subject(x, &to))
         return;
     outlier_counts(to.subset, x->attempt.tracker, f, o.failures);
+    trouble_add_result(x, worker_endpoint(x->worker, to.endpoint)->evidence, true);
+    if (x->retries.attempts > 1)
+        trouble_on_retry_failed(x, to.subset);
     count_fault(x, &to, f);
+    review_ejections(x, to.subset);
     observe_put(x->worker, to.endpoint, o);
 }
 
@@ -204,10 +224,14 @@ record_fault(struct exchange *x, enum outlier_fault f)
 }
 
 static void
-record_success(struct exchange *x)
+record_success(struct exchange *x, struct endpoint_state *at)
 {
     struct attempt *a = &x->attempt;
+    struct subject to;
 
+    trouble_add_result(x, at->evidence, false);
+    if (x->retries.repeats > 0 && x->result.status < 400 && find_subject(x, &to))
+        trouble_refund(x, to.subset);
     if (a->trial.token == 0 && outlier_success(a->tracker))
         observe(x, (struct observation){ .kind = OBSERVED_SUCCESS });
     else if (a->trial.token != 0 &&
@@ -250,7 +274,7 @@ result_trial_lasts(struct exchange *x)
     else if (awaits_answer(x))
         gs_loop_arm(x->worker->loop, &a->timer, OUTLIER_TRIAL_MS);
     else
-        record_success(x);
+        record_success(x, a->undecided);
 }
 
 /* ---- for operators ---- */
@@ -293,7 +317,7 @@ record_connected(struct exchange *x, struct endpoint_state *at)
     if (!exchange_is_balanced(x))
         return;
     balance_count(x->worker, at, BALANCE_SUCCESS);
-    record_success(x);
+    record_success(x, at);
 }
 
 void
@@ -722,6 +746,8 @@ record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t to
         evidence->answered_ms = now_ms;
     if (!exchange_is_balanced(x))
         return;
+    if (is_good)
+        trouble_on_answer(x, evidence);
     if (is_good && evidence->latency.at_ms < now_ms && agents_latency_ns(x, took_ns) == took_ns)
         latency_add(&evidence->latency, took_ns, now_ms);
     if (hang_is_possible(evidence, now_ms) && !x->failover)
@@ -795,7 +821,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
             at->evidence->hidden_failure != REASON_NONE)
             at->evidence->hidden_failure = REASON_NONE;
     }
-    record_success(x);
+    record_success(x, at);
 }
 
 void
@@ -852,7 +878,11 @@ result_abandoned(struct exchange *x)
 
     if (!awaits_headers && !(a->undecided && exchange_is_balanced(x) && awaits_answer(x)))
         return;
-    if (result_waits_for_caller(x) || agents_await_slot(x) || tracker_is_unreachable(a->tracker))
+    if (result_waits_for_caller(x) || tracker_is_unreachable(a->tracker))
+        return;
+    if (find_subject(x, &to))
+        trouble_on_caller_left(x, worker_endpoint(x->worker, to.endpoint)->evidence);
+    if (agents_await_slot(x))
         return;
     if (awaits_headers)
         record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
@@ -869,8 +899,7 @@ is_timeout_a_fault(struct exchange *x)
     struct subject to;
 
     return x->failover || !find_subject(x, &to) ||
-           hang_on_own_timeout(x, to.subset, to.endpoint, latency_ns(x)) ||
-           x->attempt.trial.token != 0;
+           hang_on_own_timeout(x, to.endpoint, latency_ns(x)) || x->attempt.trial.token != 0;
 }
 
 void
@@ -924,6 +953,7 @@ result_failure(struct exchange *x, enum reason r)
         if (result_waits_for_caller(x) || a->waiter.ticket)
             return;
         balance_observe_error(x->worker, a->endpoint, latency_ns(x));
+        trouble_on_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence);
         if (is_timeout_a_fault(x))
             record_fault(x, OUTLIER_LOCAL);
         break;

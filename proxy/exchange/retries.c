@@ -289,6 +289,23 @@ retries_spend(struct exchange *x)
     return false;
 }
 
+void
+retries_count_withheld(struct exchange *x)
+{
+    counter_add(&x->worker->counters.retries_withheld, 1);
+    if (x->cell)
+        stat_add(&x->cell->retries_denied, 1);
+}
+
+/* The other limits are those that Envoy has too, so they surprise nobody. */
+const char *
+retries_withheld(const struct exchange *x)
+{
+    enum retry_limit limit = x->retries.limit;
+
+    return limit == RETRY_IN_TROUBLE || limit == RETRY_SUSPECT ? retry_limit_text(limit) : NULL;
+}
+
 enum retry_cause
 retries_cause(enum reason r)
 {

@@ -123,8 +123,8 @@ attempt_may_be_false_alarm(const struct exchange *x)
 
 /* A silent node becomes TRACKER_GONE by itself. Then the attempt's age does not count, because it
  * includes the waits on this node. */
-bool
-attempt_waits_at_home(const struct exchange *x)
+static bool
+waits_at_home(const struct exchange *x)
 {
     const struct attempt *a = &x->attempt;
     const struct service *service;
@@ -137,6 +137,18 @@ attempt_waits_at_home(const struct exchange *x)
         return false;
     return tracker_is_unreachable(a->tracker) ||
            x->worker->loop->now_ns - a->started_ns < STREAM_DEAD_MS * UINT64_C(1000000);
+}
+
+bool
+attempt_waits_for_node(const struct exchange *x)
+{
+    const struct connection_policy *policy = x->route.subset->connections;
+    enum tracker_reach reach = tracker_reach(x->attempt.tracker);
+
+    if (waits_at_home(x))
+        return true;
+    return (reach == TRACKER_SUSPECT || reach == TRACKER_SILENT) && exchange_is_balanced(x) &&
+           !(policy && policy->connect_ms > 0) && !retries_have_usable(x);
 }
 
 void

@@ -36,6 +36,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         at = gs_zalloc(sizeof(*at));
         pool_queue_init(&at->queue, at, 0);
         gs_list_init(&at->awaiting);
+        gs_list_init(&at->untimed);
         gs_list_init(&at->watched);
         atomic_store_explicit(&w->tables.endpoints[e->tracker], at, memory_order_release);
         if (e->tracker != TRACKER_EGRESS && e->tracker >= w->tables.endpoints_end)

@@ -8,6 +8,7 @@
 #include <gossamer/http.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/map.h>
+#include <gossamer/limits/services.h>
 #include <gossamer/proxy.h>
 #include <gossamer/route.h>
 #include <gossamer/spending.h>
@@ -19,6 +20,7 @@
 #include "proxy/state/shared.h"
 #include "proxy/upstream/outlier.h"
 #include "proxy/upstream/retry.h"
+#include "proxy/upstream/usage.h"
 
 struct access_log;
 struct exchange;
@@ -73,6 +75,9 @@ struct endpoint_state {
     struct pool_queue queue;
     /* The attempts that wait for this endpoint's response headers, linked by attempt.link. */
     struct gs_list awaiting;
+    /* The first attempts that have not counted as late or on time yet, the oldest first, linked by
+     * attempt.untimed. */
+    struct gs_list untimed;
     /* In the list of mesh_out.c while requests may be waiting for this remote endpoint; see
      * mesh_out_watch(). */
     struct gs_list watched;
@@ -433,7 +438,8 @@ worker_tasks(const struct worker *w, const struct tracker_evidence *e)
  * The requests of other nodes are left out. This node sees them only at its own instances, so these
  * would always seem busier than the others. */
 static inline uint32_t
-worker_load(const struct worker *w, const struct tracker *s, const struct tracker_evidence *evidence)
+worker_load(const struct worker *w, const struct tracker *s,
+            const struct tracker_evidence *evidence)
 {
     uint32_t active = atomic_load_explicit(&s->active, memory_order_relaxed);
     uint32_t left_out = atomic_load_explicit(&s->inbound, memory_order_relaxed);
@@ -447,11 +453,17 @@ worker_active(const struct worker *w, const struct endpoint *e)
 {
     return worker_load(w, worker_tracker(w, e), trackers_evidence(w->root->trackers, e->tracker));
 }
+/* Subsets beyond the limit on counters have no id, and share one entry. */
+static inline struct subset_usage *
+worker_usage(const struct worker *w, const struct subset *s)
+{
+    return &w->proxy->usages[s->stat_out % STAT_CELLS_MAX];
+}
 static inline struct outlier_context
 worker_outlier_context(const struct worker *w, const struct subset *s)
 {
-    return (struct outlier_context){ w->root->trackers, s, &w->proxy->outlier_lock,
-                                     w->loop->now_ms };
+    return (struct outlier_context){ w->root->trackers, s, &w->proxy->outlier_lock, w->loop->now_ms,
+                                     w->root->settings.is_unprotected };
 }
 
 /* Reports an observation about the endpoint to the control thread, after filling in the endpoint,

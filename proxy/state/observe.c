@@ -48,7 +48,8 @@ bool
 observe_failures(struct proxy *p, const struct service *s, const struct endpoint *e,
                  uint32_t subset, const struct reported *r, uint64_t now_ms)
 {
-    struct outlier_context c = { trackers_of(p), NULL, &p->outlier_lock, now_ms };
+    struct outlier_context c = { trackers_of(p), NULL, &p->outlier_lock, now_ms,
+                                 snapshot_current(p->opts.hub)->settings.is_unprotected };
     struct tracker *tracker = trackers_at(c.trackers, e->tracker);
 
     if (outlier_is_ejected(tracker) || tracker_is_unreachable(tracker))
@@ -60,7 +61,7 @@ observe_failures(struct proxy *p, const struct service *s, const struct endpoint
         if (!outlier_agrees(&c, tracker, r))
             return false;
     }
-    if (!c.subset || outlier_eject(&c, tracker) != OUTLIER_EJECTED)
+    if (!c.subset || outlier_eject(&c, e) != OUTLIER_EJECTED)
         return false;
     proxy_ejections_changed(p);
     return true;

@@ -485,12 +485,6 @@ put_request(struct access_log *l, struct access_entry *e)
 static struct access_entry
 entry_of(const struct exchange *x, enum access_state state, struct access_try *last)
 {
-    static const char *const retry_limits[] = {
-        [RETRY_TOO_LARGE] = "the request body was too large to send again",
-        [RETRY_NO_MEMORY] = "proxy.buffer_mb had no room to keep the request body",
-        [RETRY_OVER_BUDGET] = "the retry budget or maxRetries was used up",
-    };
-
     return (struct access_entry){ .started_ns = x->time.started_ns,
                                   .responded_ns = x->time.responded_ns,
                                   .received = x->result.received,
@@ -506,7 +500,7 @@ entry_of(const struct exchange *x, enum access_state state, struct access_try *l
                                   .details = x->result.details,
                                   .retried = x->retries.first_failure,
                                   .retries_used = x->retries.used_up,
-                                  .not_retried = retry_limits[x->retries.limit],
+                                  .not_retried = retry_limit_text(x->retries.limit),
                                   .state = state,
                                   .is_expected = x->result.is_expected,
                                   .stat = x->stat,

@@ -144,6 +144,8 @@ write_request(struct open_part *part, const struct exchange *x, const struct acc
     json_kstr(&j, "waits_for", wait->text);
     json_kstr(&j, "due_to", causes[wait->due_to]);
     json_ku64(&j, "waited_ms", waited_us(x) / 1000);
+    if (x->retries.extensions > 0)
+        json_kbool(&j, "runs_on", true);
     if (x->attempt.is_overdue)
         json_kbool(&j, "overdue", true);
     if (x->route.is_mirror)

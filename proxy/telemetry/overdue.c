@@ -75,9 +75,8 @@ remember(struct worker *w, uint64_t kind, uint64_t took_ms)
 
 /* ---- open calls ---- */
 
-/* Does the request show that it waits for events, as /v1/pods?watch=1 and /Queue/PollTask do? */
-static bool
-seems_to_poll(const struct head *h)
+bool
+overdue_seems_to_poll(const struct head *h)
 {
     struct gs_slice path = gs_slice_head(h->path, GS_MIN(h->path.len, (size_t)ACCESS_TEXT_MAX));
     char lower[ACCESS_TEXT_MAX];
@@ -121,7 +120,7 @@ is_overdue(const struct exchange *x, uint64_t waited_ms)
         return false;
     answers_others = endpoint->answered_ms + waited_ms > x->worker->loop->now_ms;
     /* A call to a model is never a long poll, and one model can hang while others respond. */
-    if (!placement_is_model_call(&x->head) && (answers_others || seems_to_poll(&x->head)))
+    if (!placement_is_model_call(&x->head) && (answers_others || overdue_seems_to_poll(&x->head)))
         return false;
     known_ms = longest_ms(x->worker, kind_of(x));
     if ((known_ms == 0 || answers_others) && waited_ms < OVERDUE_UNKNOWN_MS)

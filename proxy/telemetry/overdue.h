@@ -9,6 +9,8 @@
 
 #include "proxy/exchange/exchange.h"
 
+/* Does the request show that it waits for events, as /v1/pods?watch=1 and /Queue/PollTask do? */
+bool overdue_seems_to_poll(const struct head *h);
 /* Decides whether an open call is overdue, and counts it so. waited_ms is the time for which it has
  * waited for its endpoint without progress, or 0 if it waits for something else. */
 void overdue_update(struct exchange *x, uint64_t waited_ms);

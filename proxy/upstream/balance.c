@@ -100,14 +100,18 @@ unless_disabled(const struct subset *s, double chance)
 
 /* A fault that all endpoints share must move no traffic. So only the part of the lasting rate
  * counts that is above the best rate of the others, plus their mean as a margin for chance.
- * Endpoints that get no requests, such as those of another zone, are not compared. */
+ * Endpoints that get no requests, such as those of another zone, are not compared.
+ *
+ * The rate counts only for quick calls. With long ones, the others would get up to eight times the
+ * load to avoid a few errors, and their queues would cost more calls than those. */
 double
 balance_reliability(struct worker *w, const struct subset *s, const struct endpoint *e)
 {
     double rate = rates_of(w, e)->lasting_rate, best = rate, sum = 0, count = 0;
     uint32_t step = s->count / COMPARED_MAX + 1;
 
-    if (rate == 0 || (e->origin && e->origin->is_target))
+    if (rate == 0 || (e->origin && e->origin->is_target) ||
+        latency_usual_ns(&worker_endpoint(w, e)->evidence->latency) >= LONG_CALL_NS)
         return 1;
     for (uint32_t i = e->tracker % step; i < s->count; i += step) {
         const struct endpoint_state *other = rates_of(w, s->endpoints[i]);
@@ -549,90 +553,6 @@ balance_pick(struct worker *w, const struct subset *s, const struct tried *tried
          * counted it. */
         counter_add(&w->counters.panics, 1);
     return e;
-}
-
-/* ---- a burst after errors ---- */
-
-#define BURST_CALLS 4 /* so many requests in flight at an endpoint may be a part of a burst */
-#define BURST_MS 2000 /* about how long a client takes to start all calls of one */
-#define OVERDUE_MS 5000
-
-static bool
-is_overdue(const struct worker *w, uint64_t ejection)
-{
-    return w->loop->now_ms >= ejection_until_ms(ejection) + OVERDUE_MS;
-}
-
-/* A trial that begins long after it was due shows that calls are rare. If the endpoint still fails,
- * the trial's error soon ends the burst's use of it. But a hang would cost the endpoint's whole
- * share of each burst, so we risk that only once. */
-static void
-on_trial(struct worker *w, const struct endpoint *e, const struct outlier_trial *trial)
-{
-    struct tracker_evidence *evidence = worker_endpoint(w, e)->evidence;
-    uint64_t last_ms = evidence->burst_until_ms;
-    bool still_hangs =
-        evidence->answered_ms < last_ms && evidence->timed_out_ms + BURST_MS > last_ms;
-
-    if (is_overdue(w, trial->before) && !still_hangs)
-        evidence->burst_until_ms = w->loop->now_ms + BURST_MS;
-}
-
-static bool
-takes_burst(struct worker *w, const struct endpoint *e, const struct tried *tried)
-{
-    const struct tracker *tracker = worker_tracker(w, e);
-
-    if (!(tracker->ejection & EJECTION_TRIED) || tracker_is_unreachable(tracker) ||
-        tried_has(tried, e))
-        return false;
-    return w->loop->now_ms < worker_endpoint(w, e)->evidence->burst_until_ms &&
-           cooling_until_ms(w, e, tried->head) == 0;
-}
-
-/* Errors lower an endpoint's share, which in a burst means that calls queue at the others. That is
- * not worth it if the errors are older than an ejection would have lasted: should they return, the
- * first one ends this exception. Nor is it if the endpoint mostly works, and a retry would make up
- * for its error. */
-static bool
-is_worth_the_risk(struct worker *w, const struct endpoint *e, const struct tried *tried,
-                  const struct retry_policy *retries)
-{
-    const struct endpoint_state *at = worker_endpoint(w, e);
-    bool is_retried = retries && retries->count > 0 && retry_on_has(&retries->on, 500);
-
-    if (!at->has_errors || !balance_may_use(w, e, tried))
-        return false;
-    return w->loop->now_ms >= at->counted_ms + OUTLIER_BASE_MS ||
-           (is_retried && at->error_rate == at->failure_rate && at->error_rate < 0.5);
-}
-
-const struct endpoint *
-balance_share_burst(struct worker *w, const struct subset *s, const struct endpoint *picked,
-                    const struct tried *tried, const struct retry_policy *retries,
-                    struct outlier_trial *trial)
-{
-    uint64_t active = worker_active(w, picked);
-    const struct endpoint *const *group;
-    uint32_t count;
-
-    if (trial->token != 0)
-        on_trial(w, picked, trial);
-    if (trial->token != 0 || active < BURST_CALLS || s->count > COMPARED_MAX || is_quick(w, picked))
-        return picked;
-    group = pick_group_of(s, picked, &count);
-    for (uint32_t i = 0; i < count; i++) {
-        const struct endpoint *e = group[i];
-
-        if ((uint64_t)worker_active(w, e) * picked->weight >= active * e->weight)
-            continue;
-        if (is_overdue(w, worker_tracker(w, e)->ejection) && start_trial(w, s, e, tried, trial))
-            on_trial(w, e, trial);
-        if (trial->token != 0 || takes_burst(w, e, tried) ||
-            is_worth_the_risk(w, e, tried, retries))
-            return e;
-    }
-    return picked;
 }
 
 /* ---- results ---- */

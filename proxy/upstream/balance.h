@@ -99,16 +99,6 @@ balance_is_due(const struct worker *w, const struct endpoint *e, const struct tr
  * subset is empty. trial: set if the endpoint is ejected and this request tests it. */
 const struct endpoint *balance_pick(struct worker *w, const struct subset *s,
                                     const struct tried *tried, struct outlier_trial *trial);
-/* Suppose that an ejection has expired minutes ago, and the next calls are a burst. Its trial takes
- * as long as any call, so the other endpoints would get all the rest. This returns such an endpoint
- * instead of `picked` if it has fewer requests in flight, and may start its trial. It does the same
- * for an endpoint that only has old errors, or errors that `retries` covers; that may be NULL. Call
- * it for a first attempt that could go anywhere. A large subset does not miss one endpoint, and is
- * skipped. */
-const struct endpoint *balance_share_burst(struct worker *w, const struct subset *s,
-                                           const struct endpoint *picked, const struct tried *tried,
-                                           const struct retry_policy *retries,
-                                           struct outlier_trial *trial);
 /* Returns the better one of two endpoints. Pass them in the order in which they were drawn. */
 const struct endpoint *balance_better(struct worker *w, const struct subset *s,
                                       const struct endpoint *first, const struct endpoint *other);
@@ -187,6 +177,12 @@ struct pick_hints {
 const struct endpoint *pick_endpoint(struct worker *w, const struct subset *s,
                                      const struct tried *tried, const struct pick_hints *hints,
                                      struct outlier_trial *trial);
+/* Call this for a first attempt that could go anywhere, with the endpoint that was picked for it.
+ * If the subset is overloaded (judgement.h), all its endpoints take turns instead, and this returns
+ * the next one. That may be an ejected one, with or without a trial. Otherwise it returns NULL. */
+const struct endpoint *pick_in_turn(struct worker *w, const struct subset *s,
+                                    const struct endpoint *picked, const struct tried *tried,
+                                    struct outlier_trial *trial);
 /* Returns the endpoints that the subset's policy ranks like e, such as those of the same zone, and
  * sets *count. It is 0 if the subset's `endpoints` do not include e. */
 const struct endpoint *const *pick_group_of(const struct subset *s, const struct endpoint *e,

@@ -1,14 +1,17 @@
 /* outlier.c - ejection of endpoints that fail. As in Envoy, an endpoint stays ejected longer each
- * time, and one earlier ejection is forgiven for each interval without a new one. There are two
+ * time, and one earlier ejection is forgiven for each interval without a new one. There are three
  * differences from Envoy:
  *
  *   - When the ejection time is over, the endpoint does not get its normal traffic back at once.
  *     A single request tests it first.
  *   - The last usable endpoint of a subset is never ejected, whatever the configured limit on
- *     ejections, because its requests would have no better place to go. */
+ *     ejections, because its requests would have no better place to go.
+ *   - Nor is an endpoint ejected if the others fail about as often. */
 #include "proxy/upstream/outlier.h"
 
 #include <gossamer/limits/requests.h>
+
+#include "proxy/upstream/judgement.h"
 
 const char *
 outlier_fault_text(enum outlier_fault f)
@@ -151,15 +154,25 @@ may_eject(const struct outlier_context *p, const struct outlier_policy *policy)
     return ejected < (most < 1 ? 1 : most) && usable > 1;
 }
 
+static bool
+is_like_peers(const struct outlier_context *p, const struct endpoint *e)
+{
+    return !p->ignores_peers && judgement_is_like_peers(p->trackers, p->subset, e, p->now_ms);
+}
+
 /* Ejects the endpoint if the limit allows it. Only one worker does so at a time, because two could
  * exceed the limit together. A worker never waits for the lock; the next fault tries again. */
-static enum outlier_result
-eject(const struct outlier_context *p, const struct outlier_policy *policy, struct tracker *s)
+enum outlier_result
+outlier_eject(const struct outlier_context *p, const struct endpoint *e)
 {
+    const struct outlier_policy *policy = outlier_policy_of(p->subset);
+    struct tracker *s = trackers_at(p->trackers, e->tracker);
     enum outlier_result result = OUTLIER_AT_LIMIT;
     uint64_t used = 0;
     uint32_t n;
 
+    if (is_like_peers(p, e))
+        return OUTLIER_WITHHELD;
     if (atomic_exchange_explicit(p->lock, true, memory_order_acquire))
         return OUTLIER_AT_LIMIT;
     if (outlier_is_ejected(s)) {
@@ -194,7 +207,37 @@ outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum ou
                                                     memory_order_relaxed));
     if (!exceeds_threshold(policy, now) || outlier_is_ejected(s))
         return OUTLIER_COUNTED;
-    return eject(p, policy, s);
+    return outlier_eject(p, e);
+}
+
+/* An endpoint that returns keeps its error rates, because quick errors would otherwise attract
+ * calls.
+ *
+ * An endpoint that fails far more often than its peers stays out. But they may be refusing calls
+ * for lack of its help, so its next trial waits neither for minutes, nor for one that hangs. */
+uint32_t
+outlier_review(const struct outlier_context *p)
+{
+    uint32_t ended = 0;
+
+    for (uint32_t i = 0; !p->ignores_peers && i < p->subset->count; i++) {
+        const struct endpoint *e = p->subset->endpoints[i];
+        struct tracker *s = trackers_at(p->trackers, e->tracker);
+        uint64_t was = atomic_load_explicit(&s->ejection, memory_order_relaxed);
+        uint64_t soon =
+            ejection_word(p->now_ms + TROUBLE_TRIAL_MS, was & EJECTION_TRIED ?: EJECTION_OUT);
+
+        if (was == 0 || !judgement_covers(e) ||
+            !judgement_peers_reach(p->trackers, p->subset, e, PEERS_FAIL, p->now_ms))
+            continue;
+        if (!is_like_peers(p, e)) {
+            (void)atomic_compare_exchange_strong(&s->ejection, &was, GS_MIN(was, soon));
+        } else if (atomic_compare_exchange_strong(&s->ejection, &was, 0)) {
+            atomic_store_explicit(&s->ejections, 0, memory_order_relaxed);
+            ended++;
+        }
+    }
+    return ended;
 }
 
 /* ---- reports of other nodes ---- */
@@ -226,12 +269,6 @@ outlier_agrees(const struct outlier_context *p, const struct tracker *s, const s
         all |= (n < COUNT_MAX ? n : COUNT_MAX) << (COUNT_BITS * f);
     }
     return exceeds_threshold(policy, all) && may_eject(p, policy);
-}
-
-enum outlier_result
-outlier_eject(const struct outlier_context *p, struct tracker *s)
-{
-    return eject(p, outlier_policy_of(p->subset), s);
 }
 
 /* ---- trials ---- */

@@ -25,12 +25,14 @@ struct outlier_context {
     const struct subset *subset;
     _Atomic bool *lock; /* held by the worker that is ejecting an endpoint; one per node */
     uint64_t now_ms;
+    bool ignores_peers; /* eject an endpoint even if its peers fail as often */
 };
 
 enum outlier_result {
     OUTLIER_COUNTED,
     OUTLIER_EJECTED,  /* the endpoint is now ejected */
     OUTLIER_AT_LIMIT, /* not ejected, because too many others are */
+    OUTLIER_WITHHELD, /* not ejected, because its peers fail about as often (judgement.h) */
 };
 
 /* Count a fault of an endpoint of the subset, and eject the endpoint if there were too many. */
@@ -89,7 +91,11 @@ void outlier_counts(const struct subset *subset, const struct tracker *s, enum o
  * reported in `r`, call for an ejection, and the limit on ejections allows one. */
 bool outlier_agrees(const struct outlier_context *p, const struct tracker *s,
                     const struct reported *r);
-enum outlier_result outlier_eject(const struct outlier_context *p, struct tracker *s);
+enum outlier_result outlier_eject(const struct outlier_context *p, const struct endpoint *e);
+/* The first instance to meet a fault that all share looks like an outlier. So call this after a
+ * fault, to end the ejections of the endpoints that are now like their peers. Returns how many it
+ * has ended. */
+uint32_t outlier_review(const struct outlier_context *p);
 
 /* ---- trials: one request to an ejected endpoint ---- */
 

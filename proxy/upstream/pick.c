@@ -10,6 +10,7 @@
 
 #include "proxy/state/local.h"
 #include "proxy/upstream/balance.h"
+#include "proxy/upstream/judgement.h"
 
 /* After this many random draws, the endpoints of a group are searched in order. */
 #define DRAWS_MAX 16
@@ -83,9 +84,53 @@ health_of(const struct picking *p, const struct endpoint_group *g, double *endpo
     return fmin(OVERPROVISIONED * healthy / g->members, 1);
 }
 
-/* Returns NULL if no group has an available endpoint. */
+/* Does the group have a usable endpoint with room? If not, it adds the number of its usable
+ * endpoints to *strained. */
+static bool
+has_room(const struct picking *p, const struct endpoint_group *g, uint32_t *strained)
+{
+    for (uint32_t i = 0; i < g->count; i++) {
+        const struct endpoint *e = g->endpoints[i];
+
+        if (balance_avoids(p->worker, e, p->tried))
+            continue;
+        if (!judgement_covers(e) ||
+            !judgement_is_strained(worker_endpoint(p->worker, e)->evidence,
+                                   worker_active(p->worker, e), p->worker->loop->now_ms))
+            return true;
+        ++*strained;
+    }
+    return false;
+}
+
+/* If the near zone has no room, the next one may well be idle. So this sets *merged to the zones up
+ * to the first one with room, and returns true. A sticky client stays where it is, because it would
+ * lose its state. */
+static bool
+merge_zones(const struct picking *p, struct endpoint_group *merged)
+{
+    const struct balance_policy *b = p->subset->balance;
+    uint32_t strained = 0, count = 0;
+
+    if (b->distributes || p->hints->key || b->group_count < 2 ||
+        b->peers.count <= b->groups[0].count || p->worker->root->settings.is_unprotected)
+        return false;
+    for (const struct endpoint_group *g = b->groups; count < b->peers.count; g++) {
+        uint32_t here = 0;
+
+        count += g->count;
+        if (has_room(p, g, &here))
+            break;
+        strained += here;
+    }
+    *merged = b->peers;
+    merged->count = count;
+    return strained > 0;
+}
+
+/* Returns NULL if no group has an available endpoint. The result may point to *merged. */
 static const struct endpoint_group *
-pick_group(const struct picking *p)
+pick_group(const struct picking *p, struct endpoint_group *merged)
 {
     const struct balance_policy *b = p->subset->balance;
     double up_to[GROUPS_MAX], total = 0, near = 0, far = 0, at;
@@ -94,6 +139,8 @@ pick_group(const struct picking *p)
     GS_ASSERT(b->group_count <= GROUPS_MAX);
     if (b->group_count == 1)
         return &b->groups[0];
+    if (merge_zones(p, merged))
+        return merged;
     for (; count < b->group_count && (b->distributes || total < 1); count++) {
         bool is_far = !b->distributes && b->groups[count].endpoints[0]->is_far;
         double health;
@@ -146,15 +193,18 @@ index_by_weight(const struct endpoint_group *g, uint64_t bits)
 }
 
 static uint32_t
-next_index(const struct picking *p, const struct endpoint_group *g)
+index_in_turn(const struct endpoint_group *g, uint64_t turn)
 {
-    uint64_t turn;
-
-    if (p->subset->balance->kind != BALANCE_ROUND_ROBIN)
-        return index_by_weight(g, gs_rng_next(&p->worker->loop->rng));
-    turn = atomic_fetch_add_explicit(g->turn, 1, memory_order_relaxed);
     return g->cumulative_weight ? index_by_weight(g, turn * GOLDEN_RATIO)
                                 : (uint32_t)(turn % g->count);
+}
+
+static uint32_t
+next_index(const struct picking *p, const struct endpoint_group *g)
+{
+    if (p->subset->balance->kind != BALANCE_ROUND_ROBIN)
+        return index_by_weight(g, gs_rng_next(&p->worker->loop->rng));
+    return index_in_turn(g, atomic_fetch_add_explicit(g->turn, 1, memory_order_relaxed));
 }
 
 static const struct endpoint *
@@ -291,7 +341,9 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
 {
     const struct picking p = { w, s, tried, hints };
     bool stays_local = tried->count > 0 && ejected_prefers_local(w, s, tried);
-    const struct endpoint_group *g = stays_local || is_below_min_health(&p) ? NULL : pick_group(&p);
+    struct endpoint_group merged;
+    const struct endpoint_group *g =
+        stays_local || is_below_min_health(&p) ? NULL : pick_group(&p, &merged);
     const struct endpoint *e = g ? pick_in_group(&p, g) : NULL;
     struct outlier_context context = worker_outlier_context(w, s);
 
@@ -300,6 +352,65 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
         return balance_pick(w, s, tried, trial);
     if (s->panic)
         counter_add(&w->counters.panics, 1);
+    return e;
+}
+
+/* ---- when no endpoint has room ---- */
+
+/* Had `other` stopped answering well before `collapsed` did? Then load is not its trouble. */
+static bool
+is_broken(struct worker *w, const struct endpoint *other, const struct tracker_evidence *collapsed)
+{
+    return worker_endpoint(w, other)->evidence->answered_ms + collapsed->judgement.patience_ms <
+           collapsed->answered_ms;
+}
+
+/* Returns NULL if no endpoint can be reached.
+ *
+ * An endpoint that has collapsed would need minutes to work off its queue beside its share of new
+ * calls, and those would all be lost. They are no worse off at a broken endpoint. So if there is
+ * one, it gets those turns, until the collapsed one answers again or has no open call. */
+static const struct endpoint *
+next_in_turn(struct worker *w, const struct subset *s, const struct tried *tried)
+{
+    struct endpoint_group peers = judgement_peers(s);
+    const struct endpoint *e = NULL;
+
+    for (uint32_t i = 0; !e && i < DRAWS_MAX; i++) {
+        e = peers.endpoints[index_in_turn(&peers, worker_usage(w, s)->turn++)];
+        e = tried_has(tried, e) || tracker_is_unreachable(worker_tracker(w, e)) ? NULL : e;
+    }
+    if (!e || worker_active(w, e) == 0 ||
+        !judgement_needs_rest(worker_endpoint(w, e)->evidence, w->loop->now_ms))
+        return e;
+    for (uint32_t i = 0; i < peers.count; i++) {
+        const struct endpoint *other = peers.endpoints[i];
+
+        if (is_broken(w, other, worker_endpoint(w, e)->evidence) && !tried_has(tried, other) &&
+            !tracker_is_unreachable(worker_tracker(w, other)))
+            return other;
+    }
+    return e;
+}
+
+/* An endpoint that fails gets its turn too. Its quick error costs one call, whereas that call would
+ * lengthen the queue of another endpoint, until that one answers nobody in time. */
+const struct endpoint *
+pick_in_turn(struct worker *w, const struct subset *s, const struct endpoint *picked,
+             const struct tried *tried, struct outlier_trial *trial)
+{
+    const struct judgement_record *r = &worker_endpoint(w, picked)->evidence->judgement;
+    struct outlier_context context;
+    const struct endpoint *e;
+
+    if ((trial->token == 0 && !judgement_is_doubtful(r, w->loop->now_ms)) ||
+        !judgement_lacks_room(w->root->trackers, s, w->loop->now_ms) ||
+        !(e = next_in_turn(w, s, tried)))
+        return NULL;
+    if (trial->token != 0)
+        outlier_trial_cancelled(worker_tracker(w, picked), trial);
+    context = worker_outlier_context(w, s);
+    (void)outlier_trial_start(&context, worker_tracker(w, e), true, trial);
     return e;
 }
 

@@ -10,9 +10,9 @@
  * (TRACKER_SILENT). Sessions and tasks have no other place, so they stay until the node refuses a
  * new connection, or has been silent for as long as an open connection survives (TRACKER_GONE).
  *
- * Unreachable endpoints are picked only if there is no other. A request then waits for several
- * connect timeouts, which gets it through a short partition. But once the node has been silent for
- * REACH_LOST_MS, its endpoints count as lost, and requests to them fail at once. */
+ * Unreachable endpoints are picked only if there is no other. A request then waits as a session
+ * does, which gets it through a pause or a short partition. But once the node is gone, and connects
+ * to it have timed out for REACH_LOST_MS, requests to its endpoints fail at once. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
@@ -216,6 +216,8 @@ reach_on_failure(struct reach *r, const struct gs_id *node, enum reason why, uin
         return;
     /* When TCP's keep-alive ends an idle connection, the node has been gone for a while. */
     u->was_silent |= heard_ms != 0 && now_ms - heard_ms >= STREAM_DEAD_MS / 2;
+    if (heard_ms != 0 && now_ms - heard_ms >= STREAM_DEAD_MS)
+        reach_confirm(r, node, TRACKER_GONE);
     if (why != REASON_CONNECT_TIMEOUT || (!u->was_silent && now_ms - u->since_ms < REACH_LOST_MS))
         return;
     reach_confirm(r, node, TRACKER_SILENT);

@@ -5,6 +5,20 @@
 
 /* ---- the decision ---- */
 
+const char *
+retry_limit_text(enum retry_limit limit)
+{
+    static const char *const texts[] = {
+        [RETRY_TOO_LARGE] = "the request body was too large to send again",
+        [RETRY_NO_MEMORY] = "proxy.buffer_mb had no room to keep the request body",
+        [RETRY_OVER_BUDGET] = "the retry budget or maxRetries was used up",
+        [RETRY_IN_TROUBLE] = "no instance does well, so proxy.overload_protection withheld it",
+        [RETRY_SUSPECT] = "the request has lost two connections, so it may crash instances",
+    };
+
+    return texts[limit];
+}
+
 /* Is it safe to send the request again? This ignores how many attempts are left. */
 static bool
 may_repeat(const struct retry_facts *f)
@@ -31,7 +45,7 @@ choose(const struct retry_facts *f)
 
     if (f->stale && unprocessed && f->resent < ATTEMPTS_MAX)
         return RETRY_SAME;
-    if (may_retry(f) && has_retries_left(f) && !f->over_budget)
+    if (may_retry(f) && has_retries_left(f) && f->refused_by == RETRY_UNLIMITED)
         return RETRY_OTHER;
     /* After a stale connection, send an idempotent request again, but only once, because the
      * instance may have processed it. If the request is from another node, that node decides. */
@@ -48,7 +62,7 @@ retry_decide(const struct retry_facts *f)
     if (d.action == RETRY_GIVE_UP) {
         d.exhausted =
             may_retry(f) && f->body == BODY_KEPT && f->retries > 0 && !has_retries_left(f);
-        d.limit = f->over_budget ? RETRY_OVER_BUDGET : RETRY_UNLIMITED;
+        d.limit = f->refused_by;
     } else if (f->body != BODY_KEPT) {
         d.action = RETRY_GIVE_UP;
         d.limit = f->body == BODY_TOO_LARGE   ? RETRY_TOO_LARGE

@@ -12,8 +12,9 @@
  * service are at most 20 % of its requests, plus the floor.
  *
  * If the routing rule has its own `retries` setting, that replaces all of the above and acts as in
- * Envoy: requests with any method are retried, there is no budget, and there is a pause before each
- * retry. */
+ * Envoy: requests with any method are retried, and there is a pause before each retry. With or
+ * without that setting, far fewer retries are allowed while no instance of the service does well;
+ * see ../exchange/trouble.h. */
 #pragma once
 
 #include <gossamer/head.h>
@@ -38,6 +39,16 @@ enum request_body {
     BODY_GONE,      /* it was not kept, because the request must not be repeated */
 };
 
+enum retry_limit {
+    RETRY_UNLIMITED,
+    RETRY_TOO_LARGE,
+    RETRY_NO_MEMORY,
+    RETRY_OVER_BUDGET,
+    RETRY_IN_TROUBLE, /* no instance of the service does well */
+    RETRY_SUSPECT,    /* the request may be what crashes the instances */
+};
+const char *retry_limit_text(enum retry_limit limit); /* NULL for RETRY_UNLIMITED */
+
 struct retry_facts {
     const struct retry_policy *policy; /* `retries` of the rule; NULL: the default */
     bool listed;                       /* with a policy: its retryOn lists this failure */
@@ -45,10 +56,10 @@ struct retry_facts {
     enum request_progress progress;
     enum request_body body;
     bool idempotent;
-    bool stale;       /* it failed on a reused connection that the instance had probably closed */
-    bool inbound;     /* the request is from another node, which can try other endpoints itself */
-    bool others;      /* there are endpoints that were not tried yet */
-    bool over_budget; /* retry_spend() refused */
+    bool stale;   /* it failed on a reused connection that the instance had probably closed */
+    bool inbound; /* the request is from another node, which can try other endpoints itself */
+    bool others;  /* there are endpoints that were not tried yet */
+    enum retry_limit refused_by; /* a limit that allows no retry at another endpoint, if any */
     /* How often the request was sent to the same endpoint again after a stale connection. */
     unsigned resent;
 };
@@ -58,8 +69,6 @@ enum retry_action {
     RETRY_SAME,  /* the same endpoint, on a new connection: costs no budget */
     RETRY_OTHER, /* another endpoint, if retry_spend() allows it */
 };
-
-enum retry_limit { RETRY_UNLIMITED, RETRY_TOO_LARGE, RETRY_NO_MEMORY, RETRY_OVER_BUDGET };
 
 struct retry_decision {
     enum retry_action action;

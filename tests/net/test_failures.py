@@ -126,17 +126,34 @@ def test_a_refused_connection_is_made_elsewhere(mesh):
 
 
 def test_an_instance_that_fails_is_ejected(mesh):
-    """One of two: the other one stays, whatever it answers."""
+    """Once the other one fails as well, neither is an outlier."""
     n, a, b = pair(mesh)
     mesh.apply(n, ejection(consecutive5xxErrors=1, baseEjectionTime="1h"))
     a.status = b.status = 500
     assert n.ask().status == 500
-    out, other = (a, b) if a.requests else (b, a)
+    out = a if a.requests else b
     wait_for("the ejection", lambda: n.states("tools")[out.address] == "ejected")
-    assert n.ask().status == 500 and len(out.requests) == 1
-    assert n.states("tools")[other.address] == "healthy"
     n.wait_counter(1, "gossamer_endpoints_ejected")
     wait_for("the event", lambda: out.address in n.cli("events")[0])
+    assert n.ask().status == 500 and len(out.requests) == 1
+    wait_for("the end of the ejection", lambda: set(n.states("tools").values()) == {"healthy"})
+
+
+@pytest.mark.parametrize("is_protected", [True, False])
+def test_retries_are_withheld_while_all_instances_fail(mesh, is_protected):
+    n, a, b = pair(mesh, proxy={"overload_protection": is_protected})
+    vs = routes("tools", v1=1)
+    vs["spec"]["http"][0]["retries"] = {"attempts": 3, "retryOn": "5xx"}
+    mesh.apply(n, subsets("tools", "v1"), vs)
+    a.status = b.status = 500
+    responses = [n.ask("POST", body=b"x") for _ in range(40)]
+    assert {m.status for m in responses} == {500}
+    if is_protected:
+        assert len(a.requests + b.requests) < 3 * len(responses)
+        assert any("overload_protection" in (m.get("Proxy-Status") or "") for m in responses)
+        wait_for("the reason", lambda: "not retried" in n.cli("why", "--service", "tools")[0])
+    else:
+        assert len(a.requests + b.requests) == 4 * len(responses)
 
 
 def test_an_ejected_instance_is_tried_again(mesh):

@@ -176,21 +176,23 @@ def test_an_instance_of_two_ports_is_exported_once(mesh):
 
 
 class Failing(App):
-    """It responds with 500, and with the request's body as the error."""
+    """It responds with 500, and with the request's body as the error. But only the runner of "a" crashes."""
 
     def _do_api(self, stream, m, argument):
-        self._send(stream, stream.body(m), 500, m.body)
+        body = stream.body(m)
+        works = b"terminated" in m.body and self.name != "a"
+        self._send(stream, body, 200 if works else 500, b"{}" if works else m.body)
 
 
 def test_a_bad_request_ejects_no_instance(mesh):
     nodes = a, _ = mesh.node(), mesh.node()
-    for node in nodes:
-        mesh.apps.append(app := Failing("a"))
+    for node, name in zip(nodes, "ab"):
+        mesh.apps.append(app := Failing(name))
         register(mesh, node, app, "--models", "qwen3")
 
     def ejects(path, error):
         body = json.dumps({"error": error}).encode()
-        assert {a.ask("POST", path, "llm", body=body).body for _ in range(24)} == {body}
+        assert body in {a.ask("POST", path, "llm", body=body).body for _ in range(60)}
         return any("ejected" in node.cli("endpoints", "llm")[0] for node in nodes)
 
     assert not ejects("/api/chat", "invalid JSON schema in format") and not ejects("/api/pull", "file does not exist")

@@ -298,15 +298,16 @@ def test_why_lists_each_attempt(mesh):
         subsets("tools", "v1"),
         routes("tools", {"retries": {"attempts": 2, "retryOn": "5xx"}, **route("tools", v1=1)}),
     )
-    for name, status, flag in ("status/502", 502, "-"), ("reset", 0, "UC"):
+    # A request that has lost two connections is not sent again.
+    for name, status, flag, tries in ("status/502", 502, "-", 3), ("reset", 0, "UC", 2):
         n.ask("GET", f"/{name}", fields=[("X-Request-Id", name)])
         (request,) = wait_for("the request", lambda: n.json("why", name)["why"])
         assert request["version"] == "v1"
         assert [(t["version"], t["node"], t["status"], t["flag"]) for t in request["tries"]] == [
             ("v1", "n1", status, flag)
-        ] * 3
+        ] * tries
         assert [t["start_ms"] for t in request["tries"]] == sorted(t["start_ms"] for t in request["tries"])
-        assert n.cli("why", name)[0].count("version v1 on node n1, for") == 3
+        assert n.cli("why", name)[0].count("version v1 on node n1, for") == tries
 
 
 def test_why_masks_secrets_and_reports_a_body_too_large_to_retry(mesh):

@@ -104,6 +104,8 @@ static const struct refusal refusals[] = {
     { "access_log.max_mb", "access_log: {max_mb: 1G}\n", 1, 22, "access_log.max_mb", "GS0013" },
     { "history.memory_mb", "history: {memory_mb: 0}\n", 1, 22, "history.memory_mb", "GS0014" },
     { "access_log.keep", "access_log: {keep: 0}\n", 1, 20, "access_log.keep", "GS0014" },
+    { "proxy.overload_protection", "proxy: {overload_protection: maybe}\n", 1, 30,
+      "proxy.overload_protection", "GS0013" },
     { "metrics.llm", "metrics: {llm: maybe}\n", 1, 16, "metrics.llm", "GS0013" },
     { "tracing.endpoint", "tracing: {endpoint: j.test:1}\n", 1, 21, "tracing.endpoint", "GS0013" },
     { "tracing.sample", "tracing: {sample: 10}\n", 1, 19, "tracing.sample", "GS0013" },

@@ -121,7 +121,8 @@
 /* Like H2_RESETS_SENT_MAX, for a connection to another node. */
 #define MUX_RESETS_SENT_MAX (H2_RESETS_BURST / 2)
 #define REACH_PROBE_MS 500 /* between attempts to connect to an unreachable node */
-/* After a node has been silent for this long, requests that have no other endpoint fail at once. */
+/* Once connects to a node have timed out for this long, a request that does not wait for that node
+ * fails at once. One that has no other endpoint waits for STREAM_DEAD_MS. */
 #define REACH_LOST_MS 5000
 #define REACH_TICK_MS 20 /* between checks of the connections to nodes that requests wait for */
 /* If a new request is waiting for another node, and that node has sent nothing for this long, it

@@ -23,6 +23,28 @@
 /* A service that does not use its RETRY_BUDGET_FLOOR_PER_S can save up at most this many
  * retries. */
 #define RETRY_BUDGET_FLOOR_MAX 100
+/* While no instance of a service does well, a node repeats only one call in this many, also under a
+ * rule's `retries`. */
+#define TROUBLE_CALLS_PER_RETRY 10
+#define TROUBLE_RETRIES_SAVED 5 /* it can save up this many of those retries */
+/* A service also counts as failing after this many retries in a row have failed, until any of its
+ * calls succeeds. */
+#define TROUBLE_FUTILE_RETRIES 8
+#define TROUBLE_FUTILE_MS 60000 /* those failures are forgotten this long after the last one */
+/* Once all instances of a node's own zone are late or refuse calls, the next zone shares their
+ * calls for this long. */
+#define TROUBLE_SPILL_MS 60000
+/* An instance in a node's own zone gets at least this many of its calls at once, before further
+ * ones go to the next zone. */
+#define TROUBLE_BURST_CALLS 16
+/* The longest time for which an instance gets no more than its share of the calls, after callers
+ * have given up in its queue. */
+#define TROUBLE_FULL_MAX_MS 600000
+/* While the other instances fail too, an ejected one gets a trial after this long at the latest. */
+#define TROUBLE_TRIAL_MS 5000
+/* A request that has lost this many connections after it was sent is not repeated, because it may
+ * be what crashes the instances. */
+#define LOST_CONNECTIONS_MAX 2
 /* The longest time for which one request waits because of Retry-After, over all its retries. */
 #define RETRY_AFTER_MAX_MS 10000
 #define OUTLIER_ERRORS 5 /* consecutive errors before an ejection; as in Envoy */

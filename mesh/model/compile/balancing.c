@@ -183,13 +183,15 @@ build_group(const struct grouping *g, const struct subset *s, const struct ranke
     return out;
 }
 
-/* Splits the endpoints of a subset into groups by rank, the best first. Returns how many groups. */
+/* Splits the endpoints of a subset into groups by rank, the best first, and sets *peers. Returns
+ * how many groups there are. */
 static uint32_t
 build_groups(const struct grouping *g, const struct subset *s,
-             struct endpoint_group out[GROUPS_MAX], struct gs_arena *a)
+             struct endpoint_group out[GROUPS_MAX], struct endpoint_group *peers,
+             struct gs_arena *a)
 {
     struct ranked *ranked = gs_calloc(s->count + 1, sizeof(*ranked));
-    uint32_t count = 0, end;
+    uint32_t count = 0, end, peer_count = 0;
 
     for (uint32_t i = 0; i < s->count; i++)
         ranked[i] = (struct ranked){ rank_of(g, s->endpoints[i]), s->endpoints[i] };
@@ -199,7 +201,11 @@ build_groups(const struct grouping *g, const struct subset *s,
         for (end = i; end < s->count && ranked[end].rank == ranked[i].rank;)
             end++;
         out[count++] = build_group(g, s, &ranked[i], end - i, a);
+        if (g->distribute || ranked[i].endpoint->priority == ranked[0].endpoint->priority)
+            peer_count = end;
     }
+    if (count > 0)
+        *peers = build_group(g, s, ranked, peer_count, a);
     gs_free(ranked);
     return count;
 }
@@ -345,7 +351,7 @@ build_balance(const struct model *m, const struct traffic *t, const struct subse
                                     .hash = build_hash(&from->hash, a),
                                     .warmup = build_warmup(from),
                                     .distributes = g.distribute != NULL };
-    out->group_count = build_groups(&g, s, groups, a);
+    out->group_count = build_groups(&g, s, groups, &out->peers, a);
     for (uint32_t i = 0; i < out->group_count; i++)
         build_table(&from->hash, &groups[i], subsets * out->group_count, a);
     bytes = out->group_count * sizeof(*groups);

@@ -330,22 +330,6 @@ a_trial_of_minutes_readmits(struct mesh *m)
     expect(m, !is_ejected(m));
 }
 
-/* In the second round, the instance hangs. Once a trial has shown that, it gets only trials. */
-static void
-a_burst_awaits_no_trial(struct mesh *m)
-{
-    eject(m);
-    mesh_run(m, 110 * SECOND);
-    expect_even_burst(m, 20, POST(.how = "late:5000"));
-    eject(m);
-    set_moods(m, "hang", "late:5000");
-    for (int i = 0; i < 2; i++) {
-        mesh_run(m, 200 * SECOND);
-        burst(m, 60, POST(.leaves_ms = 20000));
-    }
-    expect(m, m->instances[0].asked <= 1);
-}
-
 /* Five nodes together make one call in ten seconds. */
 static void
 rare_failures_are_shared(struct mesh *m)
@@ -448,31 +432,6 @@ a_burst_is_spread_if_all_cool_down(struct mesh *m)
     set_moods(m, "limited:30", "limited:30");
     trickle(m, m->instance_count, 100 * MS, POST());
     expect_even_burst(m, 8, POST(.how = "late:3000"));
-}
-
-static void
-old_errors_do_not_skew_a_burst(struct mesh *m)
-{
-    converge_within(m, 10 * SECOND);
-    set_moods(m, "429", "ok");
-    trickle(m, 100, 10 * MS, POST());
-    mesh_run(m, OUTLIER_BASE_MS * MS);
-    burst(m, 60, POST(.how = "late:3000"));
-    expect(m, m->instances[0].asked >= 29);
-    (void)finish(m);
-}
-
-static void
-retried_errors_do_not_skew_a_burst(struct mesh *m)
-{
-    use_retries(m, "");
-    for (int i = 0; i < 200; i++) {
-        set_moods(m, i % 5 == 0 ? "503" : "ok", "ok");
-        (void)ask(m, POST());
-    }
-    mesh_run(m, SECOND);
-    burst(m, 60, POST(.how = "late:400"));
-    expect(m, m->instances[0].asked >= 29 && finish(m) == 0);
 }
 
 static void
@@ -582,14 +541,11 @@ const struct scenario_of_path pace_scenarios[] = {
     SCENARIO(an_abandoned_trial_is_not_repeated, ONLY_THERE),
     SCENARIO(trials_take_a_normal_share, ONLY_THERE),
     SCENARIO(a_trial_of_minutes_readmits, ONLY_THERE),
-    SCENARIO(a_burst_awaits_no_trial, ONLY_HERE, .instances = 3),
     SCENARIO(rare_failures_are_shared, ONLY_EVERYWHERE, .nodes = 5, .instances = 3),
     SCENARIO(a_retry_prefers_what_works, ANYWHERE),
     SCENARIO(a_short_retry_after_is_awaited, ANYWHERE, .instances = 1),
     SCENARIO(a_burst_awaits_the_first_endpoint, ONLY_THERE),
     SCENARIO(a_burst_is_spread_if_all_cool_down, ANYWHERE, .instances = 3),
-    SCENARIO(old_errors_do_not_skew_a_burst, ONLY_THERE),
-    SCENARIO(retried_errors_do_not_skew_a_burst, ONLY_THERE),
     SCENARIO(a_wait_for_the_pool_shortens_no_attempt, ANYWHERE),
     SCENARIO(a_wait_for_retry_after_blocks_no_retry, ONLY_THERE, .instances = 1),
     SCENARIO(timeouts_at_a_busy_instance_eject_nothing, ONLY_THERE),

@@ -317,7 +317,7 @@ call_new(struct mesh *m, const struct ask *a)
                         .chunked = a->chunked,
                         .ruled = has_rule(n),
                         .asked_ns = machines.now_ns,
-                        .denied = n->proxy ? node_counters(n).retries_denied : 0 };
+                        .denied = n->proxy ? node_retries_prevented(n) : 0 };
     gs_list_push_back(&m->calls, &c->link);
     return c;
 }

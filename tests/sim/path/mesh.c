@@ -64,6 +64,7 @@ mesh_new(const struct setup *s)
         m->setup.timeouts.access_max_mb = s->timeouts.access_max_mb;
         m->setup.timeouts.stream_idle_ms = s->timeouts.stream_idle_ms;
         m->setup.timeouts.buffer_mb = s->timeouts.buffer_mb;
+        m->setup.timeouts.is_unprotected = s->timeouts.is_unprotected;
         m->setup.timeouts.access_keep = s->timeouts.access_keep;
     }
     m->node_count = s->place == EVERYWHERE ? s->nodes : node_of(s, instances - 1) + 1;

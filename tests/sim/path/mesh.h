@@ -321,6 +321,7 @@ void node_kill(struct node *n); /* SIGKILL; node_start() starts it again */
 void node_drain(struct node *n);
 void node_stop(struct node *n); /* drains it, checks that nothing is left, and frees it */
 struct proxy_counters node_counters(const struct node *n);
+uint64_t node_retries_prevented(const struct node *n); /* by a budget, or as withheld */
 /* Simulates another worker on each node. That worker uses up the memory, or frees it again. */
 void nodes_set_full(struct mesh *m, bool is_full);
 /* Sets `overrun` on the last node. Its sockets are still read, unless machines.obeys_overrun. */

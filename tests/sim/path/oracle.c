@@ -127,6 +127,12 @@ version_of(const struct mesh *m, const struct call *c)
     return c->arrived > 0 ? c->arrivals[0].at->version : 0;
 }
 
+uint64_t
+node_retries_prevented(const struct node *n)
+{
+    return node_counters(n).retries_denied + node_counters(n).retries_withheld;
+}
+
 /* A request fails only if its attempts, the endpoints or the retry budget are exhausted, if its
  * response had started, or if it may have been executed. */
 static void
@@ -136,7 +142,7 @@ judge_gave_up(struct mesh *m, const struct call *c)
     uint32_t others = 0, count, used;
 
     if (m->setup.retries || !may_go_on(c) || m->changed_ns >= c->asked_ns ||
-        node_counters(c->node).retries_denied > c->denied)
+        node_retries_prevented(c->node) > c->denied)
         return;
     for (uint32_t i = 0; i < m->instance_count; i++) {
         const struct instance *at = &m->instances[i];

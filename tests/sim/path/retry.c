@@ -334,18 +334,19 @@ failures_are_not_multiplied(struct mesh *m)
     expect(m, sum.retries_denied > 0);
 }
 
+/* All four instances refuse the connection. After resets, the limit on lost ones would apply. */
 static void
 three_attempts_at_the_most(struct mesh *m)
 {
+    GS_EACH(struct instance, i, m->instances, m->instance_count)
+        instance_listen(i, false);
     for (int i = 0; i < 5; i++) {
-        struct call *c = ask(m, &(struct ask){ .how = "reset", .then = "reset" });
+        struct call *c = get(m);
 
-        expect(m, c->status == 503 && c->arrived == 3);
-        expect(m, m->setup.place == THERE || strstr(c->proxy_status, "UC,URX"));
+        expect(m, c->status == 503 &&
+                      retries_by(m, RETRY_CONNECT) + retries_by(m, RETRY_REFUSED) == 2 * (i + 1u));
+        expect(m, m->setup.place == THERE || strstr(c->proxy_status, "UF,URX"));
         expect(m, m->setup.place == THERE || strstr(c->proxy_status, "attempt 3/3"));
-        expect(m, c->arrivals[0].at != c->arrivals[1].at &&
-                      c->arrivals[1].at != c->arrivals[2].at &&
-                      c->arrivals[0].at != c->arrivals[2].at);
     }
     expect(m, node_stat(&m->nodes[0]).reasons[REASON_RETRIES_USED] == 5);
 }
@@ -526,7 +527,8 @@ const struct scenario_of_path retry_scenarios[] = {
                                .interval_ms = 10000,
                                .base_ms = 30000,
                                .max_percent = 30 } } },
-    { "retry.failures_are_not_multiplied", failures_are_not_multiplied, .setup = { NO_EJECTION } },
+    { "retry.failures_are_not_multiplied", failures_are_not_multiplied,
+      .setup = { NO_EJECTION, UNPROTECTED } },
     { "retry.three_attempts_at_the_most", three_attempts_at_the_most,
       .setup = { .instances = 4, NO_EJECTION } },
     { "retry.a_report_moves_no_sent_call", a_report_moves_no_sent_call },

@@ -78,3 +78,5 @@ uint32_t ask_for(struct mesh *m, struct node *n, uint64_t ns);
 
 /* No instance is ejected. */
 #define NO_EJECTION .outliers = { .interval_ms = 10000, .base_ms = 30000, .max_percent = 30 }
+/* For scenarios about the limits that remain if all instances fail. */
+#define UNPROTECTED .timeouts = { .is_unprotected = true }

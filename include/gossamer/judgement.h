@@ -1,0 +1,31 @@
+/* judgement.h - this node's judgement of a subset as a whole, which the proxy acts on, and the
+ * views show. proxy/upstream/judgement.h explains it. Any thread may call these functions. */
+#pragma once
+
+#include <gossamer/snapshot.h>
+
+#define JUDGEMENT_BAD 0.5f /* an endpoint does badly from this share of failed or late calls on */
+
+enum judgement {
+    JUDGED_FINE,       /* some instances do well, or the node has no evidence */
+    JUDGED_FAILING,    /* even the good peers fail half of the time */
+    JUDGED_OVERLOADED, /* they fail or are late half of the time, and some of them are late */
+};
+
+enum judgement judgement_of(const struct trackers *t, const struct subset *s, uint64_t now_ms);
+
+struct judgement_shares { /* of an endpoint's recent calls from this node, from 0 to 1 */
+    float failing, late;
+};
+
+struct judgement_shares judgement_shares(const struct judgement_record *r, uint64_t now_ms);
+
+/* Is the endpoint judged at all? A provider is not, because it has rules of its own, and its
+ * operator has chosen the order of the targets. Nor is an endpoint that stands for any host that a
+ * request names. */
+static inline bool
+judgement_covers(const struct endpoint *e)
+{
+    return !e->origin ||
+           (!e->origin->is_target && (e->origin->host.len > 0 || e->addr.family != 0));
+}

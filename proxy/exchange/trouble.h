@@ -1,0 +1,36 @@
+/* trouble.h - adds the calls of this node to its judgement of their service
+ * (../upstream/judgement.h), and acts on that judgement when a call could be repeated.
+ *
+ * Each request gives at most one result and one time, both from its first attempt. If retries
+ * counted too, a caller with bad input would weigh four times as much as its share of the calls. */
+#pragma once
+
+#include "proxy/exchange/exchange.h"
+#include "proxy/upstream/judgement.h"
+
+/* Call it when a first attempt begins to wait for its endpoint. */
+void trouble_on_attempt(struct exchange *x, struct endpoint_state *at);
+void trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, bool has_failed);
+/* These three give the attempt's time, unless it has been counted as late already. */
+void trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint);
+void trouble_on_caller_left(struct exchange *x, struct tracker_evidence *endpoint);
+void trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint);
+
+/* Call it when an attempt other than the first has failed at an endpoint of `s`. */
+void trouble_on_retry_failed(struct exchange *x, const struct subset *s);
+/* May the request repeat work that an instance has been given already? It always may while some
+ * instance does well. Otherwise this takes one repeat from the subset's small budget, and returns
+ * false if that is empty. */
+bool trouble_take_repeat(struct exchange *x);
+/* Call it at perTryTimeout. Returns true if the attempt should be cut and retried, and false if it
+ * should run on. */
+bool trouble_may_cut(struct exchange *x);
+/* Call it if a request with x->retries.repeats has succeeded at an endpoint of `s`. */
+void trouble_refund(struct exchange *x, const struct subset *s);
+
+/* Is the request's service judged? The setting proxy.overload_protection can turn that off. */
+static inline bool
+trouble_is_judged(const struct exchange *x)
+{
+    return !x->worker->root->settings.is_unprotected && exchange_is_balanced(x) && !x->route.egress;
+}

@@ -1,0 +1,339 @@
+/* overload.c - what a node does when no instance of a service does well. ../baseline searches for
+ * the workloads in which that matters; these scenarios pin each rule. */
+#include <stdio.h>
+
+#include <gossamer/judgement.h>
+#include <gossamer/limits/io.h>
+#include <gossamer/limits/requests.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+#include "tests/sim/node/whole.h"
+#include "tests/sim/path/trouble.h"
+
+#define POST(...) (&(struct ask){ .method = "POST", __VA_ARGS__ })
+
+static void
+set_moods(struct mesh *m, const char *first, const char *others)
+{
+    GS_EACH(struct instance, i, m->instances, m->instance_count) {
+        instance_mood(i, i->index == 0 ? first : others);
+        i->asked = 0;
+    }
+}
+
+/* Starts calls at regular gaps, without waiting for their ends. */
+static void
+start_calls(struct mesh *m, uint32_t count, uint64_t gap_ns, const struct ask *a)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        (void)ask_start(m, a);
+        mesh_run(m, gap_ns);
+    }
+}
+
+static bool
+is_ejected(const struct mesh *m, uint32_t index)
+{
+    return node_ejects(&m->nodes[0], &m->instances[index]);
+}
+
+static bool
+have_all_succeeded(struct mesh *m)
+{
+    mesh_until(m, m->calls_open == 0);
+    GS_LIST_EACH_ENTRY(const struct call, c, &m->calls, link) {
+        if (c->status != 200)
+            return false;
+    }
+    return true;
+}
+
+static void
+use_retries(struct mesh *m)
+{
+    static const struct retry_policy any;
+
+    m->setup.retries = &any; /* so that the oracles let a POST be repeated */
+    converge_within(m, 10 * SECOND);
+    expect(m,
+           apply(&m->nodes[0],
+                 "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
+                 "metadata: { name: tools }\nspec: { hosts: [tools], http: [{\n"
+                 "  route: [{ destination: { host: tools } }],\n"
+                 "  retries: { attempts: 3, perTryTimeout: 30s, retryOn: '5xx,reset' } }] }\n") ==
+               200);
+}
+
+/* ---- ejection ---- */
+
+static void
+a_shared_fault_ends_an_ejection(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "ok");
+    ask_until(m, is_ejected(m, 0));
+    set_moods(m, "500", "500");
+    start_calls(m, 30, 10 * MS, POST());
+    for (int i = 0; i < 100; i++) {
+        expect(m, !is_ejected(m, 0) && !is_ejected(m, 1));
+        (void)ask(m, POST());
+    }
+    expect(m, node_counters(&m->nodes[0]).ejections_withheld > 0);
+}
+
+/* One call in five fails everywhere. The other instance might be refusing those for lack of room,
+ * so the ejected one is tested sooner. */
+static void
+an_outlier_among_errors_is_ejected(struct mesh *m)
+{
+    uint64_t began_ns;
+
+    converge_within(m, 10 * SECOND);
+    for (int i = 0; i < 1000 && !is_ejected(m, 0); i++) {
+        set_moods(m, "500", i % 5 == 0 ? "500" : "ok");
+        (void)ask(m, POST());
+    }
+    expect(m, is_ejected(m, 0));
+    began_ns = machines.now_ns;
+    for (int i = 0; i < 1000 && is_ejected(m, 0); i++) {
+        set_moods(m, "ok", i % 5 == 0 ? "500" : "ok");
+        start_calls(m, 1, 100 * MS, POST());
+    }
+    expect(m, machines.now_ns - began_ns < 2 * TROUBLE_TRIAL_MS * MS);
+}
+
+/* A path takes 3 s at every instance. A caller gives such calls up, and makes quick ones in between
+ * under another User-Agent, so that some instance always seems to answer while another does not. */
+static void
+a_caller_is_not_its_own_witness(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, count_of(m, 30, 200) == 30);
+    for (int round = 0; round < 250; round++) {
+        char fields[2][32];
+
+        for (int i = 0; i < 2; i++) {
+            (void)snprintf(fields[i], sizeof(fields[i]), "user-agent: poll%d-%d\r\n", round, i);
+            (void)ask_start(m, POST(.how = "late:3000", .leaves_ms = 350, .fields = fields[i]));
+        }
+        mesh_run(m, 100 * MS);
+        (void)ask(m, POST(.fields = "user-agent: quick\r\n"));
+        mesh_run(m, 260 * MS);
+        expect(m, !GS_ANY(i, m->instance_count, is_ejected(m, (uint32_t)i)));
+    }
+}
+
+/* ---- retries ---- */
+
+static uint32_t
+count_tries(struct mesh *m, uint32_t calls)
+{
+    uint32_t tries = 0;
+
+    while (calls-- > 0)
+        tries += ask(m, POST())->arrived;
+    return tries;
+}
+
+static void
+an_outage_gets_few_retries(struct mesh *m)
+{
+    use_retries(m);
+    set_moods(m, "503", "503");
+    expect(m, count_tries(m, 1) == 4);
+    (void)count_tries(m, 30);
+    expect(m, count_tries(m, 100) == 100 + 100 / TROUBLE_CALLS_PER_RETRY);
+    expect(m, gs_slice_contains(message_field(&m->last_response, "proxy-status"), "not retried"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/why"), "proxy.overload_protection"));
+    expect(m, node_counters(&m->nodes[0]).retries_withheld > 100);
+}
+
+/* By their shares alone, four instances would count as failing only after 24 calls. */
+static void
+futile_retries_end_soon(struct mesh *m)
+{
+    use_retries(m);
+    set_moods(m, "503", "503");
+    expect(m, count_tries(m, 20) < 20 + 20);
+    set_moods(m, "ok", "ok");
+    (void)count_tries(m, 20);
+    expect(m, ask(m, POST(.how = "503", .then = "ok"))->status == 200);
+}
+
+static void
+a_take_over_keeps_the_judgement(struct mesh *m)
+{
+    struct process *next;
+
+    use_retries(m);
+    set_moods(m, "503", "503");
+    (void)count_tries(m, 30);
+    next = whole_take_over(&m->nodes[0]);
+    mesh_until(m, m->nodes[0].process == next);
+    mesh_run(m, SECOND);
+    expect(m, count_tries(m, 10) <= 10 + TROUBLE_RETRIES_SAVED + 1);
+}
+
+/* Errors are quick, so they are the first 20 results of the burst. */
+static void
+errors_in_a_burst_are_retried(struct mesh *m)
+{
+    use_retries(m);
+    for (int i = 0; i < 100; i++)
+        (void)ask_start(m, POST(.how = i < 80 ? "late:4000" : "503", .then = "late:4000"));
+    expect(m, have_all_succeeded(m));
+}
+
+static void
+retries_that_work_cost_nothing(struct mesh *m)
+{
+    use_retries(m);
+    start_calls(m, 100, SECOND, POST(.how = "503", .then = "ok"));
+    expect(m, have_all_succeeded(m));
+}
+
+/* A third of the calls have bad input. With their retries, they make two thirds of the attempts. */
+static void
+bad_input_weighs_only_its_share(struct mesh *m)
+{
+    use_retries(m);
+    for (int i = 0; i < 50; i++) {
+        expect(m, ask(m, POST(.how = "500", .then = "500"))->arrived == 4);
+        expect(m, count_tries(m, 2) == 2);
+    }
+}
+
+static void
+a_request_loses_two_connections_at_most(struct mesh *m)
+{
+    struct call *c;
+
+    converge_within(m, 10 * SECOND);
+    c = ask(m, &(struct ask){ .how = "reset", .then = "reset" });
+    expect(m, c->status == 503 && c->arrived == 2);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/why"), "has lost two connections"));
+}
+
+/* Calls usually take 16 s. One of 40 s is only slow, but one that is still open after 60 s is
+ * stuck. */
+static void
+a_slow_call_runs_on(struct mesh *m)
+{
+    struct call *slow, *stuck;
+
+    use_retries(m);
+    start_calls(m, 20, 4 * SECOND, POST(.how = "late:16000"));
+    slow = ask_start(m, POST(.how = "late:40000"));
+    stuck = ask_start(m, POST(.how = "hang", .then = "late:16000"));
+    start_calls(m, 8, 4 * SECOND, POST(.how = "late:16000"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/why?open=true"), "runs_on"));
+    start_calls(m, 12, 4 * SECOND, POST(.how = "late:16000"));
+    expect(m, have_all_succeeded(m) && slow->arrived == 1 && stuck->arrived == 2);
+}
+
+static void
+running_on_keeps_the_total_time(struct mesh *m)
+{
+    struct call *c;
+
+    use_retries(m);
+    start_calls(m, 10, SECOND, POST(.how = "late:1000"));
+    start_calls(m, 40, SECOND, POST(.how = "late:25000"));
+    c = ask_start(m, POST(.how = "hang", .then = "hang"));
+    start_calls(m, 130, SECOND, POST(.how = "late:25000"));
+    expect(m, c->over && c->status == 504 && c->arrived == 1);
+    expect(m, (c->over_ns - c->asked_ns) / SECOND == 120);
+    expect(m, strstr(c->proxy_status, "not retried"));
+}
+
+/* ---- balancing ---- */
+
+static void
+all_take_turns_while_the_good_one_is_late(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "late:1000");
+    start_calls(m, 200, 500 * MS, POST());
+    expect(m, is_ejected(m, 0) && m->instances[0].asked < 10);
+    set_moods(m, "500", "late:10000");
+    start_calls(m, 20, 500 * MS, POST());
+    set_moods(m, "500", "late:10000");
+    start_calls(m, 40, 500 * MS, POST());
+    expect(m, m->instances[0].asked == 20);
+    /* Once the queue has drained, the broken instance is avoided again, also by a burst. */
+    mesh_run(m, 15 * SECOND);
+    set_moods(m, "500", "late:1000");
+    start_calls(m, 40, MS, POST());
+    expect(m, m->instances[0].asked <= 1);
+}
+
+static const char *const zones[] = { "eu/a", "eu/b", "us/a" };
+
+static void
+a_late_zone_shares_with_the_next(struct mesh *m)
+{
+    whole_use_policy(m, "outlierDetection: {}");
+    set_moods(m, "late:1000", "late:1000");
+    start_calls(m, 20, SECOND, POST());
+    expect(m, m->instances[0].asked == 20);
+    set_moods(m, "late:10000", "late:1000");
+    start_calls(m, 40, SECOND, POST());
+    expect(m, m->instances[1].asked > 20 && m->instances[2].asked == 0);
+    set_moods(m, "late:1000", "late:1000");
+    mesh_run(m, TROUBLE_SPILL_MS * MS + 10 * SECOND);
+    start_calls(m, 20, SECOND, POST());
+    expect(m, m->instances[0].asked == 20);
+}
+
+static void
+a_zone_proves_that_it_takes_bursts(struct mesh *m)
+{
+    whole_use_policy(m, "outlierDetection: {}");
+    for (int round = 0; round < 5; round++) {
+        set_moods(m, "late:4000", "late:4000");
+        start_calls(m, 30, MS, POST());
+        mesh_run(m, 10 * SECOND);
+        expect(m, round > 0 || m->instances[0].asked == TROUBLE_BURST_CALLS);
+    }
+    expect(m, m->instances[0].asked == 30);
+}
+
+/* No other instance could take the calls that begin meanwhile. */
+static void
+the_only_instance_may_pause(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    (void)get(m);
+    trouble_cut_off(m, 1, true);
+    start_calls(m, 12, SECOND, POST());
+    trouble_cut_off(m, 1, false);
+    expect(m, have_all_succeeded(m));
+}
+
+#define SCENARIO(run, place, ...)                                                                  \
+    {                                                                                              \
+        "overload." #run, run, .where = place, .setup = { WHOLE, __VA_ARGS__ }                     \
+    }
+
+const struct scenario_of_path overload_scenarios[] = {
+    SCENARIO(a_shared_fault_ends_an_ejection, ANYWHERE, .workers = 4),
+    SCENARIO(an_outlier_among_errors_is_ejected, ONLY_THERE),
+    SCENARIO(a_caller_is_not_its_own_witness, ONLY_THERE, .instances = 3),
+    SCENARIO(an_outage_gets_few_retries, ANYWHERE, .workers = 4),
+    SCENARIO(futile_retries_end_soon, ONLY_THERE, .instances = 4),
+    SCENARIO(a_take_over_keeps_the_judgement, ONLY_THERE),
+    SCENARIO(errors_in_a_burst_are_retried, ONLY_THERE, .instances = 1, .workers = 4),
+    SCENARIO(retries_that_work_cost_nothing, ONLY_THERE),
+    SCENARIO(bad_input_weighs_only_its_share, ONLY_THERE, .instances = 1),
+    SCENARIO(a_request_loses_two_connections_at_most, ANYWHERE, .instances = 3),
+    SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
+    SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
+    SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),
+    SCENARIO(a_late_zone_shares_with_the_next, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
+             .zones = zones),
+    SCENARIO(a_zone_proves_that_it_takes_bursts, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
+             .zones = zones),
+    SCENARIO(the_only_instance_may_pause, ONLY_THERE, .instances = 1),
+    { NULL },
+};
