@@ -12,8 +12,13 @@
  * moves only when its connection fails (attempt.c). */
 #include "proxy/exchange/exchange.h"
 
+#include <math.h>
+
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
+
+#include "proxy/upstream/judgement.h"
+#include "proxy/upstream/latency.h"
 
 static bool
 subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
@@ -66,6 +71,18 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
     }
 }
 
+/* Suppose that calls take 20 s, and that a network stalls for half a second. To move them all would
+ * throw their work away, and give the other instances twice as much to do. Their callers hardly
+ * notice one more second of waiting. */
+static bool
+takes_seconds(const struct exchange *x)
+{
+    const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
+
+    return fmax(latency_usual_ns(&e->latency), latency_last_ns(&e->latency)) >
+           JUDGEMENT_LATE_MIN_NS;
+}
+
 /* The more harm a retry does if the node turns out to be healthy, the longer the request waits. A
  * sticky client would lose its state. And a route that retries a POST after a reset
  * does not mean that a few lost packets should run it twice. */
@@ -74,9 +91,9 @@ silence_that_moves(const struct exchange *x)
 {
     if (x->affinity.key != 0)
         return MESH_SILENCE_CERTAIN;
-    if (x->head.idempotent || retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED)
+    if (retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED)
         return MESH_SILENCE_BRIEF;
-    return MESH_SILENCE_LONG;
+    return x->head.idempotent && !takes_seconds(x) ? MESH_SILENCE_BRIEF : MESH_SILENCE_LONG;
 }
 
 /* Returns when the attempt was sent, or UINT64_MAX if it still waits for a connection. */
