@@ -21,6 +21,7 @@
 #define PATIENCE_MS_PER_BLOCK 150
 #define PATIENCE_MAX_MS 30000
 #define SKIPPED_ROUNDS_MAX 4
+#define SKIPPED_ROUNDS_IF_DOWN 16
 #define REFUSALS_MAX 6 /* so a waiting request avoids an idle instance for at most 64 s */
 
 struct bidder {
@@ -85,6 +86,18 @@ auction_on_result(struct auction *a, bool is_good, bool is_refused)
     } else if (e && is_good) {
         e->refusals = 0;
     }
+}
+
+/* An instance that has crashed is idle too, and its node still bids for it. Unlike a 429, a refused
+ * connection cannot be the fault of one call, so the first one decides. */
+void
+auction_on_down(struct auction *a)
+{
+    if (a->winner) {
+        a->winner->refusals = (uint8_t)GS_MIN(a->winner->refusals + 1, REFUSALS_MAX);
+        a->winner->auctions_to_skip = (uint8_t)GS_MIN(a->rivals * SKIPPED_ROUNDS_IF_DOWN, 255u);
+    }
+    a->winner = NULL;
 }
 
 /* Sets `sits_out` of each bidder. If all have refused their last call, the cause is probably a

@@ -212,7 +212,10 @@ placement_on_attempt_end(struct exchange *x, enum reason r)
         loads_mark_stale(x->worker);
     if (p->auction) {
         auction_cancel(p->auction);
-        auction_on_result(p->auction, is_good, is_refused);
+        if (r == REASON_CONNECT_REFUSED)
+            auction_on_down(p->auction);
+        else
+            auction_on_result(p->auction, is_good, is_refused);
     }
     if (p->stay.load && !p->has_responded &&
         (r == REASON_CLIENT_LEFT || r == REASON_DEADLINE || r == REASON_RESPONSE_TIMEOUT))

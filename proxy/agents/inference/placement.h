@@ -86,6 +86,7 @@ void auction_on_wait(struct exchange *x);
 void auction_cancel(struct auction *a);
 /* Records how the attempt has ended. Both are false if, for example, the request has moved. */
 void auction_on_result(struct auction *a, bool is_good, bool is_refused);
+void auction_on_down(struct auction *a); /* instead, if the winner has refused the connection */
 /* On an instance's node: computes the bid for the hashes that another node has sent, as text.
  * Returns an empty slice if they are not valid. */
 struct gs_slice auction_answer(struct worker *w, const struct endpoint *e, uint64_t caller,
