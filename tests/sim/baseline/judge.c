@@ -10,50 +10,112 @@
 #define EXTRA_TRIPS 4     /* a first call to a node also opens TLS, HTTP/2 and a stream */
 #define LONGER_PERCENT 10 /* a call that takes less than this much longer counts as equal */
 #define DEVIATIONS 4
-#define EJECTION_NS (60 * SECOND) /* baseEjectionTime of RULE_BREAKER */
+#define POST_WAITS_NS (16 * SECOND)  /* for a machine that is silent */
+#define RETRY_AFTER_NS (30 * SECOND) /* of a throttled server */
+#define SPEED_NS (60 * SECOND)       /* a node believes for so long that a server is quicker */
+#define SHORT_PATIENCE 8             /* times the work of a call */
+#define LEARNING_PATIENCES 5
+#define AFTER_CALLS_MIN 100 /* in each workload; fewer show only their luck */
 
-/* ---- harm that a written rule demands; examples/concepts/balancing.md has the same list ---- */
+/* ---- known limits ---- */
 
 static bool
-is_excepted(const struct plan *p, const struct outcome *o)
-{
-    /* connectionPool makes calls beyond its limit wait or fail. */
-    if (p->kind.rule == RULE_BREAKER)
-        return o->met_overload;
-    /* perTryTimeout ends an attempt even if the server would have answered. */
-    return p->kind.rule == RULE_RETRIES && o->exceeded_a_try;
-}
-
-/* These calls must keep the rules below, but may wait longer at their server. perTryTimeout makes
- * servers do work twice. While a machine is silent, new calls go to the other ones. And Retry-After
- * and baseEjectionTime keep a server out for their whole time, even after an outage of seconds. */
-static bool
-may_queue_longer(const struct run *mesh, const struct outcome *o)
-{
-    const struct plan *p = mesh->plan;
-    uint64_t at_ns = o->began_ns - mesh->start_ns;
-
-    GS_EACH(const struct stall, s, p->stalls, p->stall_count) {
-        if (at_ns >= s->at_ns && at_ns < s->at_ns + s->length_ns)
-            return true;
-    }
-    if (p->kind.rule == RULE_BREAKER && p->kind.trouble == RECOVERING)
-        return at_ns >= p->trouble_until_ns && at_ns < p->trouble_until_ns + EJECTION_NS;
-    return o->met_cool_down || (p->kind.rule == RULE_RETRIES && o->met_repeats);
-}
-
-/* Suppose that perTryTimeout ends a long poll while the quota is used up. The next poll then begins
- * at once and is refused, whereas the control's begins after the outage. */
-static bool
-follows_cut_call(const struct run *mesh, uint32_t call)
+meets_long_pause(const struct run *mesh, const struct outcome *o)
 {
     const struct plan *p = mesh->plan;
 
-    for (uint32_t i = p->calls[call].chain; p->kind.trouble == THROTTLED && i < call; i++) {
-        if (mesh->outcomes[i].exceeded_a_try && is_excepted(p, &mesh->outcomes[i]))
-            return true;
-    }
-    return false;
+    return p->shape.trouble == PAUSING && p->stalls[0].length_ns > POST_WAITS_NS &&
+           o->began_ns - mesh->start_ns < p->trouble_until_ns &&
+           o->ended_ns - mesh->start_ns > p->trouble_from_ns;
+}
+
+/* Has the call begun within length_ns after the end of the trouble? */
+static bool
+follows_trouble(const struct run *mesh, const struct outcome *o, uint64_t length_ns)
+{
+    uint64_t at_ns = o->began_ns - mesh->start_ns, until_ns = mesh->plan->trouble_until_ns;
+
+    return at_ns >= until_ns && at_ns - until_ns < length_ns;
+}
+
+static bool
+has_outage(const struct shape *s)
+{
+    bool fails = s->trouble == FAILING || s->trouble == RECOVERING || s->trouble == HANGING ||
+                 s->trouble == DYING || s->trouble == FLAKY;
+
+    /* If all servers fail, only the calls that wait for a slot are worse off. Those in a server's
+     * own queue were accepted before the outage. */
+    if (s->slots > 0 && (fails || s->trouble == THROTTLED))
+        return true;
+    return s->trouble == LIMITED || s->trouble == PAUSING || s->trouble == RESTARTING ||
+           (fails && s->troubled < s->servers);
+}
+
+static double
+peak_load(const struct shape *s)
+{
+    return s->load * (s->pace != LOOPS && s->pace != BURSTS && s->pace != SESSIONS ? s->surge : 1);
+}
+
+/* Does the mesh give some servers more than their share, or let calls wait for them? */
+static bool
+concentrates_calls(const struct shape *s)
+{
+    return has_outage(s) || s->slots > 0 || (s->has_zones && s->rule == RULE_BREAKER);
+}
+
+/* A node learns that a server has no room only when calls are late there. If callers give up about
+ * as soon, those that it has sent until then are lost. */
+static bool
+is_lost_while_learning(const struct run *mesh, uint32_t call)
+{
+    const struct plan *p = mesh->plan;
+    const struct outcome *o = &mesh->outcomes[call];
+    uint64_t at_ns = o->began_ns - mesh->start_ns,
+             length_ns = LEARNING_PATIENCES * p->calls[call].patience_ns;
+    bool is_early = at_ns >= p->trouble_from_ns && at_ns < p->trouble_from_ns + length_ns;
+
+    if (p->shape.when_full == REFUSES ||
+        p->calls[call].patience_ns > SHORT_PATIENCE * p->mean_work_ns)
+        return false;
+    if (p->shape.has_zones && p->shape.rule == RULE_BREAKER)
+        return is_early || at_ns < length_ns;
+    return is_early && has_outage(&p->shape);
+}
+
+/* Returns the limit that a call has met, or LIMITS. A queue or a crowd counts only if the control
+ * has it too. Otherwise a mesh that causes a collapse would be excused by that collapse. */
+static enum limit
+limit_of(const struct run *mesh, const struct run *control, uint32_t call)
+{
+    const struct outcome *with = &mesh->outcomes[call], *without = &control->outcomes[call];
+    const struct shape *s = &mesh->plan->shape;
+    enum rule rule = s->rule;
+
+    if (rule == RULE_BREAKER && with->met_breaker && without->met_breaker)
+        return LIMIT_BREAKER;
+    if (rule == RULE_RETRIES && with->work_ns > PER_TRY_NS)
+        return LIMIT_LONG_CALL;
+    if (rule == RULE_RETRIES && without->ended_ns - without->began_ns > (RETRIES + 1) * PER_TRY_NS)
+        return LIMIT_LONG_QUEUE;
+    if (s->slots > 0 && (s->pace == POLLS || s->trouble == HANGING || s->trouble == DYING))
+        return LIMIT_SLOTS;
+    if (s->trouble == THROTTLED && follows_trouble(mesh, with, RETRY_AFTER_NS))
+        return LIMIT_RETRY_AFTER;
+    if (has_outage(s) && peak_load(s) > 1)
+        return LIMIT_OUTAGE;
+    if (with->has_queued_in_chain && concentrates_calls(s))
+        return LIMIT_CHAIN;
+    if (is_lost_while_learning(mesh, call))
+        return LIMIT_FIRST_CALLS;
+    if (s->trouble == CRASHING && (s->uses_get || rule == RULE_RETRIES) &&
+        mesh->most_crashes <= pow(2 * s->tries, s->services))
+        return LIMIT_POISON;
+    if (with->ending == WRONG_ANSWER ||
+        (s->trouble == WRONG && follows_trouble(mesh, with, SPEED_NS)))
+        return LIMIT_WRONG;
+    return meets_long_pause(mesh, with) ? LIMIT_PAUSE : LIMITS;
 }
 
 /* ---- rules for each call ---- */
@@ -61,11 +123,13 @@ follows_cut_call(const struct run *mesh, uint32_t call)
 static const char *
 find_broken_rule(const struct plan *p, const struct outcome *o)
 {
-    enum trouble t = p->kind.trouble;
+    enum trouble t = p->shape.trouble;
     bool has_good_links = t != STALLS && t != SLOW_LINKS;
     bool has_good_servers = t == HEALTHY || !has_good_links;
 
-    if (is_excepted(p, o))
+    /* These rules are about calls that no written limit concerns. */
+    if ((p->shape.rule == RULE_BREAKER && o->met_breaker) ||
+        (p->shape.rule == RULE_RETRIES && o->ended_ns - o->began_ns > PER_TRY_NS))
         return NULL;
     if (has_good_servers && (o->ending == ERROR_STATUS || o->ending == CUT))
         return "has failed, although all servers are healthy";
@@ -73,7 +137,7 @@ find_broken_rule(const struct plan *p, const struct outcome *o)
         return "has moved its session, although all servers are healthy";
     if (has_good_links && (o->arrivals == 0 || o->arrived_ns - o->began_ns > HOP_NS))
         return "was held back, although its limit had room";
-    if (p->kind.rule == RULE_RETRIES && t == LIMITED && o->status == 429 && o->arrivals <= RETRIES)
+    if (p->shape.rule == RULE_RETRIES && t == LIMITED && o->status == 429 && o->arrivals <= RETRIES)
         return "has got a 429 with a short Retry-After, although retries were left";
     return NULL;
 }
@@ -139,41 +203,117 @@ compare_call(const struct plan *p, uint64_t mesh_ns, uint64_t control_ns, uint64
 static bool
 must_avoid_hangs(const struct plan *p)
 {
-    return p->kind.pace == LOOPS && (p->kind.trouble == HANGING || p->kind.trouble == DYING) &&
-           p->server_count > 1;
+    return p->shape.pace == LOOPS && (p->shape.trouble == HANGING || p->shape.trouble == DYING) &&
+           p->shape.servers > 1;
 }
 
-void
-judge_add(struct tally *t, const struct run *mesh, const struct run *control)
+static void
+count_call(struct losses *l, uint64_t mesh_ns, uint64_t control_ns, enum limit limit)
+{
+    l->calls++;
+    l->with_mesh += mesh_ns == NEVER;
+    l->without += control_ns == NEVER;
+    if (limit != LIMITS)
+        l->known[limit] += (mesh_ns == NEVER) - (control_ns == NEVER);
+}
+
+/* A lasting overload has no time after it. In a series, the same call begins at different times in
+ * the two runs. */
+static bool
+is_after_trouble(const struct run *mesh, const struct run *control, uint32_t call)
+{
+    return mesh->plan->shape.load < 1 &&
+           GS_MIN(mesh->outcomes[call].began_ns - mesh->start_ns,
+                  control->outcomes[call].began_ns - control->start_ns) >=
+               mesh->plan->trouble_until_ns;
+}
+
+static void
+add_runs(struct tally *t, const struct run *mesh, const struct run *control)
 {
     const struct plan *p = mesh->plan;
     uint64_t limits[MEASURES];
+    uint32_t after = 0;
 
     find_limits(control, limits);
+    for (uint32_t i = 0; i < p->call_count; i++)
+        after += is_after_trouble(mesh, control, i);
     for (uint32_t i = 0; i < p->call_count; i++) {
         uint64_t mesh_ns = duration_of(&mesh->outcomes[i]);
         uint64_t control_ns = duration_of(&control->outcomes[i]);
+        enum limit limit = limit_of(mesh, control, i);
 
-        if (is_excepted(p, &mesh->outcomes[i]) || may_queue_longer(mesh, &mesh->outcomes[i]) ||
-            follows_cut_call(mesh, i)) {
-            t->excepted++;
-            continue;
-        }
-        t->calls++;
-        t->failed_with_mesh += mesh_ns == NEVER;
-        t->failed_without += control_ns == NEVER;
+        count_call(&t->all, mesh_ns, control_ns, limit);
+        if (after >= AFTER_CALLS_MIN && is_after_trouble(mesh, control, i))
+            count_call(&t->after, mesh_ns, control_ns, limit);
         /* If the call would have taken its agent too long anywhere, no balancer can save it. */
-        if (must_avoid_hangs(p) && p->calls[i].work_ns < p->calls[i].patience_ns) {
+        if (must_avoid_hangs(p) && p->calls[i].work_ns < p->calls[i].patience_ns &&
+            limit == LIMITS) {
             t->avoidable_with_mesh += mesh_ns == NEVER;
             t->avoidable_without += control_ns == NEVER;
         }
-        for (enum measure m = 0; m < MEASURES; m++) {
+        for (enum measure m = 0; m < MEASURES && limit == LIMITS; m++) {
             int sign = compare_call(p, mesh_ns, control_ns, limits[m]);
 
             t->worse[m] += sign > 0;
             t->better[m] += sign < 0;
         }
     }
+}
+
+static void
+trace_plan(const struct plan *p, FILE *to)
+{
+    (void)fprintf(to, "plan: %s\n", shape_text(&p->shape));
+    (void)fprintf(to, "plan: %u workers; trouble from %.1f to %.1f s\n", p->workers,
+                  (double)p->trouble_from_ns / SECOND, (double)p->trouble_until_ns / SECOND);
+    for (uint32_t i = 0; i < p->agent_count; i++)
+        (void)fprintf(to, "plan: agent %u on n%u gives up after %.1f s\n", i, p->agents[i].machine,
+                      (double)p->agents[i].patience_ns / SECOND);
+    for (uint32_t i = 0; i < p->server_count; i++)
+        (void)fprintf(to, "plan: server %u of %s on n%u has %u places%s\n", i,
+                      run_service_name(p->servers[i].service), p->servers[i].machine,
+                      p->servers[i].places,
+                      p->servers[i].is_troubled ? ", and gets any trouble" : "");
+}
+
+const struct run *
+judge_workload(struct tally *t, const struct shape *shape, uint64_t seed, FILE *trace)
+{
+    static struct plan plan;
+    static struct run mesh, control;
+
+    workload_draw(&plan, shape, seed);
+    if (trace)
+        trace_plan(&plan, trace);
+    run_control(&control, &plan, trace);
+    run_mesh(&mesh, &plan, trace);
+    add_runs(t, &mesh, &control);
+    return &mesh;
+}
+
+/* ---- verdicts ---- */
+
+uint64_t
+judge_known(const struct losses *l)
+{
+    uint64_t sum = 0;
+
+    for (enum limit i = 0; i < LIMITS; i++)
+        sum += (uint64_t)GS_MAX(l->known[i], (int64_t)0);
+    return sum;
+}
+
+static double
+unknown_points(const struct losses *l)
+{
+    return 100 * ((double)(l->with_mesh - judge_known(l)) - (double)l->without) / (double)l->calls;
+}
+
+double
+judge_harm(const struct tally *t)
+{
+    return fmax(unknown_points(&t->all), t->after.calls > 0 ? unknown_points(&t->after) : -100);
 }
 
 /* McNemar's test: if the mesh made no difference, each call that differs would be as likely to be

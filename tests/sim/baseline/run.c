@@ -1,26 +1,29 @@
 /* run.c - sets up the machines for a workload, with or without nodes, and runs it to its end. */
+#include <math.h>
+
 #include "mesh/config/json.h"
 #include "tests/sim/baseline/baseline.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
 
-/* What tutorials on Istio recommend for the calls of agents. */
-static const char *const manifests[RULES] = {
-    [RULE_RETRIES] =
-        "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: tools }\n"
-        "spec: { hosts: [tools], http: [{ route: [{ destination: { host: tools } }],\n"
-        "  retries: { attempts: 3, perTryTimeout: 30s,\n"
-        "    retryOn: '5xx,reset,connect-failure,retriable-4xx' } }] }",
-    [RULE_BREAKER] =
-        "apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: { name: tools }\n"
-        "spec: { host: tools, trafficPolicy: {\n"
-        "  connectionPool: { tcp: { maxConnections: 100 },\n"
-        "    http: { http1MaxPendingRequests: 50, http2MaxRequests: 100 } },\n"
-        "  outlierDetection: { consecutive5xxErrors: 5, interval: 30s, baseEjectionTime: 60s,\n"
-        "    maxEjectionPercent: 50 } } }",
-};
+/* What tutorials on Istio recommend for the calls of agents. Each service of a chain gets it. */
+#define MANIFEST(kind) "---\napiVersion: networking.istio.io/v1\nkind: " kind "\n"
+#define RETRIES_FORMAT                                                                             \
+    MANIFEST("VirtualService")                                                                     \
+    "metadata: { name: %s }\n"                                                                     \
+    "spec: { hosts: [%s], http: [{ route: [{ destination: { host: %s } }],\n"                      \
+    "  retries: { attempts: 3, perTryTimeout: 30s,\n"                                              \
+    "    retryOn: '5xx,reset,connect-failure,retriable-4xx' } }] }\n"
+#define BREAKER_FORMAT                                                                             \
+    MANIFEST("DestinationRule")                                                                    \
+    "metadata: { name: %s }\nspec: { host: %s, trafficPolicy: {\n"                                 \
+    "  connectionPool: { tcp: { maxConnections: 100 },\n"                                          \
+    "    http: { http1MaxPendingRequests: 50, http2MaxRequests: 100 } },\n"                        \
+    "  outlierDetection: { consecutive5xxErrors: 5, interval: 30s,\n"                              \
+    "    baseEjectionTime: 60s, maxEjectionPercent: 50 } } }\n"
 
+bool run_is_unprotected;
 static const struct plan *configured; /* for put_config() */
 
 struct gs_addr
@@ -32,13 +35,15 @@ run_address(uint32_t machine, uint32_t port)
     return a;
 }
 
-/* ---- the network ---- */
-
-static bool
-is_over(const struct run *r)
+const char *
+run_service_name(uint32_t service)
 {
-    return r->ended == r->plan->call_count;
+    static const char *const names[SERVICES] = { "tools", "gateway", "specialist", "planner" };
+
+    return names[service];
 }
+
+/* ---- the network ---- */
 
 static void
 end_stall(void *unused GS_UNUSED, uint64_t machine)
@@ -54,7 +59,7 @@ begin_stall(void *run, uint64_t index)
 {
     const struct stall *s = &((struct run *)run)->plan->stalls[index];
 
-    if (is_over(run))
+    if (run_is_over(run))
         return;
     for (uint32_t i = 0; i < machines.count; i++) {
         machines_cut(&machines.at[s->machine], &machines.at[i], i != s->machine);
@@ -66,7 +71,7 @@ begin_stall(void *run, uint64_t index)
 static void
 set_delay(void *run, uint64_t delay_ns)
 {
-    if (!is_over(run))
+    if (!run_is_over(run))
         machines.delay_ns = delay_ns;
 }
 
@@ -83,50 +88,41 @@ run_traffic(struct run *r)
         machines_at(r->start_ns + p->trouble_from_ns, set_delay, r, p->link_delay_ns);
     if (p->trouble_until_ns != UINT64_MAX)
         machines_at(r->start_ns + p->trouble_until_ns, set_delay, r, usual_delay_ns);
+    servers_plan_restarts();
+    clients_start(r);
     agents_start(r);
-    while (!is_over(r)) /* this ends, because every agent gives up at last */
+    while (!run_is_over(r)) /* this ends, because every agent gives up at last */
         GS_ASSERT(machines_step());
     machines.delay_ns = usual_delay_ns;
-    agents_stop();
+    mesh_run(NULL, MS); /* a call that a chain has just begun reaches its node */
+    clients_stop();
+    mesh_run(NULL, 2 * SECOND); /* the nodes see that before the servers close */
     servers_stop();
     mesh_run(NULL, 2 * SECOND);
 }
 
-/* ---- `stat` must show what the agents have got ---- */
-
-/* The member of `stat` that counts this call besides "requests", or NULL if it was served. */
-static const char *
-count_of_outcome(const struct outcome *o)
-{
-    if (o->ending == SERVED || o->ending == LOST_SESSION)
-        return NULL;
-    if (o->ending == GAVE_UP)
-        return "cancelled";
-    if (o->is_refused)
-        return "refused";
-    return o->ending == ERROR_STATUS && o->status < 500 ? "client_errors" : "failed";
-}
+/* ---- `stat` must show what the clients have got ---- */
 
 static void
-compare_with_stat(struct mesh *m, const struct run *r)
+compare_with_stat(struct mesh *m, struct run *r)
 {
-    static const char *const names[] = { "requests", "failed", "refused", "cancelled",
-                                         "client_errors" };
+    static const char *const names[STAT_MEMBERS] = { "requests", "failed", "refused", "cancelled",
+                                                     "client_errors" };
     const char *response = operator_get(&m->nodes[0], "/api/v1/stat?mesh=true&by=service");
     GS_ARENA_LOCAL(arena, 4096);
     const struct tree *rows =
         tree_list(tree_from_json(gs_slice_str(strchr(response, '{')), &arena), "stat");
 
     for (size_t i = 0; i < GS_COUNT(names); i++) {
-        double seen = 0, shown = 0;
+        double seen = r->seen[i], shown = 0;
 
-        GS_EACH(const struct outcome, o, r->outcomes, r->plan->call_count)
-            seen += i == 0 || strcmp(count_of_outcome(o) ?: "", names[i]) == 0;
         GS_VEC_EACH_POINTER(const struct tree, row, rows)
             shown += tree_is(row, "direction", "outbound") ? tree_number(row, names[i]) : 0;
-        if (shown != seen)
-            mesh_fail(m, PATH_EXPECTED, "stat has %.0f %s, but the agents have seen %.0f", shown,
-                      names[i], seen);
+        if (fabs(shown - seen) <= r->miscounted)
+            continue;
+        r->miscounted = (uint32_t)fabs(shown - seen);
+        (void)snprintf(r->miscount, sizeof(r->miscount),
+                       "stat has %.0f %s, but the clients have seen %.0f", shown, names[i], seen);
     }
 }
 
@@ -146,8 +142,27 @@ run_control(struct run *r, const struct plan *p, FILE *trace)
     for (uint32_t i = 0; i < p->machines; i++)
         gs_loop_free(loops[i]);
     machines_stop();
-    agents_free();
+    clients_free();
     servers_free();
+}
+
+static void
+put_service(const struct plan *p, uint32_t service, uint32_t machine, const char *ip,
+            struct gs_buf *out)
+{
+    gs_buf_printf(out, "- { name: %s, port: 80, protocol: http, ", run_service_name(service));
+    if (service > 0)
+        gs_buf_printf(out, "outbound: '%s:%u', ", ip, LINK_PORT + service);
+    gs_buf_put_str(out, "instances: [");
+    for (uint32_t i = 0; i < p->server_count; i++) {
+        if (p->servers[i].machine != machine || p->servers[i].service != service)
+            continue;
+        gs_buf_printf(out, "{ address: '%s:%u'", ip, SERVER_PORT + i);
+        if (service == 0 && p->shape.slots > 0)
+            gs_buf_printf(out, ", slots: %u", p->shape.slots * p->shape.places);
+        gs_buf_put_str(out, " },");
+    }
+    gs_buf_put_str(out, "] }\n");
 }
 
 /* Handshakes take real time, so only one seed in four has mutual TLS. */
@@ -159,21 +174,38 @@ put_config(const struct node *n, struct gs_buf *out)
     char ip[GS_ADDR_TEXT];
 
     (void)gs_addr_ip_text(&n->machine->address, ip);
+    if (p->shape.has_zones)
+        gs_buf_printf(out, "zone: z%u\n", machine);
     gs_buf_printf(out,
                   "node: n%u\nstate_dir: /var/lib/gossamer\nidentity: { mode: %s }\n"
-                  "proxy: { outbound: '%s:4140', inbound: '%s:4143', workers: %u }\n"
+                  "proxy: { outbound: '%s:4140', inbound: '%s:4143', workers: %u,\n"
+                  "  overload_protection: %s }\n"
                   "admin: { listen: '%s:4191', socket: " PROCESS_SOCKET " }\n"
                   "gossip: { bind: '%s:4190', key_file: " WHOLE_KEY_FILE ", join: [10.0.0.1] }\n"
                   "services:\n",
-                  machine, p->seed % 4 == 0 ? "mesh" : "off", ip, ip, p->workers, ip, ip);
+                  machine, p->seed % 4 == 0 ? "mesh" : "off", ip, ip, p->workers,
+                  run_is_unprotected ? "false" : "true", ip, ip);
     for (uint32_t i = 0; i < p->agent_count; i++)
         gs_buf_printf(out, "- { name: agent%u, outbound: '%s:%u' }\n", i, ip, AGENT_PORT + i);
-    gs_buf_put_str(out, "- { name: tools, port: 80, protocol: http, instances: [");
-    for (uint32_t i = 0; i < p->server_count; i++) {
-        if (p->servers[i].machine == machine)
-            gs_buf_printf(out, "{ address: '%s:%u' },", ip, SERVER_PORT + i);
+    for (uint32_t i = 0; i < p->shape.services; i++)
+        put_service(p, i, machine, ip, out);
+}
+
+static void
+apply_rule(struct mesh *m, const struct shape *s)
+{
+    GS_BUF_LOCAL(text, 4096);
+
+    for (uint32_t i = 0; i < s->services; i++) {
+        const char *name = run_service_name(i);
+
+        if (s->rule == RULE_RETRIES)
+            gs_buf_printf(&text, RETRIES_FORMAT, name, name, name);
+        else if (s->rule == RULE_BREAKER)
+            gs_buf_printf(&text, BREAKER_FORMAT, name, name);
     }
-    gs_buf_put_str(out, "] }\n");
+    if (text.len > 0)
+        expect(m, apply(&m->nodes[0], gs_buf_cstr(&text)) == 200);
 }
 
 void
@@ -185,20 +217,17 @@ run_mesh(struct run *r, const struct plan *p, FILE *trace)
     m = mesh_new(&(struct setup){ WHOLE, .place = EVERYWHERE, .nodes = p->machines, .instances = 1,
                                   .put_config = put_config, .seed = p->seed, .trace = trace });
     m->instances[0].listed = false; /* the workload has its own servers */
-    *r = (struct run){ .plan = p, .has_mesh = true, .trace = trace, .loops = m->outside };
+    *r = (struct run){ .plan = p, .mesh = m, .trace = trace, .loops = m->outside };
     servers_start(r);
     converge_within(m, 10 * SECOND);
-    if (manifests[p->kind.rule])
-        expect(m, apply(&m->nodes[0], manifests[p->kind.rule]) == 200);
+    apply_rule(m, &p->shape);
     mesh_run(m, 10 * SECOND); /* for the first health checks */
-    GS_EACH(const struct planned_call, c, p->calls, p->call_count)
-        m->nodes[p->agents[c->agent].machine].raw_requests++;
     run_traffic(r);
     converge_within(m, 60 * SECOND);
     compare_with_stat(m, r);
     mesh_end(m);
     memcpy(r->failure, m->why, sizeof(r->failure));
     mesh_free(m);
-    agents_free();
+    clients_free();
     servers_free();
 }

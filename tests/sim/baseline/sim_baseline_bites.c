@@ -40,17 +40,13 @@ __wrap_retries_plan_wait(struct exchange *x GS_UNUSED, const struct head *respon
 static uint32_t
 run_kind(struct kind kind, struct tally *t)
 {
-    static struct plan plan;
-    static struct run mesh, control;
     uint32_t broken = 0, call;
 
     *t = (struct tally){ 0 };
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        workload_draw(&plan, kind, seed);
-        run_control(&control, &plan, NULL);
-        run_mesh(&mesh, &plan, NULL);
-        judge_add(t, &mesh, &control);
-        broken += judge_calls(&mesh, &call) != NULL;
+        struct shape shape = workload_shape_of(kind, seed);
+
+        broken += judge_calls(judge_workload(t, &shape, seed, NULL), &call) != NULL;
     }
     return broken;
 }

@@ -1,4 +1,5 @@
-/* workload.c - draws the agents, servers, calls and trouble of one workload from a seed. */
+/* workload.c - draws the agents, servers, calls and trouble of one workload from a shape and a
+ * seed, and the shapes of the everyday kinds. */
 #include <math.h>
 
 #include "tests/sim/baseline/baseline.h"
@@ -6,13 +7,18 @@
 #define MINUTE (60 * SECOND)
 #define WORK_MIN_NS (200 * MS)
 #define WORK_MAX_NS (10 * MINUTE)
+#define SESSION_CALLS 8 /* a series has at least so many */
+#define POLLERS_MAX 20
+#define POLL_ROUNDS_MAX 10
+#define BURST_FACTOR 6 /* a burst has up to this many times the calls that `load` stands for */
+#define BURST_MAX 300
+#define CRASHES_IN 32 /* only one in this many unlucky calls crashes a server */
 
 struct drawing {
     struct plan *plan;
+    const struct shape *shape;
     struct gs_rng rng;
-    double median_ns, sigma; /* of the work of a call, which has a log-normal distribution */
-    uint64_t length_ns;      /* about how long the traffic lasts */
-    double concurrency;      /* about how many calls are in flight when the service is busy */
+    uint64_t length_ns; /* about how long the traffic lasts */
 };
 
 static uint32_t
@@ -47,9 +53,22 @@ part_of_length(struct drawing *d, double least, double most)
 }
 
 static double
-mean_work_ns(const struct drawing *d)
+mean_work_s(const struct shape *s)
 {
-    return d->median_ns * exp(d->sigma * d->sigma / 2);
+    return s->work * exp(s->spread * s->spread / 2);
+}
+
+/* About how many calls are in flight, unless they have to wait. */
+static double
+concurrency_of(const struct shape *s)
+{
+    return s->load * s->places * s->servers;
+}
+
+double
+workload_seconds(const struct shape *s)
+{
+    return s->calls * mean_work_s(s) / concurrency_of(s);
 }
 
 /* ---- calls ---- */
@@ -65,12 +84,13 @@ add_call(struct drawing *d, uint32_t agent, enum style style, uint64_t delay_ns)
 {
     struct plan *p = d->plan;
     double radius = sqrt(-2 * log(fraction(d))); /* the Box-Muller transform */
-    double work_ns = d->median_ns * exp(d->sigma * radius * cos(2 * M_PI * fraction(d)));
+    double work_ns =
+        d->shape->work * SECOND * exp(d->shape->spread * radius * cos(2 * M_PI * fraction(d)));
 
     GS_ASSERT(p->call_count < PLANNED_MAX);
     p->calls[p->call_count] = (struct planned_call){
         .agent = agent,
-        .chain = p->call_count,
+        .series = p->call_count,
         .delay_ns = delay_ns,
         .work_ns = (uint64_t)fmin(fmax(work_ns, WORK_MIN_NS), WORK_MAX_NS),
         .patience_ns = p->agents[agent].patience_ns,
@@ -79,44 +99,51 @@ add_call(struct drawing *d, uint32_t agent, enum style style, uint64_t delay_ns)
     return &p->calls[p->call_count++];
 }
 
-/* Adds a call to the newest chain. */
+/* Adds a call to the newest series. */
 static struct planned_call *
 add_next_call(struct drawing *d, uint64_t pause_ns)
 {
     const struct planned_call *last = &d->plan->calls[d->plan->call_count - 1];
     struct planned_call *c = add_call(d, last->agent, last->style, pause_ns);
 
-    c->chain = last->chain;
+    c->series = last->series;
     return c;
 }
 
-/* Adds independent calls, with a mean gap of gap_ns. */
+/* Adds independent calls, which come more often during a surge. It leaves room for long polls. */
 static void
-add_arrivals(struct drawing *d, uint32_t count, enum style style, uint64_t gap_ns)
+add_arrivals(struct drawing *d, enum style style)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        d->length_ns += (uint64_t)(-log(fraction(d)) * (double)gap_ns);
-        (void)add_call(d, any_agent(d), style, d->length_ns);
+    const struct shape *s = d->shape;
+    double gap_ns = mean_work_s(s) * SECOND / concurrency_of(s), at_ns = 0;
+
+    d->length_ns = (uint64_t)(s->calls * gap_ns);
+    while (d->plan->call_count < PLANNED_MAX - POLLERS_MAX * POLL_ROUNDS_MAX &&
+           at_ns < (double)d->length_ns) {
+        double since = at_ns / (double)d->length_ns - s->from;
+
+        (void)add_call(d, any_agent(d), style, (uint64_t)at_ns);
+        at_ns -= log(fraction(d)) * gap_ns / (since >= 0 && since < s->lasts ? s->surge : 1);
     }
-    d->concurrency = mean_work_ns(d) / (double)gap_ns;
 }
 
-/* Adds agents that think between their calls. Some pause exactly as long as a server keeps an idle
- * connection, because a reused connection is then closed just as the call arrives. */
+/* Adds agents that think between their calls. One that pauses exactly as long as a server keeps an
+ * idle connection aims at the moment at which that connection is closed. */
 static void
-add_chains(struct drawing *d, uint32_t chains, uint32_t calls, enum style style)
+add_series(struct drawing *d, enum style style)
 {
-    uint64_t pause_ns =
-        one_in(d, 3) ? d->plan->servers[0].idle_ns - MS / 2 : magnitude(d, 100 * MS, 10 * SECOND);
-    double round_ns = mean_work_ns(d) + (double)pause_ns;
+    const struct shape *s = d->shape;
+    double round_s = mean_work_s(s) + s->pause;
+    double wanted = round(concurrency_of(s) * round_s / mean_work_s(s));
+    uint32_t series = (uint32_t)fmin(fmax(wanted, 1), s->calls / SESSION_CALLS);
+    uint64_t pause_ns = (uint64_t)(s->pause * SECOND) - MS / 2;
 
-    d->length_ns = (uint64_t)(calls * round_ns);
-    d->concurrency = chains * mean_work_ns(d) / round_ns;
-    for (uint32_t i = 0; i < chains; i++) {
+    d->length_ns = (uint64_t)(s->calls / series * round_s * SECOND);
+    for (uint32_t i = 0; i < series; i++) {
         uint32_t agent = any_agent(d);
 
         (void)add_call(d, agent, style, part_of_length(d, 0, 0.2));
-        for (uint32_t k = 1; k < calls; k++)
+        for (uint32_t k = 1; k < s->calls / series; k++)
             (void)add_next_call(d, pause_ns + between(d, 0, MS / 2));
     }
 }
@@ -125,21 +152,21 @@ add_chains(struct drawing *d, uint32_t chains, uint32_t calls, enum style style)
 static void
 add_bursts(struct drawing *d)
 {
-    uint32_t largest = (uint32_t)magnitude(d, 8, 300);
+    const struct shape *s = d->shape;
+    uint32_t largest = (uint32_t)fmin(ceil(BURST_FACTOR * concurrency_of(s)), BURST_MAX);
 
-    for (uint32_t bursts = 0; bursts < 16 && d->plan->call_count < 400; bursts++) {
+    while (d->plan->call_count < s->calls) {
         uint32_t agent = any_agent(d), size = between(d, largest / 3, largest);
         uint64_t gap_ns = magnitude(d, 1000, 5 * MS);
 
         for (uint32_t i = between(d, 0, 4); i > 0; i--) {
             (void)add_call(d, agent, PLAIN, d->length_ns);
-            d->length_ns += (uint64_t)d->median_ns;
+            d->length_ns += (uint64_t)(s->work * SECOND);
         }
         for (uint32_t i = 0; i < size; i++)
             (void)add_call(d, agent, PLAIN, d->length_ns += gap_ns);
-        d->length_ns += (uint64_t)(2 * mean_work_ns(d)) + magnitude(d, SECOND, MINUTE);
+        d->length_ns += 2 * d->plan->mean_work_ns + magnitude(d, SECOND, MINUTE);
     }
-    d->concurrency = largest / 6.0;
 }
 
 /* The first agent also waits for work with long polls, which a server holds for up to a minute. It
@@ -148,10 +175,10 @@ static void
 add_polls(struct drawing *d)
 {
     uint64_t patience_ns = one_in(d, 3) ? 2 * MINUTE : magnitude(d, 5 * SECOND, 25 * SECOND);
-    uint32_t rounds = (uint32_t)GS_MIN(d->length_ns / patience_ns + 1, 10);
+    uint32_t rounds = (uint32_t)GS_MIN(d->length_ns / patience_ns + 1, POLL_ROUNDS_MAX);
     bool are_together = one_in(d, 2);
 
-    for (uint32_t pollers = between(d, 2, 20); pollers > 0; pollers--) {
+    for (uint32_t pollers = between(d, 2, POLLERS_MAX); pollers > 0; pollers--) {
         uint64_t at_ns = are_together ? 0 : magnitude(d, SECOND, 20 * SECOND);
 
         for (uint32_t i = 0; i < rounds; i++) {
@@ -163,35 +190,23 @@ add_polls(struct drawing *d)
     }
 }
 
+/* The services of a chain pass only plain calls on. */
 static void
 draw_calls(struct drawing *d)
 {
-    enum pace pace = d->plan->kind.pace;
+    enum pace pace = d->shape->pace;
+    bool is_chain = d->shape->services > 1;
 
-    switch (pace) {
-    case RARE:
-        add_arrivals(d, 30, PLAIN, magnitude(d, 10 * SECOND, 10 * MINUTE));
-        break;
-    case LOOPS:
-        add_chains(d, one_in(d, 2) ? 1 : between(d, 2, 4), 80, PLAIN);
-        break;
-    case STEADY:
-    case STREAMS:
-        add_arrivals(d, 200, pace == STREAMS ? STREAM : PLAIN, magnitude(d, 100 * MS, 3 * SECOND));
-        break;
-    case BURSTS:
+    if (pace == LOOPS || (pace == SESSIONS && is_chain))
+        add_series(d, PLAIN);
+    else if (pace == SESSIONS)
+        add_series(d, one_in(d, 2) ? MCP_SESSION : A2A_CONVERSATION);
+    else if (pace == BURSTS)
         add_bursts(d);
-        break;
-    case POLLS:
-        add_arrivals(d, 100, PLAIN, magnitude(d, 300 * MS, 5 * SECOND));
+    else
+        add_arrivals(d, pace == STREAMS && !is_chain ? STREAM : PLAIN);
+    if (pace == POLLS)
         add_polls(d);
-        break;
-    case SESSIONS:
-        add_chains(d, 24, 8, one_in(d, 2) ? MCP_SESSION : A2A_CONVERSATION);
-        break;
-    case PACES:
-        GS_UNREACHABLE("pace");
-    }
 }
 
 /* ---- the rest ---- */
@@ -199,49 +214,40 @@ draw_calls(struct drawing *d)
 static void
 draw_parties(struct drawing *d)
 {
-    static const uint64_t idle_s[] = { 2, 5, 5, 75 }; /* gunicorn, uvicorn, Node.js, nginx */
+    const struct shape *s = d->shape;
     struct plan *p = d->plan;
-    uint64_t idle_ns = idle_s[gs_rng_below(&d->rng, GS_COUNT(idle_s))] * SECOND;
 
     p->machines = between(d, 2, 3);
     p->workers = one_in(d, 4) ? 2 : 4;
     p->agent_count = between(d, 2, AGENTS_MAX);
-    p->server_count = one_in(d, 3) ? between(d, 1, SERVERS_MAX) : between(d, 2, 3);
     GS_EACH(struct agent, a, p->agents, p->agent_count) {
         a->machine = one_in(d, 2) ? 0 : gs_rng_below(&d->rng, p->machines);
         /* A timeout of 30 s ends just before the rule's, because it has begun earlier. */
-        a->patience_ns = one_in(d, 4) ? WORK_MAX_NS + MINUTE : PER_TRY_NS;
+        a->patience_ns =
+            s->is_mixed && one_in(d, 4) ? WORK_MAX_NS + MINUTE : (uint64_t)(s->patience * SECOND);
         a->keeps_alive = one_in(d, 2);
     }
-    if (one_in(d, 4))
+    if (s->is_mixed && one_in(d, 4))
         p->agents[1].patience_ns = magnitude(d, SECOND, 10 * SECOND);
-    for (uint32_t i = 0; i < p->server_count; i++)
-        p->servers[i] = (struct planned_server){ (i + 1) % p->machines, .idle_ns = idle_ns };
+    p->server_count = s->servers + (s->services - 1) * LINK_SERVERS;
+    for (uint32_t i = 0; i < p->server_count; i++) {
+        struct planned_server *server = &p->servers[i];
+
+        *server = (struct planned_server){ (i + 1) % p->machines, .places = s->places };
+        /* Each of the other services has twice the places of the last one. */
+        if (i >= s->servers) {
+            server->service = 1 + (i - s->servers) / LINK_SERVERS;
+            server->places = 2 * s->places * s->servers / LINK_SERVERS;
+        }
+    }
 }
 
 static void
-draw_trouble(struct drawing *d)
+draw_stalls(struct drawing *d)
 {
     struct plan *p = d->plan;
-    uint32_t unlucky = one_in(d, 3) ? between(d, 2, 10) : 1;
-    bool are_all_troubled =
-        p->kind.trouble == THROTTLED || (p->kind.trouble == LIMITED && one_in(d, 2));
 
-    for (uint32_t i = 0; i < p->server_count; i++)
-        p->servers[i].is_troubled = are_all_troubled;
-    for (uint32_t i = 0; i <= p->server_count / 4; i++)
-        p->servers[gs_rng_below(&d->rng, p->server_count)].is_troubled = true;
-    GS_EACH(struct planned_call, c, p->calls, p->call_count)
-        c->is_unlucky = one_in(d, unlucky);
-    p->trouble_from_ns = part_of_length(d, 0, 0.2);
-    p->trouble_until_ns = one_in(d, 3) ? part_of_length(d, 0.3, 0.7) : UINT64_MAX;
-    if (p->kind.trouble == RECOVERING || p->kind.trouble == THROTTLED)
-        p->trouble_until_ns = p->trouble_from_ns + magnitude(d, 2 * SECOND, MINUTE);
-    p->hang_from_ns = p->trouble_from_ns + part_of_length(d, 0.1, 0.3);
-    p->slowdown = between(d, 3, 10);
-    p->per_second = (uint32_t)ceil(p->servers[0].capacity * (double)SECOND / mean_work_ns(d));
-    p->link_delay_ns = p->kind.trouble == SLOW_LINKS ? magnitude(d, 50 * MS, 400 * MS) : 0;
-    p->stall_count = p->kind.trouble == STALLS ? between(d, 2, STALLS_MAX) : 0;
+    p->stall_count = between(d, 2, STALLS_MAX);
     for (uint32_t i = 0; i < p->stall_count; i++) {
         struct stall *s = &p->stalls[i];
 
@@ -251,20 +257,120 @@ draw_trouble(struct drawing *d)
     }
 }
 
-void
-workload_draw(struct plan *p, struct kind kind, uint64_t seed)
+static void
+draw_trouble(struct drawing *d)
 {
-    struct drawing d = { .plan = p };
-    double headroom;
+    const struct shape *s = d->shape;
+    struct plan *p = d->plan;
+    uint32_t first = gs_rng_below(&d->rng, s->servers);
+    uint64_t outage_ns = (uint64_t)(s->outage * SECOND);
 
-    *p = (struct plan){ .kind = kind, .seed = seed };
-    gs_rng_init(&d.rng, ((seed * PACES + kind.pace) * TROUBLES + kind.trouble) * RULES + kind.rule);
-    d.median_ns = (double)magnitude(&d, 500 * MS, one_in(&d, 8) ? MINUTE : 8 * SECOND);
-    d.sigma = 0.3 + fraction(&d);
+    for (uint32_t i = 0; i < s->servers; i++)
+        p->servers[(first + i) % s->servers].is_troubled =
+            i < s->troubled || s->trouble == THROTTLED;
+    GS_EACH(struct planned_call, c, p->calls, p->call_count)
+        c->is_unlucky =
+            fraction(d) <= s->share && (s->trouble != CRASHING || one_in(d, CRASHES_IN));
+    p->trouble_from_ns = part_of_length(d, s->from, s->from);
+    p->trouble_until_ns = UINT64_MAX;
+    if (s->trouble == RECOVERING || s->trouble == THROTTLED || s->trouble == PAUSING)
+        p->trouble_until_ns = p->trouble_from_ns + outage_ns;
+    else if (s->lasts < 1)
+        p->trouble_until_ns = p->trouble_from_ns + part_of_length(d, s->lasts, s->lasts);
+    p->hang_from_ns = p->trouble_from_ns + part_of_length(d, 0.1, 0.3);
+    if (s->trouble == SLOW_LINKS)
+        p->link_delay_ns = magnitude(d, 50 * MS, 400 * MS);
+    if (s->trouble == STALLS)
+        draw_stalls(d);
+    if (s->trouble == PAUSING)
+        p->stalls[p->stall_count++] =
+            (struct stall){ p->servers[first].machine, p->trouble_from_ns, outage_ns };
+}
+
+void
+workload_draw(struct plan *p, const struct shape *shape, uint64_t seed)
+{
+    struct drawing d = { .plan = p, .shape = shape };
+
+    *p = (struct plan){ .shape = *shape, .seed = seed };
+    p->mean_work_ns = (uint64_t)(mean_work_s(shape) * SECOND);
+    gs_rng_init(&d.rng, seed);
     draw_parties(&d);
     draw_calls(&d);
-    headroom = 1.3 + 1.7 * fraction(&d);
-    GS_EACH(struct planned_server, s, p->servers, p->server_count)
-        s->capacity = (uint32_t)ceil(headroom * d.concurrency / p->server_count);
     draw_trouble(&d);
+}
+
+/* ---- the everyday kinds ---- */
+
+static double
+seconds(struct drawing *d, uint64_t least_ns, uint64_t most_ns)
+{
+    return (double)magnitude(d, least_ns, most_ns) / SECOND;
+}
+
+/* Sets the number of calls, and returns about how many are in flight when the service is busy. */
+static double
+draw_pace(struct drawing *d, struct shape *s)
+{
+    double busy_share = mean_work_s(s) / (mean_work_s(s) + s->pause);
+    uint32_t count;
+
+    switch ((enum pace)s->pace) {
+    case RARE:
+        s->calls = 30;
+        return mean_work_s(s) / seconds(d, 10 * SECOND, 10 * MINUTE);
+    case LOOPS:
+        count = one_in(d, 2) ? 1 : between(d, 2, 4);
+        s->calls = 80 * count;
+        return count * busy_share;
+    case STEADY:
+    case STREAMS:
+        s->calls = 200;
+        return mean_work_s(s) / seconds(d, 100 * MS, 3 * SECOND);
+    case BURSTS:
+        count = (uint32_t)magnitude(d, 8, BURST_MAX);
+        s->calls = GS_MIN(12 * count, 400);
+        return (double)count / BURST_FACTOR;
+    case POLLS:
+        s->calls = 100;
+        return mean_work_s(s) / seconds(d, 300 * MS, 5 * SECOND);
+    case SESSIONS:
+        s->calls = 24 * SESSION_CALLS;
+        return 24 * busy_share;
+    case PACES:
+        break;
+    }
+    GS_UNREACHABLE("pace");
+}
+
+struct shape
+workload_shape_of(struct kind kind, uint64_t seed)
+{
+    static const uint32_t idle_s[] = { 2, 5, 5, 75 }; /* gunicorn, uvicorn, Node.js, nginx */
+    struct drawing d = { .plan = NULL };
+    double concurrency;
+    struct shape s;
+
+    GS_ASSERT(shape_parse("is_mixed=yes", &s));
+    gs_rng_init(&d.rng,
+                ((seed * PACES + kind.pace) * KIND_TROUBLES + kind.trouble) * RULES + kind.rule);
+    s.pace = kind.pace;
+    s.trouble = kind.trouble;
+    s.rule = kind.rule;
+    s.work = seconds(&d, 500 * MS, one_in(&d, 8) ? MINUTE : 8 * SECOND);
+    s.spread = 0.3 + fraction(&d);
+    s.idle = idle_s[gs_rng_below(&d.rng, GS_COUNT(idle_s))];
+    s.pause = one_in(&d, 3) ? s.idle : seconds(&d, 100 * MS, 10 * SECOND);
+    s.servers = one_in(&d, 3) ? between(&d, 1, SERVERS_MAX) : between(&d, 2, 3);
+    concurrency = draw_pace(&d, &s);
+    s.places = (uint32_t)ceil((1.3 + 1.7 * fraction(&d)) * concurrency / s.servers);
+    s.load = concurrency / (s.places * s.servers);
+    s.troubled =
+        s.trouble == LIMITED && one_in(&d, 2) ? s.servers : between(&d, 1, 1 + s.servers / 4);
+    s.share = s.trouble == FAILING && one_in(&d, 3) ? 1.0 / between(&d, 2, 10) : 1;
+    s.from = 0.2 * fraction(&d);
+    s.lasts = one_in(&d, 3) ? 0.2 + 0.4 * fraction(&d) : 1;
+    s.outage = seconds(&d, 2 * SECOND, MINUTE);
+    s.slowdown = between(&d, 3, 10);
+    return s;
 }
