@@ -785,6 +785,10 @@ COMPOSED = {
     ("configuration", "p->field?p->field:p->code"): [
         ("KEY", "error or warning", "a problem of that key, with its line")
     ],
+    ("data plane", '"service-failing"'): [("service-failing", "warning", "a service fails at all instances")],
+    ("data plane", '"service-overloaded"'): [
+        ("service-overloaded", "warning", "a service is overloaded: calls take … instead of …")
+    ],
     ("data plane", '"services"'): [("services", "error", "requests to a service cannot reach a healthy instance")],
     ("data plane", "rows[i].name"): [],  # likewise
     ("machine", '"identity"'): [("identity", "error", "the files of the certificates cannot be used")],

@@ -20,6 +20,12 @@ struct judgement_shares { /* of an endpoint's recent calls from this node, from 
 
 struct judgement_shares judgement_shares(const struct judgement_record *r, uint64_t now_ms);
 
+struct judgement_pace { /* the endpoint's calm latency, and that of its last answer; 0: unknown */
+    double calm_s, last_s;
+};
+
+struct judgement_pace judgement_pace(const struct trackers *t, const struct endpoint *e);
+
 /* Is the endpoint judged at all? A provider is not, because it has rules of its own, and its
  * operator has chosen the order of the targets. Nor is an endpoint that stands for any host that a
  * request names. */

@@ -524,6 +524,8 @@ struct model_runtime {
     uint64_t now_ms, wall_ms; /* the same moment on both clocks */
     /* Returns the average latency of an endpoint. The function pointer may be NULL. */
     uint64_t (*ewma_us)(const void *arg, uint32_t tracker);
+    /* Writes the shares of an endpoint's calls that fail and that are late. It may be NULL. */
+    void (*write_shares)(const void *arg, uint32_t tracker, struct json_out *j);
     /* Returns how the last health check of one of this node's instances failed, or NULL if none
      * has. The function pointer may be NULL. */
     const char *(*failure)(const void *arg, struct gs_slice service, const struct gs_addr *addr);

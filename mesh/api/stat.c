@@ -21,6 +21,7 @@
 #include "mesh/identity/identity.h"
 #include "mesh/instances/workloads.h"
 #include "mesh/node/node.h"
+#include "mesh/node/overload.h"
 #include "mesh/instances/services.h"
 #include "mesh/peers/survey.h"
 
@@ -250,9 +251,9 @@ add_total(void *arg, const struct sample *s)
     struct counting *k = arg;
 
     if (is_wanted(k, &s->key) && (!k->is_period || s->active + s->open > 0))
-        traffic_add(k->traffic,
-                    &(struct traffic_input){ k->node, s, k->is_period ? 0 : TRAFFIC_COUNTS,
-                                             .site = k->site });
+        traffic_add(k->traffic, &(struct traffic_input){
+                                    k->node, s, k->is_period ? 0 : TRAFFIC_COUNTS, .site = k->site,
+                                    .is_overloaded = overload_covers(k->self, &s->key) });
 }
 
 static struct counting *

@@ -8,7 +8,8 @@
  *     GET /api/v1/why?open=true&..., open-requests?...         the same for those that are open
  *
  * id: a request id or a trace id, or its beginning. It finds slow and open requests, too.
- * overdue=true: of the open requests, list only those that are overdue.
+ * overdue=true: of the open requests, list only those that are overdue. The list then also has the
+ * services that are overloaded or fail at all instances, as overload_write() describes them.
  *
  *     GET /api/v1/tap?id=N[&service=&namespace=&caller=&method=&path=&status=&headers=]
  *                                  {"tap": [...], "missing"}: all requests since the last call
@@ -23,6 +24,9 @@
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
+#include "mesh/node/overload.h"
+
+#define TROUBLE_BYTES_MAX 8192
 
 static struct gs_slice
 asked_id(const struct admin_request *r)
@@ -48,7 +52,7 @@ struct question { /* in the arena of its call */
     struct node *node;
     struct admin_call *call;
     struct examples_filter filter;
-    bool is_only_open;
+    bool is_only_open, is_only_overdue;
     const char *path; /* what the other nodes are asked; NULL if another node asks this one */
     /* The workers' lists of open requests, or NULL if those are not wanted. */
     struct proxy_open *open;
@@ -66,6 +70,8 @@ write_requests(struct node *n, void *arg, struct json_out *j)
         examples_write(recorder_examples(n->recorder), &q->filter, j);
     if (q->open)
         proxy_open_finish(q->open, j);
+    if (q->is_only_overdue)
+        overload_write(n, q->filter.ns, q->filter.service, TROUBLE_BYTES_MAX, j);
 }
 
 static void
@@ -123,6 +129,7 @@ ask_workers(struct question *q, const struct admin_request *r)
 
     if (!params_switch(q->call, r, "overdue", &f.only_overdue))
         return;
+    q->is_only_overdue = f.only_overdue;
     (void)read_text(r, "id", f.id, sizeof(f.id)); /* its beginning is enough */
     if (!read_text(r, "service", f.service, sizeof(f.service)) ||
         !read_text(r, "namespace", f.ns, sizeof(f.ns))) {
@@ -160,7 +167,7 @@ ask(struct node *n, struct admin_call *c, const struct admin_request *r, const c
                             c,
                             { p.since_ms, p.until_ms, asked_id(r), .is_slow = is_slow },
                             is_only_open,
-                            route ? gather_path(r, route) : NULL };
+                            .path = route ? gather_path(r, route) : NULL };
     (void)admin_query(r, "namespace", &q->filter.ns);
     (void)admin_query(r, "service", &q->filter.service);
     if (is_only_open && is_about_past)

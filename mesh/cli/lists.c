@@ -244,6 +244,8 @@ list_endpoints(struct invocation *in)
         { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },
         { "STATE", "state", LIST_STATE },
         { "ACTIVE", "active" },
+        { "FAILING", "failing_share", LIST_SHARE, LIST_IF_ANY },
+        { "LATE", "late_share", LIST_SHARE, LIST_IF_ANY },
         { "ZONE", "zone", LIST_TEXT, LIST_WIDE },
         { "EWMA", "ewma_ms", LIST_MS, LIST_WIDE },
         { "LABELS", "labels", LIST_ITEMS, LIST_WIDE },
@@ -261,9 +263,11 @@ const struct command cmd_endpoints = {
     .summary = "list the instances of services, and their states",
     .help = "List the instances of services: their addresses, states and requests in flight. The\n"
             "state of an unhealthy instance includes the last failure of its health check.\n\n"
-            "ACTIVE counts the requests of this node. Instances with models or slots are listed\n"
-            "again, with the requests of all callers. CACHED is the share of their recent prompts\n"
-            "that they had seen before.",
+            "ACTIVE counts the requests of this node. FAILING and LATE are shares of about its\n"
+            "last eight calls to the instance, and appear if one is above 0. A call is late if it\n"
+            "takes over a second, and three times as long as when the instance is not busy.\n\n"
+            "Instances with models or slots are listed again, with the requests of all callers.\n"
+            "CACHED is the share of their recent prompts that they had seen before.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_endpoints,

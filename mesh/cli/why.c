@@ -452,8 +452,34 @@ fetch(struct ask *a, const char *id, const struct list_period *period)
     return fetch_path(a, ask_param(a, list_period_path(a, list, period), "id", id));
 }
 
-/* Returns the open requests that are overdue, and leaves a->root as it was. If that question fails,
- * its error is printed, and the failures are still worth showing. */
+/* Prints the services that are in trouble as a whole. Several nodes may report the same one. Those
+ * that wait for an overloaded service come last, because they are probably not the cause. */
+static void
+print_troubles(struct gs_arena *a, const struct tree *notes)
+{
+    GS_MAP_LOCAL(printed, gs_clock_ns());
+    for (int is_last = 0; is_last <= 1; is_last++) {
+        GS_VEC_EACH_POINTER(struct tree, r, notes) {
+            const char *name = tree_text_or(r, "name", "?"), *as_caller;
+
+            if (!tree_text_or(r, "trouble", "")[0])
+                continue;
+            as_caller = gs_arena_printf(a, ",%.*s,", (int)strcspn(name, " "), name);
+            if ((is_last ||
+                 !GS_ANY(i, notes->count,
+                         strstr(tree_text_or(notes->items[i], "callers", ""), as_caller))) &&
+                !gs_map_put(&printed, gs_slice_str(name), r))
+                cli_print_wrapped(gs_arena_printf(a, "node %s: ", tree_text_or(r, "at", "?")),
+                                  tree_text(r, "trouble"));
+        }
+    }
+    if (printed.count > 0)
+        (void)printf("\n");
+}
+
+/* Prints the services in trouble, which come in the same response. Returns the open requests that
+ * are overdue, and leaves a->root as it was. If that question fails, its error is printed, and the
+ * failures are still worth showing. */
 static struct tree
 fetch_overdue(struct ask *a)
 {
@@ -462,6 +488,7 @@ fetch_overdue(struct ask *a)
     if (fetch_path(a, "/api/v1/why?open=true&overdue=true") == CLI_GO_ON) {
         const struct tree *open = tree_list(a->root, "why");
 
+        print_troubles(&a->arena, open);
         /* The list may have notes, and an older node lists all its open requests. */
         overdue.items = gs_arena_alloc(&a->arena, (open->count + 1) * sizeof(*overdue.items));
         GS_VEC_EACH_POINTER(struct tree, r, open) {
@@ -580,6 +607,7 @@ const struct command cmd_why = {
         "Group the failures of the whole mesh by service, instance and cause, the likeliest\n"
         "first. That covers the last 5 minutes, or the last day if they had no failures.\n"
         "Without a period, it adds the open calls that are overdue, as at a service that hangs.\n"
+        "It then also names the services that are overloaded, or that fail at all instances.\n"
         "-o wide lists each request that failed, was retried, got a 4xx response, or was\n"
         "cancelled. Each node lists at most 256 failures and 256 others. It keeps examples of\n"
         "each kind of failure for a day, but not the 4xx with which an MCP client negotiates.\n\n"

@@ -62,6 +62,7 @@ enum count {
     RETRIES,
     ACTIVE,
     OVERDUE,
+    OVERLOADED, /* the part of ACTIVE whose nodes report the service as overloaded */
     INPUT,
     OUTPUT,
     RELAYED,
@@ -114,6 +115,7 @@ static const struct {
     { "retries", DERIVED, ALWAYS },
     { "active", DERIVED, ALWAYS },
     { "overdue", DERIVED, ALWAYS },
+    { "overloaded", DERIVED, ALWAYS },
     { "input_tokens", TALLY_TOKENS + TOKENS_INPUT, ALWAYS },
     { "output_tokens", TALLY_TOKENS + TOKENS_OUTPUT, ALWAYS },
     { "relayed_tokens", TALLY_TOKENS + TOKENS_RELAYED, ALWAYS },
@@ -345,6 +347,7 @@ add_sample(struct traffic *t, const struct traffic_input *in, const struct sampl
     GS_ASSERT(!t->is_settled);
     r->counts[ACTIVE] += s->active;
     r->counts[OVERDUE] += s->overdue;
+    r->counts[OVERLOADED] += in->is_overloaded ? s->active : 0;
     r->counts[OPEN] += s->open;
     if (in->parts & TRAFFIC_RATES) {
         tally_add(&r->recent, s->tally);

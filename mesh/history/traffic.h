@@ -44,10 +44,11 @@ enum traffic_part { /* which figures of a row a sample is added to */
 struct traffic_input { /* one sample of this node's own requests */
     const char *node;
     const struct sample *sample;
-    unsigned parts;   /* enum traffic_part */
-    double seconds;   /* only for TRAFFIC_RATES: the length of the row's period */
-    uint64_t time_s;  /* only for TRAFFIC_BY_TIME: the time of the row */
-    const char *site; /* of this node; NULL: not known */
+    unsigned parts;     /* enum traffic_part */
+    double seconds;     /* only for TRAFFIC_RATES: the length of the row's period */
+    uint64_t time_s;    /* only for TRAFFIC_BY_TIME: the time of the row */
+    const char *site;   /* of this node; NULL: not known */
+    bool is_overloaded; /* this node reports the sample's service as overloaded */
 };
 
 struct traffic;

@@ -6,10 +6,14 @@
  *     leaving instances    ─▶ draining, and no longer checked */
 #include "mesh/instances/services.h"
 
+#include <math.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/arena.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/base/log.h>
+#include <gossamer/judgement.h>
 #include <gossamer/proxy.h>
 #include <gossamer/limits/services.h>
 
@@ -272,6 +276,18 @@ ewma_us(const void *arg, uint32_t tracker)
     return proxy_ewma_us(n->proxy, tracker);
 }
 
+/* The shares fade but never reach 0, so they are rounded to whole percents. */
+static void
+write_shares(const void *arg, uint32_t tracker, struct json_out *j)
+{
+    const struct node *n = arg;
+    struct judgement_shares shares =
+        judgement_shares(&trackers_evidence(n->trackers, tracker)->judgement, n->loop->now_ms);
+
+    json_kdouble(j, "failing_share", round(100 * (double)shares.failing) / 100);
+    json_kdouble(j, "late_share", round(100 * (double)shares.late) / 100);
+}
+
 bool
 node_has_pod_at(const struct node *n, const struct gs_addr *addr)
 {
@@ -303,6 +319,7 @@ node_runtime(const struct node *n)
     return (struct model_runtime){ .now_ms = n->loop->now_ms,
                                    .wall_ms = gs_clock_wall_ms(),
                                    .ewma_us = ewma_us,
+                                   .write_shares = write_shares,
                                    .failure = failure,
                                    .arg = n };
 }

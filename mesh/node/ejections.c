@@ -44,12 +44,12 @@ add(struct ejections *e, const struct endpoint *of)
 
 static void
 log_event(struct ejections *e, const struct service *s, const struct endpoint *of,
-          uint64_t until_ms, uint32_t times)
+          uint64_t until_ms, uint32_t times, const char *why)
 {
     uint64_t now_ms = e->o.loop->now_ms;
     const struct terms *invite = identity_terms(e->o.identity, &of->owner);
     char address[GS_ADDR_TEXT];
-    struct journal_field fields[8] = {
+    struct journal_field fields[9] = {
         journal_text("service", s->name),
         journal_text("ns", s->ns),
         journal_number("port", s->port),
@@ -62,6 +62,8 @@ log_event(struct ejections *e, const struct service *s, const struct endpoint *o
         fields[count++] = journal_number("times", times);
         fields[count++] = journal_number("for_ms", until_ms > now_ms ? until_ms - now_ms : 0);
     }
+    if (why)
+        fields[count++] = journal_text("why", gs_slice_str(why));
     /* If the endpoint is on a limited node, add the invite with which that node has joined. The
      * journal keeps separate room for the events of each invite, so they cannot displace other
      * events. */
@@ -87,9 +89,10 @@ scan_endpoint(struct ejections *e, const struct service *s, const struct endpoin
     known->seen = word != 0;
     if (word != 0 && known->times != times) {
         known->times = times;
-        log_event(e, s, of, ejection_until_ms(word), times);
+        log_event(e, s, of, ejection_until_ms(word), times, NULL);
     } else if (word == 0) {
-        log_event(e, s, of, 0, 0);
+        /* A successful trial keeps the count of ejections, and outlier_review() clears it. */
+        log_event(e, s, of, 0, 0, times == 0 ? "the other instances fail too" : NULL);
     }
 }
 

@@ -38,6 +38,7 @@
 #include "mesh/node/suspect_hints.h"
 #include "mesh/node/ejections.h"
 #include "mesh/node/evidence.h"
+#include "mesh/node/overload.h"
 #include "mesh/node/external.h"
 #include "mesh/node/faults.h"
 #include "mesh/history/journal.h"
@@ -235,6 +236,8 @@ on_sample(struct gs_timer *t)
     struct running *r = GS_CONTAINER(t, struct running, sample);
 
     stat_window_sample(r->node.window);
+    if (r->node.proxy && r->node.recorder)
+        overload_sample(&r->node);
     /* Release the per-endpoint state (trackers) that nothing uses any more, for example because its
      * last connection was closed. */
     trackers_reap(r->node.trackers);
@@ -560,6 +563,7 @@ running_free(struct running *r)
     trackers_free(n->trackers);
     stat_names_free(n->stat_names);
     stat_window_free(n->window);
+    overload_free(n->overload);
     identity_free(n->identity);
     ejections_free(r->ejections);
     evidence_free(n->evidence);

@@ -78,6 +78,7 @@ struct node {
     struct health *health; /* NULL: not started yet, or stopped */
     struct stat_window *window;
     struct recorder *recorder;
+    struct overload *overload; /* NULL until its first sample */
     struct node_workloads *workloads;
     struct node_instances *instances;
     struct registry *registry;

@@ -142,6 +142,14 @@ judgement_late_ns(const struct tracker_evidence *endpoint)
                        : UINT64_MAX;
 }
 
+struct judgement_pace
+judgement_pace(const struct trackers *t, const struct endpoint *e)
+{
+    const struct latency_record *r = &trackers_evidence(t, e->tracker)->latency;
+
+    return (struct judgement_pace){ latency_calm_ns(r) / 1e9, latency_last_ns(r) / 1e9 };
+}
+
 /* ---- the peers ---- */
 
 struct sample { /* of the usable peers */

@@ -166,6 +166,14 @@ def test_why_shows_overdue_calls_although_none_has_failed(stub):
     assert rows[0]["CAUSE"] == "overdue: the call still waits for the response"
 
 
+def test_why_names_an_overloaded_service_once_and_before_its_callers(stub):
+    shop = {"name": "a/shop", "trouble": "a/shop is overloaded.", "callers": ",a/me,", "at": "n1"}
+    db = {"name": "a/db", "trouble": "a/db is overloaded.", "callers": ",a/shop,", "at": "n2"}
+    notes = [shop, db, db, {"name": "a/queue", "trouble": ""}]
+    lines = cli("why", *stub({"why": [record("me", "shop", 500, ("shop", 500, "-"))]}, {"why": notes}))[0].splitlines()
+    assert lines[:3] == ["node n2: a/db is overloaded.", "node n1: a/shop is overloaded.", ""]
+
+
 def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):
     old = record("me", "web", 500, ("web2", 500, "-"), time=time.strftime("%FT%T.000Z", time.gmtime(time.time() - 120)))
     old["tries"][0]["version"] = "v2"

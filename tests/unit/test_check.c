@@ -7,6 +7,7 @@
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/check/check_recent.h"
 #include "mesh/config/config.h"
+#include "mesh/config/json.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/peers/record_log.h"
@@ -432,6 +433,33 @@ the_end_of_a_chain_is_the_cause_of_overdue_calls(void **state)
     }
 }
 
+/* The third report is from a node that only adds its rate. */
+static void
+the_end_of_a_chain_gets_the_advice_on_slots(void **state)
+{
+    static const char reports[] =
+        "[{\"name\":\"a/shop\",\"trouble\":\"Shop.\",\"callers\":\",\",\"rate\":9,\"hold_s\":9},"
+        "{\"name\":\"a/db\",\"trouble\":\"Db.\",\"callers\":\",a/shop,\",\"rate\":1,\"hold_s\":10},"
+        "{\"name\":\"a/db\",\"trouble\":\"\",\"rate\":1},7,{\"trouble\":\"No name.\"},"
+        "{\"name\":\"a/llm\",\"trouble\":\"Llm.\",\"callers\":\",\",\"rate\":1,\"hold_s\":0}]";
+    static const char *const in_order[] = {
+        "\"Db. An instance answered at most 2.0 calls a second.", "`slots: 20`.\"", "\"Llm.\"",
+        "\"Shop. The cause may be a/db, for which it waits.\""
+    };
+    GS_ARENA_LOCAL(arena, 1024);
+    GS_BUF_LOCAL(text, 4096);
+    struct check_lines l = { &(struct json_out){ &text } };
+    const char *at;
+
+    (void)state;
+    json_arr(l.j);
+    check_overload_judge(&l, tree_from_json(gs_slice_str(reports), &arena));
+    assert_int_equal(l.warnings, 3);
+    at = gs_buf_cstr(&text);
+    for (size_t i = 0; i < GS_COUNT(in_order); i++)
+        assert_non_null(at = strstr(at, in_order[i]));
+}
+
 #define CASE(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int
@@ -448,6 +476,7 @@ main(void)
         CASE(recent_failures_are_judged),
         cmocka_unit_test(rare_calls_are_judged),
         cmocka_unit_test(the_end_of_a_chain_is_the_cause_of_overdue_calls),
+        cmocka_unit_test(the_end_of_a_chain_gets_the_advice_on_slots),
         CASE(objects_without_effect),
         CASE(the_digest_covers_active_objects),
     };

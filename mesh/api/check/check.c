@@ -15,7 +15,8 @@
  * "failing" has the destinations to which its requests fail. "refused" and "overflowed" have the
  * callers that it refuses. "troubled" may lead to a second question (check_recent.c). "stray_cards"
  * has the services whose A2A agent card names a host that bypasses the mesh. "doubtful" has the
- * objects that may have been deleted while it was away. "overdue" has its calls that hang. */
+ * objects that may have been deleted while it was away. "overdue" has its calls that hang, and
+ * "overload" the services that are in trouble as a whole. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits/http.h>
@@ -214,6 +215,7 @@ api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
     if (!r->limited) {
         check_recent_put_troubled(n, j);
         check_overdue_write(n, j);
+        check_overload_write(n, j);
     }
     json_kstr(j, "stray_cards", check_names_text(&cards));
     json_kstr(j, "doubtful", check_names_text(&doubtful));

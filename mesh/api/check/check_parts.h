@@ -14,6 +14,7 @@ struct host_target;
 struct snapshot;
 struct survey;
 struct survey_answer;
+struct tree;
 
 struct check_answers {
     struct survey *digests;   /* the other nodes' responses to GET /api/v1/digest */
@@ -76,6 +77,10 @@ void check_overdue_write(const struct node *n, struct json_out *j);
 void check_overdue_put(struct check_lines *l, const struct node *n, const struct survey *digests);
 /* Adds that finding. `lines` has a line for each node, with the text of its member "overdue". */
 void check_overdue_judge(struct check_lines *l, struct gs_slice lines);
+/* The same three for the member "overload". `reports` is a list of the items of all nodes. */
+void check_overload_write(const struct node *n, struct json_out *j);
+void check_overload_put(struct check_lines *l, const struct node *n, const struct survey *digests);
+void check_overload_judge(struct check_lines *l, const struct tree *reports);
 void check_refusals_put(struct check_lines *l, const struct node *n, const struct survey *digests);
 
 /* check_digest() hashes the versions of the policy objects that this node routes by. Two nodes have

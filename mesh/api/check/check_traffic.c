@@ -264,6 +264,7 @@ check_traffic_put(struct check_lines *l, const struct node *n, const struct chec
     char text[CHECK_FIELD_TEXT];
     struct survey_answer a;
 
+    check_overload_put(l, n, digests);
     check_overdue_put(l, n, digests);
     check_find_failures(n, here);
     for (size_t at = 0; survey_next(digests, &at, &a);) {

@@ -9,6 +9,7 @@ const HIDDEN = new Set(['record.arrived', 'member.update', 'gossip.address', 'no
 
 const isShown = (e) => !HIDDEN.has(e.event) && e.kind !== 'RolloutDecision';
 const rolloutOf = (e) => `The rollout of ${e.service} to ${e.version}`;
+const subsetOf = (e) => (e.subset ? `${e.service} subset ${e.subset}` : e.service);
 const budgetOf = (e) => `the budget ${e.limit} of ${e.policy}`;
 const spenderOf = (e) => e.value || e.caller || 'The mesh';
 
@@ -34,7 +35,12 @@ const KNOWN = new Map(Object.entries({
   'policy.conflict': (e) => ['degraded', `${e.key} was changed on two nodes at once`],
   'endpoint.ejected': (e) => ['failing',
     `${e.address} of ${e.service} was ejected for ${duration(Math.round(e.for_ms / 1000) * 1000)}`],
-  'endpoint.readmitted': (e) => ['ok', `${e.address} of ${e.service} was re-admitted`],
+  'endpoint.readmitted': (e) => (e.why ? ['degraded', `${e.address} of ${e.service} is no longer ejected: ${e.why}`]
+    : ['ok', `${e.address} of ${e.service} was re-admitted`]),
+  'service.overloaded': (e) => ['failing', `${subsetOf(e)} is overloaded: ${e.why}`],
+  'service.not_overloaded': (e) => ['ok', `${subsetOf(e)} is no longer overloaded`],
+  'service.failing': (e) => ['failing', `${subsetOf(e)} fails at all instances, ${e.why}`],
+  'service.not_failing': (e) => ['idle', `${subsetOf(e)} is no longer seen to fail at all instances`],
   'rollout.started': (e) => ['idle', `${rolloutOf(e)} started with ${e.percent}%`],
   'rollout.step': (e) => ['idle', `${rolloutOf(e)} went on to ${e.percent}%: ${e.why}`],
   'rollout.paused': (e) => ['idle', `${rolloutOf(e)} was paused`],

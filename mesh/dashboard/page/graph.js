@@ -88,7 +88,7 @@ function select(mesh) {
 
 function legend(detailed) {
   return h('div.legend',
-    status('failing', '5% or more not served'), status('degraded', 'degraded'),
+    status('failing', '5% or more not served, or overloaded'), status('degraded', 'degraded'),
     detailed ? [h('span.status', icon('lock'), 'encrypted, or within one node'), h('span', 'Edges: rate, success · p95 latency')]
       : h('span', 'Search, or select a namespace, to see figures'));
 }

@@ -10,8 +10,8 @@ const DEGRADED_SHARE = 0.001;
 const COUNTS = ['requests', 'failed', 'cancelled', 'refused', 'challenged', 'client_errors',
   'tool_errors', 'retries', 'first_attempts',
   'first_failed', 'rps', 'input_tokens', 'output_tokens', 'received_bytes', 'sent_bytes',
-  'open_connections', 'active', 'overdue', 'usage_unknown', 'usage_partial', 'estimated_input_tokens',
-  'estimated_output_tokens'];
+  'open_connections', 'active', 'overdue', 'overloaded', 'usage_unknown', 'usage_partial',
+  'estimated_input_tokens', 'estimated_output_tokens'];
 const QUANTILES = ['p50_ms', 'p95_ms', 'p99_ms', 'first_token_p95_ms'];
 const TALLIES = ['codes', 'reasons', 'tokens_by_model'];
 
@@ -104,6 +104,8 @@ export function byHealth(a, b) {
 
 // Returns { level, text, share }.
 export function healthOf(row) {
+  // An overload explains the calls that fail or are cancelled, so it is shown in their place.
+  if (row?.overloaded) return { level: 'failing', text: 'overloaded', share: 1 };
   const ended = healthOfEnded(row);
   if (!row?.overdue) return ended;
   const share = row.overdue / (row.overdue + row.requests);

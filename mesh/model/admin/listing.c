@@ -285,6 +285,8 @@ write_endpoint(const struct model *m, const struct catalog_service *s,
         write_why(offer, i, maint_tier(&w, i->tier), r, j);
     json_kdouble(j, "ewma_ms",
                  tracker && r->ewma_us ? (double)r->ewma_us(r->arg, i->tracker) / 1000 : 0);
+    if (tracker && r->write_shares)
+        r->write_shares(r->arg, i->tracker, j);
     json_kobj(j, "labels");
     for (uint32_t l = 0; l < i->label_count; l++)
         json_kslice(j, i->labels[l].name.ptr, i->labels[l].value);

@@ -148,6 +148,162 @@ a_long_poll_is_not_overdue(struct mesh *m)
     }
 }
 
+/* ---- overload. Nodes 0 and 1 call the service, and node 2 is asked. ---- */
+
+#define OVERLOADED "default/tools is overloaded: calls take "
+
+static unsigned
+count_events(struct mesh *m, const char *event)
+{
+    const char *at = operator_get(&m->nodes[1], "/api/v1/events");
+    unsigned count = 0;
+
+    for (; (at = strstr(at, event)); at++)
+        count++;
+    return count;
+}
+
+static void
+start_call(struct mesh *m, uint32_t node, uint64_t takes_ms, uint64_t patience_ms)
+{
+    char how[32];
+
+    (void)snprintf(how, sizeof(how), "late:%u", (unsigned)takes_ms);
+    ask_start(m, &(struct ask){ .how = takes_ms > patience_ms ? "hang" : how,
+                                .node = &m->nodes[node],
+                                .leaves_ms = takes_ms > patience_ms ? patience_ms : 0 });
+}
+
+/* Plays a server with a queue, which finishes one call a second. A call takes 4 s without the wait,
+ * and is given up after 30 s. *queue_ms is the work that the server has left. */
+static void
+call_queue(struct mesh *m, uint64_t *queue_ms, unsigned calls, uint64_t every_ms)
+{
+    for (unsigned i = 0; i < calls; i++) {
+        start_call(m, i % 2, *queue_ms + 4000, 30000);
+        *queue_ms += 1000;
+        *queue_ms -= GS_MIN(*queue_ms, every_ms);
+        mesh_run(m, every_ms * MS);
+    }
+}
+
+static bool
+is_overloaded(struct mesh *m)
+{
+    bool in_why =
+        strstr(operator_get(&m->nodes[2], "/api/v1/why?open=true&overdue=true"), OVERLOADED);
+
+    expect(m, reports(m, 2, OVERLOADED) == in_why);
+    return in_why;
+}
+
+static void
+an_overload_is_named_while_it_lasts(struct mesh *m)
+{
+    uint64_t queue_ms = 0;
+
+    converge_within(m, 5 * SECOND);
+    call_queue(m, &queue_ms, 60, 1100);
+    call_queue(m, &queue_ms, 20, 10); /* a burst, which drains */
+    call_queue(m, &queue_ms, 30, 2000);
+    expect(m, count_events(m, "service.") == 0);
+    call_queue(m, &queue_ms, 180, 666);
+    expect(m, is_overloaded(m) && reports(m, 2, "If it works on a limited number at once"));
+    expect(m, reports(m, 2, "`slots: 11`") || reports(m, 2, "`slots: 12`"));
+    expect(m, !strstr(operator_get(&m->nodes[2], "/api/v1/edges"), "\"overloaded\":0"));
+    expect(m, !strstr(operator_get(&m->nodes[1], "/api/v1/endpoints"), "\"late_share\":0,"));
+    call_queue(m, &queue_ms, 600, 666); /* its last answer is now beyond the history that is read */
+    expect(m, is_overloaded(m) && count_events(m, "service.") == 1);
+    mesh_run(m, 65 * SECOND);
+    expect(m, !is_overloaded(m));
+    mesh_run(m, 100 * SECOND);
+    expect(m, count_events(m, "service.") == 2 && count_events(m, "service.not_overloaded") == 1);
+}
+
+struct late_calls {
+    uint64_t quick_ms, quick_every_ms, late_ms, late_every_ms;
+    bool quick_go_on;
+    uint64_t event_every_ms; /* how often a late call is answered after 9.5 s; 0: never */
+};
+
+/* Calls are quick for a minute. Then they become late, as the proxy sees it. */
+static void
+expect_no_overload(struct mesh *m, struct late_calls c)
+{
+    converge_within(m, 5 * SECOND);
+    for (uint64_t ms = 0; ms < 200000; ms += 100) {
+        bool has_event = c.event_every_ms > 0 && ms % c.event_every_ms == 0;
+
+        if ((ms < 60000 || c.quick_go_on) && ms % c.quick_every_ms == 0)
+            start_call(m, 1, c.quick_ms, 30000);
+        if (ms >= 60000 && ms % c.late_every_ms == 0)
+            start_call(m, 1, has_event ? 9500 : c.late_ms, 30000);
+        mesh_run(m, 100 * MS);
+    }
+    expect(m, count_events(m, "service.") == 0);
+    mesh_run(m, 40 * SECOND);
+}
+
+/* Twenty workers each get a job every 2 s, until the jobs run out. */
+static void
+idle_workers_are_no_overload(struct mesh *m)
+{
+    expect_no_overload(m, (struct late_calls){ 2000, 100, 40000, 1500, .event_every_ms = 3000 });
+}
+
+static void
+answered_polls_are_no_overload(struct mesh *m)
+{
+    expect_no_overload(m, (struct late_calls){ 1000, 1000, 20000, 500 });
+}
+
+static void
+cancelled_polls_are_no_overload(struct mesh *m)
+{
+    expect_no_overload(m, (struct late_calls){ 10, 500, 40000, 500, .event_every_ms = 2000 });
+}
+
+static void
+polls_beside_quick_calls_are_no_overload(struct mesh *m)
+{
+    expect_no_overload(m, (struct late_calls){ 1000, 1000, 40000, 200, true, 1000 });
+}
+
+static void
+a_hang_is_no_overload(struct mesh *m)
+{
+    expect_no_overload(m, (struct late_calls){ 1000, 1000, 40000, 1000 });
+}
+
+static void
+all_instances_fail(struct mesh *m)
+{
+    const struct ask a = { .method = "POST", .node = &m->nodes[1] };
+
+    converge_within(m, 5 * SECOND);
+    instance_mood(&m->instances[0], "500");
+    for (int i = 0; i < 1000 && count_events(m, "endpoint.ejected") == 0; i++) {
+        (void)ask(m, &a);
+        mesh_run(m, SECOND);
+    }
+    instance_mood(&m->instances[1], "500");
+    for (int i = 0; i < 60; i++) {
+        (void)ask(m, &a);
+        mesh_run(m, SECOND);
+    }
+    expect(m, count_events(m, "endpoint.readmitted") > 0);
+    expect(m, count_events(m, "endpoint.readmitted") == count_events(m, "instances fail too"));
+    expect(m, count_events(m, "service.failing") == 1);
+    expect(m, reports(m, 2, "default/tools fails at all instances"));
+    instance_mood(&m->instances[0], "ok");
+    instance_mood(&m->instances[1], "ok");
+    for (int i = 0; i < 45; i++) {
+        (void)ask(m, &a);
+        mesh_run(m, SECOND);
+    }
+    expect(m, !reports(m, 2, "service-failing") && count_events(m, "service.not_failing") == 1);
+}
+
 /* Node 0 has the instance, so it refuses the call of node 1 too. */
 static void
 refusals_are_no_success(struct mesh *m)
@@ -363,6 +519,14 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(timeouts_that_recur),
     CASE(a_call_that_hangs_is_overdue),
     CASE(a_long_poll_is_not_overdue),
+    CASE(an_overload_is_named_while_it_lasts),
+    CASE(idle_workers_are_no_overload),
+    CASE(answered_polls_are_no_overload),
+    CASE(cancelled_polls_are_no_overload),
+    CASE(polls_beside_quick_calls_are_no_overload),
+    CASE(a_hang_is_no_overload),
+    { "diagnosis.all_instances_fail", all_instances_fail, .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     CASE(refusals_are_no_success),
     CASE(only_repeated_challenges_are_reported),
     CASE(unusable_instances),
