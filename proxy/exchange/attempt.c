@@ -438,84 +438,6 @@ attempt_may_reach(const struct exchange *x, const struct endpoint *e)
 
 /* ---- retries ---- */
 
-struct failure {
-    /* Why the attempt failed. It is REASON_NONE if a response has arrived, but the rule retries its
-     * status. */
-    enum reason reason;
-    enum request_progress progress;
-    bool stale; /* it happened on a reused connection that the server had probably closed already */
-    bool is_listed; /* treat the failure as if `retryOn` listed it */
-};
-
-static bool
-is_lost_connection(const struct failure *why)
-{
-    return why->progress != REQUEST_UNPROCESSED &&
-           (why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET);
-}
-
-/* Would a retry give the service more to do? That is not so if the endpoint has not read the
- * request, or has only reported its rate limit. A closed idle connection or a silent node shows
- * nothing about the service, and on_timer() has decided about a timeout already. */
-static bool
-repeats_work(const struct exchange *x, const struct failure *why)
-{
-    return why->progress != REQUEST_UNPROCESSED && !why->stale && !x->retries.tried.limited &&
-           why->reason != REASON_MOVED && why->reason != REASON_RESPONSE_TIMEOUT;
-}
-
-/* Pays for a retry at another endpoint, or returns the limit that allows none. */
-static enum retry_limit
-pay_for_retry(struct exchange *x, const struct failure *why)
-{
-    if (x->retries.losses >= LOST_CONNECTIONS_MAX) {
-        retries_count_withheld(x);
-        return RETRY_SUSPECT;
-    }
-    if (repeats_work(x, why) && !trouble_take_repeat(x)) {
-        retries_count_withheld(x);
-        return RETRY_IN_TROUBLE;
-    }
-    return agents_waited_in_vain(x, why->progress) || retries_spend(x) ? RETRY_UNLIMITED
-                                                                       : RETRY_OVER_BUDGET;
-}
-
-static struct retry_decision
-decide(struct exchange *x, const struct failure *why)
-{
-    const struct retry_policy *policy = exchange_retries(x);
-    struct retry_facts f = { .policy = policy,
-                             .listed = why->reason == REASON_NONE || why->is_listed ||
-                                       retry_lists_failure(policy, why->reason),
-                             .retries = x->retries.attempts - 1 + x->retries.extensions,
-                             .progress = why->progress,
-                             .body = x->body.state,
-                             .idempotent = x->head.idempotent,
-                             .stale = why->stale,
-                             .inbound = exchange_is_for_node(x),
-                             .others = retries_have_endpoint(x),
-                             .resent = x->retries.resent };
-    struct retry_decision d;
-
-    retries_end(x);
-    d = retry_decide(&f);
-    /* If a model call has no other usable target, send it to the same one once more. llama.cpp
-     * needs this, because it closes its connection after each stream, although it announces
-     * keep-alive. */
-    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && agents_lack_other_target(x))
-        d.action = RETRY_SAME;
-    /* An instance that has only closed one connection still has the state of a session, which no
-     * other one has. A crash looks the same, so a new connection finds out which it was, without
-     * spending one of the rule's retries. */
-    if (d.action == RETRY_OTHER && f.resent == 0 && x->affinity.session &&
-        (f.stale || why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET))
-        d.action = RETRY_SAME;
-    x->retries.losses += is_lost_connection(why);
-    if (d.action == RETRY_OTHER && (f.refused_by = pay_for_retry(x, why)) != RETRY_UNLIMITED)
-        d = retry_decide(&f);
-    return d;
-}
-
 struct step_result
 attempt_pause(struct exchange *x)
 {
@@ -553,7 +475,7 @@ retry(struct exchange *x, const struct failure *why)
 {
     struct worker *w = x->worker;
     enum reason r = why->reason;
-    struct retry_decision d = decide(x, why);
+    struct retry_decision d = retries_decide(x, why);
     struct side *upstream = x->attempt.upstream;
     struct access_try failed;
 

@@ -421,9 +421,17 @@ bool attempt_may_be_false_alarm(const struct exchange *x);
 bool attempt_waits_for_node(const struct exchange *x);
 
 /* retries.c */
+struct failure {
+    /* Why the attempt failed. It is REASON_NONE if a response has arrived, but the rule retries its
+     * status. */
+    enum reason reason;
+    enum request_progress progress;
+    bool stale; /* it happened on a reused connection that the server had probably closed already */
+    bool is_listed; /* treat the failure as if `retryOn` listed it */
+};
+/* Decides whether the request is sent again after this failure, and pays for that retry. */
+struct retry_decision retries_decide(struct exchange *x, const struct failure *why);
 enum retry_cause retries_cause(enum reason r); /* the cause under which a retry is counted */
-/* Takes one retry from the limits. Returns false if the retry budget or maxRetries allows none. */
-bool retries_spend(struct exchange *x);
 /* Returns how far the request had come when its connection failed or its time ran out. */
 enum request_progress retries_progress(const struct exchange *x, enum reason r);
 /* Returns the reason to use for a failed attempt. Some reasons imply that the endpoint has not read
