@@ -35,7 +35,7 @@ enum kind {
     HANDLE = 11, /* Which instance has a task or conversation of an agent; see put_handle(). */
     /* What was learned about a service's protocols. The first value is a word of proxy.traits. */
     TRAITS = 12,
-    /* An endpoint's shares of failed and late calls, and the logarithm of its calm latency. The key
+    /* An endpoint's shares of failed and late calls, and the milliseconds of a calm call. The key
      * and the units are those of RATES. */
     JUDGEMENT = 13,
 };
@@ -97,7 +97,7 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
                                 more->id,
                                 { (uint64_t)(shares.failing * RATE_UNITS),
                                   (uint64_t)(shares.late * RATE_UNITS),
-                                  (uint64_t)(more->latency.calm * RATE_UNITS) } });
+                                  (uint64_t)(more->pace.calm_ms * RATE_UNITS) } });
     }
 }
 
@@ -262,8 +262,8 @@ import_endpoint(struct proxy *p, const struct trackers *trackers, const struct e
                                            (float)((double)i->values[1] / RATE_UNITS) };
 
         judgement_set(&more->judgement, shares, now_ms);
-        more->latency.calm = (double)i->values[2] / RATE_UNITS;
-        more->latency.at_ms = now_ms;
+        more->pace.calm_ms = (double)i->values[2] / RATE_UNITS;
+        more->pace.at_ms = now_ms;
     }
 }
 

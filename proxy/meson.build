@@ -201,6 +201,7 @@ proxy_sources = files(
     'upstream/latency.c',
     'upstream/mesh_out.c',
     'upstream/outlier.c',
+    'upstream/pace.c',
     'upstream/pick.c',
     'upstream/pool.c',
     'upstream/reach.c',

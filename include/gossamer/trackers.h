@@ -52,8 +52,15 @@ struct latency_record {
     _Atomic float weight;               /* about how many samples the averages cover */
     _Atomic float age_ms;               /* the mean age of those samples, at at_ms */
     _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
-    /* The logarithm of latency_calm_ns(), or 0. It rises in steps too small for a float. */
-    _Atomic double calm;
+};
+
+/* How long whole calls take at an endpoint; see proxy/upstream/pace.h. Initially all zero. */
+struct pace_record {
+    _Atomic uint64_t at_ms; /* when the last call was answered */
+    _Atomic float weight;   /* about how many calls the mean covers */
+    _Atomic float mean_ms, variance, last_ms;
+    /* The mean without a queue, or 0 if it is unknown. It rises in steps too small for a float. */
+    _Atomic double calm_ms;
 };
 
 /* The shares of an endpoint's recent calls that have failed or were late; see
@@ -65,6 +72,7 @@ struct judgement_record {
     /* When a caller last gave up while the endpoint was late and answered nobody, and after how
      * long. */
     _Atomic uint64_t collapsed_ms, patience_ms;
+    _Atomic uint64_t lost_call_ms; /* when the first of the calls began that were lost lately */
     /* The highest load at which a call has begun, and was then answered on time. */
     _Atomic uint32_t proven_load;
 };
@@ -74,6 +82,7 @@ struct judgement_record {
 struct tracker_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
     struct latency_record latency;
+    struct pace_record pace;
     struct judgement_record judgement;
     _Atomic uint64_t asked_ms; /* when this node last picked it for a request */
     /* Corrections of its load (proxy/agents/calls/work.h): the tasks that run there without an open

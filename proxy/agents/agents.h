@@ -582,6 +582,13 @@ agents_is_work(const struct exchange *x)
     return call_is_work(x);
 }
 
+/* Does the request name a tool of an MCP server? */
+static inline bool
+agents_calls_tool(const struct exchange *x)
+{
+    return call_tool(x);
+}
+
 /* Returns took_ns, or 0 if the balancer should not judge the endpoint by that latency. */
 static inline uint64_t
 agents_latency_ns(const struct exchange *x, uint64_t took_ns)

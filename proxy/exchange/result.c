@@ -684,6 +684,8 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     }
     if (result != BALANCE_SUCCESS && exchange_is_balanced(x))
         balance_count(x->worker, at, result);
+    if (status == 429)
+        trouble_on_refusal(x, at->evidence);
     if (fault != OUTLIER_FAULTS) {
         record_fault(x, fault);
         return;
@@ -728,9 +730,17 @@ decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned statu
     if (fault != OUTLIER_FAULTS && grpc_call_is_overdue(x))
         return true;
     balance_count(x->worker, at, balance_result_of(to.subset, to.endpoint, status));
+    if (status == 429)
+        trouble_on_refusal(x, at->evidence);
     if (fault != OUTLIER_FAULTS)
         record_fault(x, fault);
     return fault != OUTLIER_FAULTS;
+}
+
+static inline bool
+is_good_answer(const struct exchange *x)
+{
+    return x->result.status < 400 && !(x->call && x->call->verdict >= VERDICT_MISTAKE);
 }
 
 /* Records that the endpoint has answered after took_ns, so that it does not hang. */
@@ -738,16 +748,13 @@ static inline void
 record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t took_ns)
 {
     uint64_t now_ms = x->worker->loop->now_ms;
-    bool is_good = x->result.status < 400 && x->result.reason == REASON_NONE &&
-                   !(x->call && x->call->verdict >= VERDICT_MISTAKE);
+    bool is_good = is_good_answer(x) && x->result.reason == REASON_NONE;
 
     /* All workers share the evidence, so they write to it at most once in a millisecond. */
     if (evidence->answered_ms < now_ms)
         evidence->answered_ms = now_ms;
     if (!exchange_is_balanced(x))
         return;
-    if (is_good)
-        trouble_on_answer(x, evidence);
     if (is_good && evidence->latency.at_ms < now_ms && agents_latency_ns(x, took_ns) == took_ns)
         latency_add(&evidence->latency, took_ns, now_ms);
     if (hang_is_possible(evidence, now_ms) && !x->failover)
@@ -777,6 +784,16 @@ result_first_event(struct exchange *x, struct gs_slice bytes)
         look_for_mcp(&x->result, bytes);
     else if (x->result.sent == 0 && x->attempt.undecided && !agents_is_work(x))
         record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->worker->loop->now_ns));
+}
+
+/* Has the caller got all that it wanted? A stream that only listens has no such end. */
+static bool
+is_complete(const struct exchange *x, enum reason r)
+{
+    if (x->result.is_event_stream && x->head.idempotent)
+        return false;
+    return r == REASON_NONE ||
+           (r == REASON_CLIENT_LEFT && x->result.is_event_stream && !has_given_up(x));
 }
 
 /* Decides between success and fault when a response with good headers has ended. A broken upgraded
@@ -813,6 +830,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         return;
     if (!x->result.is_event_stream || agents_is_work(x)) /* otherwise see result_first_event() */
         record_answer(x, at->evidence, latency_ns(x));
+    if (exchange_is_balanced(x) && grpc == 0 && is_good_answer(x) && is_complete(x, r))
+        trouble_on_answer(x, at->evidence);
     if (!exchange_is_balanced(x) || !decide_by_verdict(x, at, r))
         return;
     if (x->result.status < 400 && grpc == 0) {
@@ -874,15 +893,15 @@ result_abandoned(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
     bool awaits_headers = gs_list_linked(&a->link);
+    bool awaits_rest = a->undecided && exchange_is_balanced(x) && !x->response_ended;
     struct subject to;
 
-    if (!awaits_headers && !(a->undecided && exchange_is_balanced(x) && awaits_answer(x)))
+    if ((!awaits_headers && !awaits_rest) || result_waits_for_caller(x) ||
+        tracker_is_unreachable(a->tracker))
         return;
-    if (result_waits_for_caller(x) || tracker_is_unreachable(a->tracker))
-        return;
-    if (find_subject(x, &to))
+    if ((!x->result.is_event_stream || has_given_up(x)) && find_subject(x, &to))
         trouble_on_caller_left(x, worker_endpoint(x->worker, to.endpoint)->evidence);
-    if (agents_await_slot(x))
+    if ((!awaits_headers && !awaits_answer(x)) || agents_await_slot(x))
         return;
     if (awaits_headers)
         record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);

@@ -5,73 +5,133 @@
 
 #include <gossamer/limits/requests.h>
 
+#include "proxy/agents/agents.h"
 #include "proxy/telemetry/overdue.h"
-#include "proxy/upstream/latency.h"
 
-/* ---- the calls of this node ---- */
+#define EXAMINED_MAX 8       /* open calls that one new call looks at */
+#define SAMPLE_EVERY_MS 10   /* of an endpoint's answers, at most one in this time is measured */
+#define SLOW_ERROR_RATIO 1.5 /* an error is late after this many times the time of a calm call */
 
-/* A server sends the headers of a POST's stream before it has done anything, so only the first
- * event is an answer. */
+/* ---- which calls are late ---- */
+
+/* Many servers send headers, and an event such as "started", before a call has its turn. So the
+ * stream of a POST is answered only at its end. The reader of a task or a tool call finds the
+ * answer itself, and a GET that streams is a download, or only listens. */
 static bool
-awaits_event(const struct exchange *x)
+is_answered_by_end(const struct exchange *x)
 {
-    return x->result.is_event_stream && !x->head.idempotent && x->result.sent == 0;
+    return !x->head.idempotent && !x->call && !x->tunnel && x->result.status != 101;
+}
+
+static bool
+has_headers(const struct exchange *x)
+{
+    return x->time.responded_ns >= x->attempt.started_ns;
 }
 
 /* The endpoint's latency leaves out the wait for a slot or a connection. But such a wait shows as
- * well as any that the endpoint has no room, so only the caller's upload is left out here. */
-static uint64_t
-waited_ns(const struct exchange *x)
+ * well as any that the endpoint has no room, so only the delays by the caller are left out here. */
+static double
+waited_ms(const struct exchange *x)
 {
-    uint64_t until_ns = x->time.answered_ns, from_ns = x->attempt.started_ns;
+    uint64_t until_ns = x->time.answered_ns;
+    uint64_t from_ns = GS_MAX(x->attempt.started_ns, x->time.uploaded_ns);
+    uint64_t blocked_ms = x->time.blocked_ms;
 
-    if (until_ns < from_ns || awaits_event(x))
+    if (until_ns < x->attempt.started_ns || is_answered_by_end(x))
         until_ns = x->worker->loop->now_ns;
-    return until_ns - GS_MIN(GS_MAX(from_ns, x->time.uploaded_ns), until_ns);
+    if (x->time.blocked_since_ms != 0)
+        blocked_ms += x->worker->loop->now_ms - x->time.blocked_since_ms;
+    return fmax(((double)until_ns - (double)from_ns) / 1e6 -
+                    (is_answered_by_end(x) ? (double)blocked_ms : 0),
+                0);
 }
 
+static uint64_t
+key_of(const struct exchange *x, const struct tracker_evidence *endpoint)
+{
+    return overdue_kind(x) + endpoint->id;
+}
+
+/* Returns the record with which the call is compared. Its calm_ms is 0 if there is none. A kind
+ * that is new is compared with the endpoint's other calls, because its path may only have an
+ * unusual id. But another model, another tool or a stream that has begun may take any time. */
+static const struct pace_record *
+pace_of(const struct exchange *x, const struct tracker_evidence *endpoint)
+{
+    static const struct pace_record unknown;
+    const struct pace_record *own = pace_find_kind(&x->worker->proxy->paces, key_of(x, endpoint));
+    bool is_streaming = is_answered_by_end(x) && has_headers(x) && x->result.status < 400;
+
+    if (own)
+        return own;
+    return x->to.model || agents_calls_tool(x) || is_streaming ? &unknown : &endpoint->pace;
+}
+
+static bool
+exceeds(const struct exchange *x, const struct tracker_evidence *endpoint, double ratio)
+{
+    double waited = waited_ms(x), calm_ms;
+
+    if (waited <= JUDGEMENT_LATE_MIN_MS)
+        return false;
+    calm_ms = pace_of(x, endpoint)->calm_ms;
+    return calm_ms > 0 && waited > ratio * calm_ms;
+}
+
+/* A long poll takes as long as nothing happens, so it shows nothing about its server. Its path is
+ * only a hint, and a plain POST such as /invoke?timeout=30 is work. */
 static void
 add_time(struct exchange *x, struct tracker_evidence *endpoint, bool is_late)
 {
     if (!gs_list_linked(&x->attempt.untimed))
         return;
     gs_list_remove(&x->attempt.untimed);
-    if (is_late && overdue_seems_to_poll(&x->head))
+    if (is_late && (x->head.idempotent || x->head.is_grpc) && overdue_seems_to_poll(&x->head))
         return;
     if (is_late || endpoint->judgement.late > 0)
         judgement_add_time(&endpoint->judgement, is_late, x->worker->loop->now_ms);
 }
 
+/* Can the call still turn out to be late? A download, a stream that listens, and a conversation in
+ * both directions cannot. */
 static bool
-is_late(const struct exchange *x, const struct tracker_evidence *endpoint)
+awaits_answer(const struct exchange *x, const struct tracker_evidence *endpoint)
 {
-    return waited_ns(x) > JUDGEMENT_LATE_MIN_NS && waited_ns(x) > judgement_late_ns(endpoint);
-}
-
-/* Does the caller still wait for the endpoint? A long upload, a download or a stream that listens
- * is no such wait. */
-static bool
-awaits_answer(const struct exchange *x)
-{
-    return x->request_ended && (x->time.answered_ns == 0 || awaits_event(x));
+    if (!has_headers(x))
+        return true;
+    if (!x->request_ended || x->attempt.only_listens)
+        return false;
+    return is_answered_by_end(x) ? pace_of(x, endpoint)->calm_ms > 0 : x->time.answered_ns == 0;
 }
 
 /* While a queue grows, the calls that end are those that joined it when it was still short. So a
  * call counts as late as soon as it is. That matters only while further calls arrive, so each of
- * those looks at the oldest ones, and no timer is needed. */
+ * those looks at a few open ones in turn, and no timer is needed. */
 static void
 count_open_calls(struct endpoint_state *at, uint64_t now_ns)
 {
-    GS_LIST_EACH_ENTRY_SAFE(struct exchange, x, &at->untimed, attempt.untimed) {
-        uint64_t age_ns = now_ns - x->attempt.started_ns;
+    const struct exchange *first = NULL;
 
-        if (age_ns <= JUDGEMENT_LATE_MIN_NS || age_ns <= judgement_late_ns(at->evidence))
+    for (int i = 0; i < EXAMINED_MAX && !gs_list_empty(&at->untimed); i++) {
+        struct exchange *x = GS_LIST_ENTRY(at->untimed.next, struct exchange, attempt.untimed);
+
+        if (x == first ||
+            now_ns - x->attempt.started_ns <= JUDGEMENT_LATE_MIN_MS * UINT64_C(1000000))
             return;
-        if (awaits_answer(x) && is_late(x, at->evidence))
+        if (!awaits_answer(x, at->evidence)) {
+            gs_list_remove(&x->attempt.untimed);
+        } else if (x->request_ended && exceeds(x, at->evidence, JUDGEMENT_LATE_RATIO)) {
             add_time(x, at->evidence, true);
-        gs_list_remove(&x->attempt.untimed);
+        } else {
+            gs_list_remove(&x->attempt.untimed);
+            gs_list_push_back(&at->untimed, &x->attempt.untimed);
+            first = first ?: x;
+        }
     }
 }
+
+/* ---- the calls of this node ---- */
 
 void
 trouble_on_attempt(struct exchange *x, struct endpoint_state *at)
@@ -92,9 +152,13 @@ trouble_on_attempt(struct exchange *x, struct endpoint_state *at)
     x->attempt.load = worker_load(x->worker, x->attempt.tracker, at->evidence);
 }
 
+/* A server with a timeout of its own responds with 504 to the calls that have waited too long.
+ * Those are lost in its queue, just like the ones whose callers give up. */
 void
 trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, bool has_failed)
 {
+    if (x->attempt.is_judged && has_failed && exceeds(x, endpoint, SLOW_ERROR_RATIO))
+        trouble_on_timeout(x, endpoint);
     if (x->attempt.is_judged && (has_failed || endpoint->judgement.failing > 0))
         judgement_add_result(&endpoint->judgement, has_failed,
                              worker_load(x->worker, x->attempt.tracker, endpoint),
@@ -103,26 +167,40 @@ trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, bool h
 }
 
 void
+trouble_on_refusal(struct exchange *x, struct tracker_evidence *endpoint)
+{
+    if (x->attempt.is_judged)
+        judgement_add_refusal(&endpoint->judgement, x->attempt.load, x->worker->loop->now_ms);
+}
+
+void
 trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint)
 {
-    bool was_late = is_late(x, endpoint);
+    uint64_t now_ms = x->worker->loop->now_ms;
+    bool was_late = exceeds(x, endpoint, JUDGEMENT_LATE_RATIO);
 
     add_time(x, endpoint, was_late);
     if (!was_late && x->attempt.load > endpoint->judgement.proven_load)
         endpoint->judgement.proven_load = x->attempt.load;
+    if (now_ms < endpoint->pace.at_ms + SAMPLE_EVERY_MS && waited_ms(x) <= JUDGEMENT_LATE_MIN_MS)
+        return;
+    pace_add(&endpoint->pace, waited_ms(x), now_ms);
+    pace_add_kind(&x->worker->proxy->paces, key_of(x, endpoint), waited_ms(x), now_ms);
 }
 
 /* Suppose that calls take 12 s, and that callers give up after 30 s. No call would then ever last
- * for three times the calm latency, however long the queue. So a call is also late if its caller
- * has waited in vain for longer than a calm call takes. Within the first second, it must have
- * waited three times as long. */
+ * for three times as long as a calm one, however long the queue. So a call is also late if its
+ * caller has waited in vain for longer than a calm call takes. Within the first second, it must
+ * have waited three times as long. */
 void
 trouble_on_caller_left(struct exchange *x, struct tracker_evidence *endpoint)
 {
-    double calm_ns = latency_calm_ns(&endpoint->latency), waited = (double)waited_ns(x);
+    double calm_ms = pace_of(x, endpoint)->calm_ms, waited = waited_ms(x);
 
-    if (waited > JUDGEMENT_LATE_MIN_NS ? waited > calm_ns
-                                       : calm_ns > 0 && waited > JUDGEMENT_LATE_RATIO * calm_ns)
+    if (!awaits_answer(x, endpoint))
+        return;
+    if (waited > JUDGEMENT_LATE_MIN_MS ? waited > calm_ms
+                                       : calm_ms > 0 && waited > JUDGEMENT_LATE_RATIO * calm_ms)
         trouble_on_timeout(x, endpoint);
 }
 
@@ -131,7 +209,8 @@ trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint)
 {
     add_time(x, endpoint, true);
     if (x->attempt.is_judged)
-        judgement_add_loss(endpoint, waited_ns(x) / 1000000, x->worker->loop->now_ms);
+        judgement_add_loss(&endpoint->judgement, pace_of(x, endpoint), (uint64_t)waited_ms(x),
+                           x->worker->loop->now_ms);
 }
 
 /* ---- repeats ---- */
@@ -206,10 +285,12 @@ static bool
 may_only_be_slow(const struct exchange *x)
 {
     const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
+    const struct pace_record *pace = pace_of(x, e);
 
+    if (pace->calm_ms == 0)
+        pace = &e->pace;
     return e->answered_ms > x->attempt.started_ns / 1000000 &&
-           (double)waited_ns(x) < JUDGEMENT_LATE_RATIO * fmax(latency_usual_ns(&e->latency),
-                                                              latency_last_ns(&e->latency));
+           waited_ms(x) < JUDGEMENT_LATE_RATIO * fmax(pace->mean_ms, pace->last_ms);
 }
 
 /* If the other instances are late too, even the few retries of the budget would keep the queues

@@ -11,6 +11,7 @@
 /* Call it when a first attempt begins to wait for its endpoint. */
 void trouble_on_attempt(struct exchange *x, struct endpoint_state *at);
 void trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, bool has_failed);
+void trouble_on_refusal(struct exchange *x, struct tracker_evidence *endpoint); /* a 429 */
 /* These three give the attempt's time, unless it has been counted as late already. */
 void trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint);
 void trouble_on_caller_left(struct exchange *x, struct tracker_evidence *endpoint);

@@ -18,7 +18,6 @@
 #include <gossamer/limits/io.h>
 
 #include "proxy/upstream/judgement.h"
-#include "proxy/upstream/latency.h"
 
 static bool
 subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
@@ -79,8 +78,7 @@ takes_seconds(const struct exchange *x)
 {
     const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
 
-    return fmax(latency_usual_ns(&e->latency), latency_last_ns(&e->latency)) >
-           JUDGEMENT_LATE_MIN_NS;
+    return fmax(e->pace.mean_ms, e->pace.last_ms) > JUDGEMENT_LATE_MIN_MS;
 }
 
 /* The more harm a retry does if the node turns out to be healthy, the longer the request waits. A

@@ -13,6 +13,7 @@
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 #include "proxy/upstream/silence.h"
+#include "proxy/upstream/pace.h"
 
 /* The finished trace spans of all workers, which wait to be exported. See
  * proxy/telemetry/trace.c. */
@@ -120,6 +121,7 @@ struct proxy {
     _Atomic uint64_t acceptances[PROMPT_REJECTIONS_MAX];
     /* The longest recent answer to each kind of call (proxy/telemetry/overdue.c). */
     _Atomic uint64_t long_answers[OVERDUE_KINDS_MAX];
+    struct pace_kinds paces; /* how long each kind of call takes at each endpoint */
     /* Hashes of what endpoints have done before, such as marking the end of a stream
      * (agents/models/llm.c). A new one may replace another, which is then learned again. */
     _Atomic uint64_t habits[MODEL_HABITS_MAX];

@@ -16,7 +16,7 @@
  * can displace each other. That only changes when a call is shown as overdue. */
 union long_answer {
     struct {
-        uint16_t kind; /* the upper bits of kind_of() */
+        uint16_t kind; /* the upper bits of overdue_kind() */
         uint16_t took_s;
         uint32_t until_s; /* when it is forgotten */
     };
@@ -29,10 +29,8 @@ has_digit(struct gs_slice text)
     return GS_ANY(i, text.len, text.ptr[i] >= '0' && text.ptr[i] <= '9');
 }
 
-/* Calls are of one kind if they have the same service, method, path, tool and model. The parts of a
- * path that have digits are left out, because they are probably ids. */
-static uint64_t
-kind_of(const struct exchange *x)
+uint64_t
+overdue_kind(const struct exchange *x)
 {
     const char *const names[] = { call_tool(x), x->to.model };
     struct gs_slice rest = gs_slice_before(x->head.path, '?'), part;
@@ -75,6 +73,27 @@ remember(struct worker *w, uint64_t kind, uint64_t took_ms)
 
 /* ---- open calls ---- */
 
+static bool
+is_lower(char c)
+{
+    return c >= 'a' && c <= 'z';
+}
+
+/* `lower` is the path in lower case. "PollTask" and "polling" have the word "poll", but "polls" and
+ * "pollution" do not. */
+static bool
+has_word(struct gs_slice path, const char *lower, struct gs_slice word)
+{
+    for (const char *at = lower;
+         (at = memmem(at, (size_t)(lower + path.len - at), word.ptr, word.len)); at++) {
+        struct gs_slice rest = gs_slice_from(path, (size_t)(at - lower) + word.len);
+
+        if (rest.len == 0 || !is_lower(rest.ptr[0]) || gs_slice_starts(rest, GS_SLICE("ing")))
+            return true;
+    }
+    return false;
+}
+
 bool
 overdue_seems_to_poll(const struct head *h)
 {
@@ -87,7 +106,7 @@ overdue_seems_to_poll(const struct head *h)
         lower[i] = path.ptr[i] >= 'A' && path.ptr[i] <= 'Z' ? path.ptr[i] - 'A' + 'a' : path.ptr[i];
     for (struct gs_slice rest = GS_SLICE("poll watch wait timeout listen subscribe"), word;
          gs_slice_cut(&rest, ' ', &word);) {
-        if (memmem(lower, path.len, word.ptr, word.len))
+        if (has_word(path, lower, word))
             return true;
     }
     return false;
@@ -122,7 +141,7 @@ is_overdue(const struct exchange *x, uint64_t waited_ms)
     /* A call to a model is never a long poll, and one model can hang while others respond. */
     if (!placement_is_model_call(&x->head) && (answers_others || overdue_seems_to_poll(&x->head)))
         return false;
-    known_ms = longest_ms(x->worker, kind_of(x));
+    known_ms = longest_ms(x->worker, overdue_kind(x));
     if ((known_ms == 0 || answers_others) && waited_ms < OVERDUE_UNKNOWN_MS)
         return false;
     return waited_ms > OVERDUE_RATIO * known_ms;
@@ -160,5 +179,5 @@ overdue_record(struct exchange *x, enum reason r)
     if (!is_answered || !exchange_is_balanced(x))
         return;
     w->exchanges.next_sample_ms = w->loop->now_ms + SAMPLE_EVERY_MS;
-    remember(w, kind_of(x), (x->time.answered_ns - x->attempt.started_ns) / 1000000);
+    remember(w, overdue_kind(x), (x->time.answered_ns - x->attempt.started_ns) / 1000000);
 }

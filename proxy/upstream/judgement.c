@@ -4,7 +4,6 @@
 
 #include <math.h>
 
-#include "proxy/upstream/latency.h"
 #include "proxy/upstream/outlier.h"
 
 #define SAMPLES 8       /* a share covers about this many calls */
@@ -13,10 +12,11 @@
  * calls must still add up. But last night's overload must not decide about this morning's burst. */
 #define HALF_LIFE_MS 300000.0f
 #define OUTLIER_MARGIN 0.35f /* if its peers fail too, an outlier fails this much more often */
-/* A server that refuses calls when it is full is never late. Three errors in a row give this
- * share. */
-#define REFUSING 0.3f
+/* From this share of late calls on, the next zone helps. That costs little, so three such calls in
+ * a row are enough. It also holds for errors, because a server that refuses calls is never late. */
+#define STRAINED 0.3f
 #define REST_PATIENCES 4 /* the longest rest after a collapse, in units of the callers' patience */
+#define TOGETHER_MS 3000 /* calls that begin within this time may be one batch */
 #define PEERS_MAX 16     /* of a larger subset, we compare only a sample */
 
 /* ---- the shares ---- */
@@ -57,7 +57,7 @@ judgement_add_result(struct judgement_record *r, bool has_failed, uint32_t in_fl
     shares.failing = next_share(shares.failing, has_failed, GS_MAX(in_flight, (uint32_t)SAMPLES));
     judgement_set(r, shares, now_ms);
     /* One error is enough if the endpoint has more calls than it has ever been seen to handle. */
-    if (has_failed && (shares.failing >= REFUSING || in_flight > GS_MAX(r->proven_load, 1u)))
+    if (has_failed && (shares.failing >= STRAINED || in_flight > GS_MAX(r->proven_load, 1u)))
         r->strained_ms = now_ms;
 }
 
@@ -68,7 +68,7 @@ judgement_add_time(struct judgement_record *r, bool is_late, uint64_t now_ms)
 
     shares.late = next_share(shares.late, is_late, SAMPLES);
     judgement_set(r, shares, now_ms);
-    if (is_late && shares.late >= JUDGEMENT_BAD)
+    if (is_late && shares.late >= STRAINED)
         r->strained_ms = now_ms;
 }
 
@@ -78,8 +78,7 @@ static bool
 has_drained(const struct tracker_evidence *endpoint, uint32_t in_flight, uint64_t now_ms)
 {
     return in_flight <= endpoint->listeners &&
-           (double)now_ms >
-               (double)endpoint->judgement.at_ms + latency_calm_ns(&endpoint->latency) / 1e6;
+           (double)now_ms > (double)endpoint->judgement.at_ms + endpoint->pace.calm_ms;
 }
 
 void
@@ -89,20 +88,38 @@ judgement_add_call(struct tracker_evidence *endpoint, uint32_t others, uint64_t 
         endpoint->judgement.late = 0;
 }
 
-/* An endpoint that hangs loses its callers too. But its last answer came as quickly as ever,
- * whereas the answers from a growing queue take longer and longer before they stop. */
+/* A 429 is no fault, because it may be meant for one caller. But it is also how many servers report
+ * that they are full, and then the next zone should help. */
 void
-judgement_add_loss(struct tracker_evidence *endpoint, uint64_t waited_ms, uint64_t now_ms)
+judgement_add_refusal(struct judgement_record *r, uint32_t in_flight, uint64_t now_ms)
 {
-    double calm_ms = latency_calm_ns(&endpoint->latency) / 1e6;
-    double last_ms = latency_last_ns(&endpoint->latency) / 1e6;
+    if (in_flight > 1)
+        r->strained_ms = now_ms;
+}
 
-    if (judgement_shares(&endpoint->judgement, now_ms).late < JUDGEMENT_BAD ||
-        last_ms < (calm_ms + (double)waited_ms) / 2 ||
-        (double)now_ms < (double)endpoint->answered_ms + calm_ms / 2)
+/* An endpoint that hangs loses its callers too. But its last answer came as quickly as ever,
+ * whereas the answers from a growing queue take longer and longer before they stop.
+ *
+ * One caller's batch of hard questions looks just like such a queue, and must not decide for
+ * minutes about the calls of all others. So calls that began together count as one, and two are
+ * needed. */
+void
+judgement_add_loss(struct judgement_record *r, const struct pace_record *pace, uint64_t waited_ms,
+                   uint64_t now_ms)
+{
+    uint64_t began_ms = now_ms - waited_ms;
+    double calm_ms = pace->calm_ms;
+
+    if (r->lost_call_ms == 0 || began_ms > r->lost_call_ms + REST_PATIENCES * waited_ms)
+        r->lost_call_ms = began_ms;
+    if (!judgement_is_full(r, now_ms) && began_ms < r->lost_call_ms + TOGETHER_MS)
         return;
-    endpoint->judgement.collapsed_ms = now_ms;
-    endpoint->judgement.patience_ms = waited_ms;
+    if (judgement_shares(r, now_ms).late < JUDGEMENT_BAD ||
+        pace->last_ms < (calm_ms + (double)waited_ms) / 2 ||
+        (double)now_ms < (double)pace->at_ms + calm_ms / 2)
+        return;
+    r->collapsed_ms = now_ms;
+    r->patience_ms = waited_ms;
 }
 
 /* All calls of a burst arrive before the first one can be late. So an endpoint whose calls are long
@@ -113,6 +130,7 @@ bool
 judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t load, uint64_t now_ms)
 {
     const struct judgement_record *r = &endpoint->judgement;
+    double calm_ms = endpoint->pace.calm_ms;
 
     if ((r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_SPILL_MS) ||
         judgement_is_full(r, now_ms))
@@ -120,7 +138,7 @@ judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t load, ui
     if (r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_FULL_MAX_MS && r->proven_load > 0)
         return load >= r->proven_load;
     return load >= TROUBLE_BURST_CALLS && load > r->proven_load + r->proven_load / 2 &&
-           judgement_late_ns(endpoint) > JUDGEMENT_LATE_MIN_NS;
+           (calm_ms == 0 || JUDGEMENT_LATE_RATIO * calm_ms > JUDGEMENT_LATE_MIN_MS);
 }
 
 /* If the endpoint stays silent for longer, the pause does not help it. */
@@ -129,25 +147,16 @@ judgement_needs_rest(const struct tracker_evidence *endpoint, uint64_t now_ms)
 {
     const struct judgement_record *r = &endpoint->judgement;
 
-    return r->collapsed_ms > endpoint->answered_ms &&
-           now_ms < endpoint->answered_ms + REST_PATIENCES * r->patience_ms;
-}
-
-uint64_t
-judgement_late_ns(const struct tracker_evidence *endpoint)
-{
-    double calm_ns = latency_calm_ns(&endpoint->latency);
-
-    return calm_ns > 0 ? GS_MAX((uint64_t)(JUDGEMENT_LATE_RATIO * calm_ns), JUDGEMENT_LATE_MIN_NS)
-                       : UINT64_MAX;
+    return r->collapsed_ms > endpoint->pace.at_ms &&
+           now_ms < endpoint->pace.at_ms + REST_PATIENCES * r->patience_ms;
 }
 
 struct judgement_pace
 judgement_pace(const struct trackers *t, const struct endpoint *e)
 {
-    const struct latency_record *r = &trackers_evidence(t, e->tracker)->latency;
+    const struct pace_record *r = &trackers_evidence(t, e->tracker)->pace;
 
-    return (struct judgement_pace){ latency_calm_ns(r) / 1e9, latency_last_ns(r) / 1e9 };
+    return (struct judgement_pace){ r->calm_ms / 1e3, r->last_ms / 1e3 };
 }
 
 /* ---- the peers ---- */
@@ -240,8 +249,9 @@ judgement_of(const struct trackers *t, const struct subset *s, uint64_t now_ms)
 }
 
 /* Suppose that one instance fails three calls in ten. To avoid those errors is a bad trade long
- * before half of the calls are late at the others. So the share of late calls that counts is half
- * of the worst share of errors. An ejected endpoint counts as failing always. */
+ * before half of the calls are late at the others. So the share of late calls that counts falls
+ * with the worst share of errors: it is a half for an endpoint that always fails, and an eighth for
+ * one that fails half of the time. An ejected endpoint counts as failing always. */
 bool
 judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t now_ms)
 {
@@ -252,7 +262,7 @@ judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t 
         p->shares.late = p->is_full ? 1 : p->shares.late;
         worst = fmaxf(worst, p->shares.failing);
     }
-    return judge(&sample,
-                 worst < JUDGEMENT_OFTEN ? JUDGEMENT_BAD : fmaxf(worst / 2, JUDGEMENT_OFTEN)) ==
-           JUDGED_OVERLOADED;
+    return judge(&sample, worst < JUDGEMENT_OFTEN
+                              ? JUDGEMENT_BAD
+                              : fmaxf(worst * worst / 2, JUDGEMENT_OFTEN)) == JUDGED_OVERLOADED;
 }

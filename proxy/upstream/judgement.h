@@ -15,9 +15,9 @@
 #include <gossamer/judgement.h>
 #include <gossamer/limits/requests.h>
 
-#define JUDGEMENT_OFTEN 0.1f   /* a lower share of failed or late calls decides nothing */
-#define JUDGEMENT_LATE_RATIO 3 /* a call is late after this many times the calm latency */
-#define JUDGEMENT_LATE_MIN_NS UINT64_C(1000000000) /* a quicker call is never late */
+#define JUDGEMENT_OFTEN 0.1f       /* a lower share of failed or late calls decides nothing */
+#define JUDGEMENT_LATE_RATIO 3     /* a call is late after this many times the time of a calm one */
+#define JUDGEMENT_LATE_MIN_MS 1000 /* a quicker call is never late */
 
 /* The endpoints that are compared with each other: those of the first priority, in any zone. */
 static inline struct endpoint_group
@@ -39,11 +39,11 @@ void judgement_add_result(struct judgement_record *r, bool has_failed, uint32_t 
 void judgement_add_time(struct judgement_record *r, bool is_late, uint64_t now_ms);
 /* Call it when a call begins. `others` is the number of further calls in flight at the endpoint. */
 void judgement_add_call(struct tracker_evidence *endpoint, uint32_t others, uint64_t now_ms);
-/* Records that a caller has given up at the endpoint after waited_ms. */
-void judgement_add_loss(struct tracker_evidence *endpoint, uint64_t waited_ms, uint64_t now_ms);
-/* Returns the time after which a call to the endpoint is late, or UINT64_MAX if it has answered too
- * few calls. */
-uint64_t judgement_late_ns(const struct tracker_evidence *endpoint);
+/* Records that the endpoint has refused a call with 429, while it had `in_flight` calls. */
+void judgement_add_refusal(struct judgement_record *r, uint32_t in_flight, uint64_t now_ms);
+/* Records that a call has ended without its answer after waited_ms. `pace` is that of its kind. */
+void judgement_add_loss(struct judgement_record *r, const struct pace_record *pace,
+                        uint64_t waited_ms, uint64_t now_ms);
 
 /* ---- judging ---- */
 

@@ -16,7 +16,6 @@
 /* Even a far slower endpoint takes a part of a large burst. But it must lose against a quick one
  * that fails now and then, whose load balance.c counts up to eight times. */
 #define RATIO_MAX 10
-#define CALM_DOUBLES_MS 600000
 
 static double
 weight_of(const struct latency_record *r, uint64_t now_ms)
@@ -40,25 +39,6 @@ is_stale(const struct latency_record *r, uint64_t now_ms)
     return quiet_ms(r, now_ms) > fmax(2 * r->age_ms, TRUSTED_MS);
 }
 
-/* Returns the square of the standard error of the mean. */
-static double
-squared_error(const struct latency_record *r, double weight)
-{
-    return (r->variance * weight + ASSUMED_SAMPLES) / (weight - 1 + ASSUMED_SAMPLES) / weight;
-}
-
-/* Call this before at_ms is updated. The lowest of many means is too low by chance, so each one
- * counts with its standard error. */
-static void
-update_calm(struct latency_record *r, double weight, uint64_t now_ms)
-{
-    double highest = r->calm + M_LN2 * quiet_ms(r, now_ms) / CALM_DOUBLES_MS;
-    double calm = r->mean + sqrt(squared_error(r, weight));
-
-    if (weight >= SAMPLES_MIN)
-        r->calm = r->calm > 0 ? fmin(calm, highest) : calm;
-}
-
 void
 latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms)
 {
@@ -71,7 +51,6 @@ latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms)
     r->last = (float)sample;
     r->weight = (float)weight;
     r->age_ms = (float)((1 - 1 / weight) * (r->age_ms + quiet_ms(r, now_ms)));
-    update_calm(r, weight, now_ms);
     r->at_ms = now_ms;
 }
 
@@ -81,16 +60,11 @@ latency_usual_ns(const struct latency_record *r)
     return r->weight > 0 ? exp(r->mean) : 0;
 }
 
-double
-latency_last_ns(const struct latency_record *r)
+/* Returns the square of the standard error of the mean. */
+static double
+squared_error(const struct latency_record *r, double weight)
 {
-    return r->weight > 0 ? exp(r->last) : 0;
-}
-
-double
-latency_calm_ns(const struct latency_record *r)
-{
-    return r->calm > 0 ? exp(r->calm) : 0;
+    return (r->variance * weight + ASSUMED_SAMPLES) / (weight - 1 + ASSUMED_SAMPLES) / weight;
 }
 
 static double

@@ -13,10 +13,6 @@
 void latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms);
 /* Returns the geometric mean of the recent latencies, or 0 if there were none. */
 double latency_usual_ns(const struct latency_record *r);
-double latency_last_ns(const struct latency_record *r); /* 0 if there was none */
-/* Returns the lowest usual latency so far, or 0 if there were too few samples. It may double in ten
- * minutes, so that a service that has become slower for good is not late for ever. */
-double latency_calm_ns(const struct latency_record *r);
 /* Returns how many times slower `a` at least is than `b`. The result is below 1 if `a` is the
  * faster one, and exactly 1 if the samples prove neither. */
 double latency_ratio(const struct latency_record *a, const struct latency_record *b,

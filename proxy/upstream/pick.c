@@ -284,6 +284,19 @@ by_load(const struct picking *p, const struct endpoint_group *g)
     return balance_least_busy(p->worker, p->subset, g, p->tried, e);
 }
 
+/* Sticky clients cannot take turns. But if the other endpoints have no room, a client goes to its
+ * own one although that is ejected, which spreads the load in the same way. */
+static bool
+stays_though_ejected(const struct picking *p, const struct endpoint *e)
+{
+    const struct tracker *tracker = worker_tracker(p->worker, e);
+
+    return p->hints->key != 0 && p->tried->count == 0 && outlier_is_ejected(tracker) &&
+           !tracker_is_unreachable(tracker) && !p->worker->root->settings.is_unprotected &&
+           judgement_covers(e) &&
+           judgement_lacks_room(p->worker->root->trackers, p->subset, p->worker->loop->now_ms);
+}
+
 /* Picks by consistent hash. If a key's endpoint is not available, the next one in the table is
  * used. */
 static const struct endpoint *
@@ -299,7 +312,7 @@ by_hash(const struct picking *p, const struct endpoint_group *g)
     for (int i = 0; i < SAMPLES_MAX; i++) {
         const struct endpoint *e = g->endpoints[g->table[at++ % ring.count]];
 
-        if (is_available(p, e))
+        if (is_available(p, e) || (i == 0 && stays_though_ejected(p, e)))
             return e;
     }
     return find_available(p, g, (uint32_t)(key % g->count), NULL);
@@ -347,8 +360,9 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
     const struct endpoint *e = g ? pick_in_group(&p, g) : NULL;
     struct outlier_context context = worker_outlier_context(w, s);
 
-    if (!e || (outlier_is_ejected(worker_tracker(w, e)) &&
-               !outlier_trial_start(&context, worker_tracker(w, e), false, trial)))
+    if (!e ||
+        (outlier_is_ejected(worker_tracker(w, e)) &&
+         !outlier_trial_start(&context, worker_tracker(w, e), stays_though_ejected(&p, e), trial)))
         return balance_pick(w, s, tried, trial);
     if (s->panic)
         counter_add(&w->counters.panics, 1);
@@ -361,8 +375,8 @@ pick_endpoint(struct worker *w, const struct subset *s, const struct tried *trie
 static bool
 is_broken(struct worker *w, const struct endpoint *other, const struct tracker_evidence *collapsed)
 {
-    return worker_endpoint(w, other)->evidence->answered_ms + collapsed->judgement.patience_ms <
-           collapsed->answered_ms;
+    return worker_endpoint(w, other)->evidence->pace.at_ms + collapsed->judgement.patience_ms <
+           collapsed->pace.at_ms;
 }
 
 /* Returns NULL if no endpoint can be reached.

@@ -40,6 +40,9 @@
 /* The longest time for which an instance gets no more than its share of the calls, after callers
  * have given up in its queue. */
 #define TROUBLE_FULL_MAX_MS 600000
+/* The pairs of an instance and a kind of call for which a node knows how long such calls take.
+ * Further kinds are compared with all calls of their instance. */
+#define TROUBLE_KINDS_MAX 1024
 /* While the other instances fail too, an ejected one gets a trial after this long at the latest. */
 #define TROUBLE_TRIAL_MS 5000
 /* A request that has lost this many connections after it was sent is not repeated, because it may

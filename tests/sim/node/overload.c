@@ -268,6 +268,54 @@ all_take_turns_while_the_good_one_is_late(struct mesh *m)
     expect(m, m->instances[0].asked <= 1);
 }
 
+/* Returns how many of 40 such calls reach the broken instance while the other one is late. */
+static uint32_t
+count_turns(struct mesh *m, const struct ask *a)
+{
+    set_moods(m, "500", "late:1000");
+    start_calls(m, 200, 500 * MS, a);
+    set_moods(m, "500", "late:10000");
+    start_calls(m, 20, 500 * MS, a);
+    set_moods(m, "500", "late:10000");
+    start_calls(m, 40, 500 * MS, a);
+    return m->instances[0].asked;
+}
+
+static void
+a_post_with_a_timeout_is_no_poll(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, count_turns(m, POST(.path = "/invoke?timeout=30")) == 20);
+}
+
+static void
+sticky_clients_return_while_the_good_one_is_late(struct mesh *m)
+{
+    char fields[32];
+
+    whole_use_policy(m, "loadBalancer: { consistentHash: { httpHeaderName: x-user } }");
+    for (int user = 0; user < 50 && m->instances[0].asked == 0; user++) {
+        (void)snprintf(fields, sizeof(fields), "x-user: %d\r\n", user);
+        (void)ask(m, POST(.fields = fields));
+    }
+    expect(m, count_turns(m, POST(.fields = fields)) > 10);
+}
+
+/* One caller asks twelve hard questions at once, and gives them up. */
+static void
+one_batch_is_no_collapse(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "late:1000");
+    start_calls(m, 100, 500 * MS, POST());
+    (void)ask_start(m, POST(.how = "late:25000"));
+    start_calls(m, 12, MS, POST(.how = "late:60000", .leaves_ms = 30000));
+    mesh_run(m, 40 * SECOND);
+    set_moods(m, "500", "late:1000");
+    start_calls(m, 100, 500 * MS, POST());
+    expect(m, m->instances[0].asked < 10);
+}
+
 static const char *const zones[] = { "eu/a", "eu/b", "us/a" };
 
 static void
@@ -330,6 +378,9 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),
+    SCENARIO(a_post_with_a_timeout_is_no_poll, ONLY_THERE),
+    SCENARIO(sticky_clients_return_while_the_good_one_is_late, ONLY_THERE),
+    SCENARIO(one_batch_is_no_collapse, ONLY_THERE),
     SCENARIO(a_late_zone_shares_with_the_next, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
              .zones = zones),
     SCENARIO(a_zone_proves_that_it_takes_bursts, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
