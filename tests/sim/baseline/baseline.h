@@ -51,7 +51,7 @@ enum trouble {
     WRONG,                 /* a server responds at once with 200, but with a useless answer */
 };
 enum rule { NO_RULE, RULE_RETRIES, RULE_BREAKER, RULES };
-enum when_full { QUEUES, REFUSES, SHARES };
+enum when_full { QUEUES, REFUSES, SHARES, SHEDS, TIMES_OUT };
 
 struct shape { /* shape.def explains the members */
 #define CHOICE(name, ...) uint32_t name;
@@ -62,6 +62,18 @@ struct shape { /* shape.def explains the members */
 #undef COUNT
 #undef NUMBER
 };
+
+static inline bool
+shape_has_no_queue(const struct shape *s)
+{
+    return s->when_full == REFUSES || s->when_full == SHEDS;
+}
+
+static inline uint64_t
+shape_timeout_ns(const struct shape *s) /* of a server that times out */
+{
+    return (uint64_t)(3 * s->work * SECOND);
+}
 
 /* Reads words such as "trouble=failing load=0.8". Returns false if one is not understood. */
 bool shape_parse(const char *text, struct shape *out);
@@ -93,7 +105,7 @@ struct planned_server {
     bool is_troubled;
 };
 
-enum style { PLAIN, STREAM, POLL, MCP_SESSION, A2A_CONVERSATION };
+enum style { PLAIN, STREAM, POLL, ERRAND, MCP_SESSION, A2A_CONVERSATION };
 
 /* Calls form series, in which each call begins after the one before it has ended. */
 struct planned_call {
@@ -120,9 +132,10 @@ struct plan {
     struct planned_call calls[PLANNED_MAX];
     struct stall stalls[STALLS_MAX];
     uint64_t trouble_from_ns, trouble_until_ns;
-    uint64_t hang_from_ns;  /* a dying server fails its calls until then */
-    uint64_t mean_work_ns;  /* of a call */
-    uint64_t link_delay_ns; /* of a slow link, in each direction; otherwise 0 */
+    uint64_t hang_from_ns;   /* a dying server fails its calls until then */
+    uint64_t mean_work_ns;   /* of a call */
+    bool has_hopeless_calls; /* one in ten needs longer than its caller waits */
+    uint64_t link_delay_ns;  /* of a slow link, in each direction; otherwise 0 */
 };
 
 struct shape workload_shape_of(struct kind kind, uint64_t seed);

@@ -180,10 +180,12 @@ send_request(void *connection)
 
     c->is_connected = true;
     (void)snprintf(text, sizeof(text),
-                   "%s /invoke HTTP/1.1\r\nhost: %s\r\nx-call: %u\r\n%s"
+                   "%s %s HTTP/1.1\r\nhost: %s\r\nx-call: %u\r\n%s"
                    "content-type: application/json\r\ncontent-length: %zu\r\n\r\n%s",
-                   client->body ? "POST" : "GET", run_service_name(client->service), client->call,
-                   client->fields, strlen(body), body);
+                   client->body ? "POST" : "GET",
+                   all.run->plan->calls[client->call].style == ERRAND ? "/status" : "/invoke",
+                   run_service_name(client->service), client->call, client->fields, strlen(body),
+                   body);
     stream_write_slice(c->stream, gs_slice_str(text));
 }
 

@@ -13,18 +13,21 @@
 #define POST_WAITS_NS (16 * SECOND)  /* for a machine that is silent */
 #define RETRY_AFTER_NS (30 * SECOND) /* of a throttled server */
 #define SPEED_NS (60 * SECOND)       /* a node believes for so long that a server is quicker */
-#define SHORT_PATIENCE 8             /* times the work of a call */
+#define SHORT_PATIENCE 5             /* times the work of a call */
 #define LEARNING_PATIENCES 5
 #define AFTER_CALLS_MIN 100 /* in each workload; fewer show only their luck */
 
 /* ---- known limits ---- */
 
+/* Without a mesh, calls wait out a pause. With it, they go to the other servers, which matters if
+ * those refuse them. */
 static bool
-meets_long_pause(const struct run *mesh, const struct outcome *o)
+meets_pause(const struct run *mesh, const struct outcome *o)
 {
     const struct plan *p = mesh->plan;
 
-    return p->shape.trouble == PAUSING && p->stalls[0].length_ns > POST_WAITS_NS &&
+    return p->shape.trouble == PAUSING &&
+           (p->stalls[0].length_ns > POST_WAITS_NS || shape_has_no_queue(&p->shape)) &&
            o->began_ns - mesh->start_ns < p->trouble_until_ns &&
            o->ended_ns - mesh->start_ns > p->trouble_from_ns;
 }
@@ -52,17 +55,34 @@ has_outage(const struct shape *s)
            (fails && s->troubled < s->servers);
 }
 
+static bool
+is_series(const struct shape *s)
+{
+    return s->pace == LOOPS || s->pace == SESSIONS;
+}
+
 static double
 peak_load(const struct shape *s)
 {
-    return s->load * (s->pace != LOOPS && s->pace != BURSTS && s->pace != SESSIONS ? s->surge : 1);
+    return s->load * (is_series(s) || s->pace == BURSTS ? 1 : s->surge);
 }
 
-/* Does the mesh give some servers more than their share, or let calls wait for them? */
+/* Does the mesh give some servers more than their share, or let calls wait for them? The retries of
+ * a refused call are such a wait too. */
 static bool
 concentrates_calls(const struct shape *s)
 {
-    return has_outage(s) || s->slots > 0 || (s->has_zones && s->rule == RULE_BREAKER);
+    return has_outage(s) || s->slots > 0 || (s->has_zones && s->rule == RULE_BREAKER) ||
+           (shape_has_no_queue(s) && s->rule == RULE_RETRIES);
+}
+
+/* The time after which the call is lost, because its caller or its server gives it up. */
+static uint64_t
+patience_of(const struct plan *p, uint32_t call)
+{
+    uint64_t own_ns = p->shape.when_full == TIMES_OUT ? shape_timeout_ns(&p->shape) : NEVER;
+
+    return GS_MIN(p->calls[call].patience_ns, own_ns);
 }
 
 /* A node learns that a server has no room only when calls are late there. If callers give up about
@@ -72,15 +92,15 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
 {
     const struct plan *p = mesh->plan;
     const struct outcome *o = &mesh->outcomes[call];
-    uint64_t at_ns = o->began_ns - mesh->start_ns,
-             length_ns = LEARNING_PATIENCES * p->calls[call].patience_ns;
+    uint64_t patience_ns = patience_of(p, call);
+    uint64_t at_ns = o->began_ns - mesh->start_ns, length_ns = LEARNING_PATIENCES * patience_ns;
     bool is_early = at_ns >= p->trouble_from_ns && at_ns < p->trouble_from_ns + length_ns;
 
-    if (p->shape.when_full == REFUSES ||
-        p->calls[call].patience_ns > SHORT_PATIENCE * p->mean_work_ns)
+    if (shape_has_no_queue(&p->shape) || patience_ns > SHORT_PATIENCE * p->mean_work_ns)
         return false;
+    /* A session stays where it has begun. */
     if (p->shape.has_zones && p->shape.rule == RULE_BREAKER)
-        return is_early || at_ns < length_ns;
+        return is_early || at_ns < length_ns || p->shape.pace == SESSIONS;
     return is_early && has_outage(&p->shape);
 }
 
@@ -95,13 +115,21 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
 
     if (rule == RULE_BREAKER && with->met_breaker && without->met_breaker)
         return LIMIT_BREAKER;
-    if (rule == RULE_RETRIES && with->work_ns > PER_TRY_NS)
+    /* In a chain, the copies of a long poll also take the places of other calls. */
+    if (rule == RULE_RETRIES &&
+        (with->work_ns > PER_TRY_NS || (s->pace == POLLS && with->has_queued_in_chain)))
         return LIMIT_LONG_CALL;
     if (rule == RULE_RETRIES && without->ended_ns - without->began_ns > (RETRIES + 1) * PER_TRY_NS)
         return LIMIT_LONG_QUEUE;
     if (s->slots > 0 && (s->pace == POLLS || s->trouble == HANGING || s->trouble == DYING))
         return LIMIT_SLOTS;
+    if (s->slots > 0 && s->cancels && mesh->plan->has_hopeless_calls)
+        return LIMIT_NEWEST_FIRST;
     if (s->trouble == THROTTLED && follows_trouble(mesh, with, RETRY_AFTER_NS))
+        return LIMIT_RETRY_AFTER;
+    /* The limit is for each second of the clock, so `Retry-After: 1` is nearly always too long. */
+    if (s->trouble == LIMITED && rule != RULE_RETRIES && is_series(s) && s->pause < 1 &&
+        (with->status == 429 || without->status == 429))
         return LIMIT_RETRY_AFTER;
     if (has_outage(s) && peak_load(s) > 1)
         return LIMIT_OUTAGE;
@@ -115,7 +143,7 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (with->ending == WRONG_ANSWER ||
         (s->trouble == WRONG && follows_trouble(mesh, with, SPEED_NS)))
         return LIMIT_WRONG;
-    return meets_long_pause(mesh, with) ? LIMIT_PAUSE : LIMITS;
+    return meets_pause(mesh, with) ? LIMIT_PAUSE : LIMITS;
 }
 
 /* ---- rules for each call ---- */

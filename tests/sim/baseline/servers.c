@@ -9,6 +9,7 @@
 #include "tests/sim/baseline/baseline.h"
 
 #define EVENTS 4 /* of a stream */
+#define EVENT "9\r\ndata: x\n\n\r\n"
 
 struct server {
     const struct planned_server *plan;
@@ -34,6 +35,7 @@ struct job {                    /* one arrival of a call */
     struct peer *peer;
     uint32_t call;
     bool is_working;
+    bool has_headers;        /* of a stream */
     uint32_t parts;          /* that are left; a stream sends an event after each one */
     double part_ns, left_ns; /* the work of each part, and what is left of the current one */
     struct client client;    /* its call to the next service */
@@ -125,6 +127,8 @@ answer(struct job *j, const char *fields)
 {
     char text[256];
 
+    if (j->peer->job != j) /* it has timed out */
+        return;
     switch (call_of(j)->style) {
     case STREAM:
         send_last(j->peer, "0\r\n\r\n");
@@ -142,6 +146,7 @@ answer(struct job *j, const char *fields)
         break;
     case PLAIN:
     case POLL:
+    case ERRAND:
         respond(j->peer, 200, fields, "{}");
         break;
     }
@@ -151,6 +156,15 @@ static void
 on_poll_over(void *job, uint64_t unused GS_UNUSED)
 {
     answer(job, "");
+}
+
+static void
+on_timed_out(void *job, uint64_t unused GS_UNUSED)
+{
+    struct job *j = job;
+
+    if (j->peer->job == j && !j->has_headers)
+        respond(j->peer, 504, "", "{}");
 }
 
 /* ---- work ---- */
@@ -195,7 +209,7 @@ on_part_done(void *server, uint64_t changes)
         if (j->left_ns > 1)
             continue;
         if (call_of(j)->style == STREAM)
-            send_text(j->peer, "9\r\ndata: x\n\n\r\n");
+            send_text(j->peer, EVENT);
         j->left_ns = j->part_ns;
         if (--j->parts == 0) {
             leave_place(j);
@@ -351,6 +365,12 @@ exceeds_rate(struct server *s)
     return s->accepted++ * run->plan->mean_work_ns >= s->plan->places * SECOND;
 }
 
+static bool
+needs_place(const struct job *j)
+{
+    return call_of(j)->style != POLL && call_of(j)->style != ERRAND;
+}
+
 /* Returns true if the server has responded at once. */
 static bool
 turn_away(struct job *j)
@@ -360,10 +380,12 @@ turn_away(struct job *j)
     bool is_down = has_trouble(s, RECOVERING) ||
                    (has_trouble(s, DYING) && machines.now_ns - run->start_ns < p->hang_from_ns);
     bool has_bad_luck = has_trouble(s, FLAKY) && gs_rng_below(&luck, 1000) < 1000 * p->shape.share;
-    bool is_full = p->shape.when_full == REFUSES && s->busy >= s->plan->places;
+    bool is_full = shape_has_no_queue(&p->shape) && s->busy >= s->plan->places && needs_place(j);
 
-    if (is_down || has_bad_luck || mistreats(j, FAILING) || (is_full && call_of(j)->style != POLL))
+    if (is_down || has_bad_luck || mistreats(j, FAILING))
         respond(j->peer, 503, "", "{}");
+    else if (is_full)
+        respond(j->peer, p->shape.when_full == SHEDS ? 429 : 503, "", "{}");
     else if (has_trouble(s, LIMITED) && exceeds_rate(s))
         respond(j->peer, 429, "retry-after: 1\r\n", "{}");
     else if (has_trouble(s, THROTTLED))
@@ -393,18 +415,23 @@ serve(struct job *j)
     if (turn_away(j))
         return;
     /* A framework sends the headers of a stream before the application does anything. */
-    if (style == STREAM)
+    j->has_headers = style == STREAM;
+    if (j->has_headers)
         send_text(j->peer, "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n"
                            "transfer-encoding: chunked\r\n\r\n");
+    if (j->has_headers && run->plan->shape.greets)
+        send_text(j->peer, EVENT);
     if (mistreats(j, HANGING) || has_trouble(s, DYING))
         return;
     if (style != POLL && mistreats(j, SLOW))
         work_ns *= run->plan->shape.slowdown;
     o->work_ns = GS_MIN(o->work_ns ?: UINT64_MAX, work_ns);
-    if (style == POLL) { /* it only waits, which takes no place */
+    if (!needs_place(j)) {
         machines_at(machines.now_ns + work_ns, on_poll_over, j, 0);
         return;
     }
+    if (run->plan->shape.when_full == TIMES_OUT)
+        machines_at(machines.now_ns + shape_timeout_ns(&run->plan->shape), on_timed_out, j, 0);
     j->parts = style == STREAM ? EVENTS : 1;
     j->part_ns = j->left_ns = (double)work_ns / j->parts;
     enqueue(j);

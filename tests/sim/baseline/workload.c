@@ -190,6 +190,16 @@ add_polls(struct drawing *d)
     }
 }
 
+/* The errands come in addition to the load, at any time. */
+static void
+add_errands(struct drawing *d)
+{
+    uint32_t count = d->plan->call_count * d->shape->errands / (10 - d->shape->errands);
+
+    for (; count > 0 && d->plan->call_count < PLANNED_MAX; count--)
+        add_call(d, any_agent(d), ERRAND, part_of_length(d, 0, 1))->work_ns = 20 * MS;
+}
+
 /* The services of a chain pass only plain calls on. */
 static void
 draw_calls(struct drawing *d)
@@ -207,6 +217,7 @@ draw_calls(struct drawing *d)
         add_arrivals(d, pace == STREAMS && !is_chain ? STREAM : PLAIN);
     if (pace == POLLS)
         add_polls(d);
+    add_errands(d);
 }
 
 /* ---- the rest ---- */
@@ -287,6 +298,19 @@ draw_trouble(struct drawing *d)
             (struct stall){ p->servers[first].machine, p->trouble_from_ns, outage_ns };
 }
 
+static uint32_t
+count_hopeless(const struct plan *p)
+{
+    uint32_t count = 0;
+
+    GS_EACH(const struct planned_call, c, p->calls, p->call_count) {
+        uint32_t slowdown = p->shape.trouble == SLOW && c->is_unlucky ? p->shape.slowdown : 1;
+
+        count += c->work_ns * slowdown > c->patience_ns;
+    }
+    return count;
+}
+
 void
 workload_draw(struct plan *p, const struct shape *shape, uint64_t seed)
 {
@@ -298,6 +322,7 @@ workload_draw(struct plan *p, const struct shape *shape, uint64_t seed)
     draw_parties(&d);
     draw_calls(&d);
     draw_trouble(&d);
+    p->has_hopeless_calls = 10 * count_hopeless(p) >= p->call_count;
 }
 
 /* ---- the everyday kinds ---- */
