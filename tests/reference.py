@@ -324,8 +324,10 @@ EXAMPLES = {
         "change the weights of a route without editing it",
         "kubernetes",
         """
-  rules:
-    - { basis: h5d1f0c7a92b3e846, weights: { v1: 90, v2: 10 } }""",
+  splits:
+    - destinations:
+        - { host: web.default, subset: stable, labels: { version: v1 }, ownWeight: 90, weight: 0 }
+        - { host: web.default, subset: canary, labels: { version: v2 }, ownWeight: 10, weight: 100 }""",
     ),
     "Note": (
         "store a text on all nodes",

@@ -407,11 +407,6 @@ gs_err model_split_change(const struct model *m, struct gs_slice host, struct gs
                           const struct split_weight *weights, size_t count, struct gs_arena *arena,
                           struct model_change *out, struct gs_problems *problems) GS_MUST_CHECK;
 
-/* `wanted` is a copy of a stored route with other weights. Returns the WeightOverride that gives
- * the stored route those weights, in the arena, or NULL if they are the route's own weights. */
-struct policy_object *model_override(const struct model *m, const struct policy_object *wanted,
-                                     struct gs_arena *arena);
-
 enum model_maintain_command { MODEL_DRAIN, MODEL_UNDRAIN, MODEL_WEIGHT };
 enum model_target { MODEL_TARGET_NODE, MODEL_TARGET_SERVICE };
 
@@ -478,12 +473,11 @@ struct model_object { /* borrowed until the next change */
      * vs_rule_at(). */
     const uint32_t *overridden;
     size_t overridden_count;
+    struct gs_slice overridden_by; /* the name of the WeightOverride for the first of them */
+    bool awaits_commit; /* it is pending only for a moment, because it may end a WeightOverride */
     /* If the newest version is quarantined, because it has crashed or hung the node, this is
          * its gs_subject_id() (base/quarantine.h); otherwise 0. */
     uint64_t quarantined;
-    /* For a WeightOverride: its route has changed since the override was written, so the override
-     * can be deleted. */
-    bool has_ended;
 };
 
 bool model_find_object(const struct model *m, enum policy_kind kind, struct gs_slice ns,

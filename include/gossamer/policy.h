@@ -620,7 +620,7 @@ struct dr_traffic {
 struct dr_subset {
     struct policy_place place;
     struct policy_text name;
-    POLICY_LIST(struct policy_pair) labels; /* none: every endpoint */
+    struct policy_labels labels; /* none: every endpoint */
     struct dr_traffic traffic;
 };
 
@@ -705,6 +705,7 @@ bool policy_kind_is_security(enum policy_kind k);
 /* does the kind change only the weights of routes? */
 bool policy_kind_sets_weights(enum policy_kind k);
 bool policy_kind_has_parents(enum policy_kind k); /* is it HTTPRoute or GRPCRoute? */
+bool policy_kind_is_route(enum policy_kind k);    /* is it one of those, or VirtualService? */
 /* By name, plural, lower case or short name: "VirtualService", "virtualservices", "vs". */
 enum policy_kind policy_kind_find(struct gs_slice text); /* POLICY_NONE: unknown */
 
@@ -720,6 +721,11 @@ const struct policy_pair *policy_annotation(const struct policy_object *o, const
 /* Does `all` have each label of `part`, with the same value? */
 bool policy_labels_within(const struct policy_pair *part, size_t part_count,
                           const struct policy_pair *all, size_t all_count);
+static inline bool
+policy_labels_equal(const struct policy_labels *a, const struct policy_labels *b)
+{
+    return a->count == b->count && policy_labels_within(a->items, a->count, b->items, b->count);
+}
 
 /* An object that Kubernetes owns has this annotation, with one of the next two values. */
 #define POLICY_SOURCE "gossamer.dev/source"

@@ -60,13 +60,31 @@ struct rollout_decision {
     struct policy_int stable_weight, canary_weight; /* the route's own weights at the run's start */
     struct policy_int members; /* how many members had a proxy when the run started */
     struct policy_text reason, node;
+    /* The labels that the two subsets had at the run's start. The run is about those versions. */
+    struct policy_labels stable_labels, canary_labels;
 };
 
-/* ---- WeightOverride: other weights for the VirtualService with the same name ---- */
+/* ---- WeightOverride: other weights for routes (mesh/model/catalog/overrides.h) ---- */
 
-#define OVERRIDE_RULES_MAX 256 /* rules in one WeightOverride */
+#define OVERRIDE_RULES_MAX 256 /* rules in one WeightOverride, and splits */
 
-struct override_rule {
+struct override_destination {
+    struct policy_place place;
+    struct policy_text host; /* canonical */
+    struct policy_port port;
+    struct policy_text subset;
+    struct policy_labels labels;  /* of the subset; not given if nothing defines it */
+    struct policy_int own_weight; /* not given if the rule lacks this destination */
+    struct policy_int weight;
+};
+
+struct override_split {
+    struct policy_place place;
+    POLICY_LIST(struct override_destination) destinations;
+    struct policy_bool except_matches;
+};
+
+struct override_rule { /* for builds that know no splits; see override_rules.c */
     struct policy_place place;
     /* Identifies the rule to override. It is a hash of the destinations and weights that the route
      * itself gives that rule, without any override. */
@@ -77,4 +95,5 @@ struct override_rule {
 struct weight_override {
     struct policy_place place;
     POLICY_LIST(struct override_rule) rules;
+    POLICY_LIST(struct override_split) splits;
 };

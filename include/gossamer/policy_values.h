@@ -64,6 +64,12 @@ struct policy_pair { /* a label or annotation */
     struct policy_place place; /* the position of the value */
 };
 
+struct policy_labels { /* a POLICY_LIST that can be assigned as a whole */
+    struct policy_place place;
+    struct policy_pair *items;
+    size_t count;
+};
+
 struct policy_named_int {
     struct gs_slice name;
     struct policy_place name_place;

@@ -4,6 +4,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/model/admin/effect.h"
+#include "mesh/model/records/codes.h"
 #include "mesh/peers/survey.h"
 
 #define NOT_SAVED_HINT                                                                             \
@@ -37,6 +38,26 @@ warnings_json(struct json_out *j, const struct edit *e, size_t object)
     GS_VEC_EACH(const struct gs_problem, p, &e->problems) {
         if (p->severity == GS_SEV_WARNING &&
             edit_object_of(e->objects, e->object_count, p) == object)
+            gs_problem_json(j, p);
+    }
+    json_arr_end(j);
+}
+
+static bool
+is_about_override(const struct gs_problem *p)
+{
+    return strcmp(p->code, CODE_POLICY_OVERRIDE) == 0;
+}
+
+/* Other notes are about the files alone, and `analyze` shows them. */
+static void
+notes_json(struct json_out *j, const struct edit *e)
+{
+    if (!GS_ANY(i, e->problems.count, is_about_override(&e->problems.items[i])))
+        return;
+    json_karr(j, "notes");
+    GS_VEC_EACH(const struct gs_problem, p, &e->problems) {
+        if (is_about_override(p))
             gs_problem_json(j, p);
     }
     json_arr_end(j);
@@ -166,6 +187,7 @@ edit_answer_json(const struct edit *e, const struct edit_confirmation *c, struct
         deleted_json(&j, e);
     skipped_json(&j, &e->manifest);
     warnings_json(&j, e, SIZE_MAX);
+    notes_json(&j, e);
     edit_preview_json(e->preview, &j);
     if (e->dry_run)
         json_kbool(&j, "dry_run", true);

@@ -100,6 +100,7 @@ print_result(struct change *c)
     for (size_t i = 0; i < tree_list(root, "applied")->count; i++)
         (void)ask_print_findings(tree_list(root, "applied")->items[i], "warnings", stderr);
     (void)ask_print_findings(root, "warnings", stderr);
+    (void)ask_print_findings(root, "notes", stdout);
 }
 
 /* Reports the nodes that have not confirmed the change in time, and returns the exit code. With

@@ -80,6 +80,7 @@ static const struct {
     { "mesh.ready", "The node is ready" },
     { "note.arrived", "Note {ns}/{name} was deleted on {origin}{deleted}" },
     { "note.arrived", "Note {ns}/{name} from {origin}: {text}" },
+    { "override.ended", "WeightOverride {ns}/{name} has ended, so {now}" },
     { "policy.arrived", "{kind} {ns}/{name} was deleted on {origin}{deleted}" },
     { "policy.arrived", "{kind} {ns}/{name} was changed on {origin}" },
     { "policy.conflict", "{key} was changed on two nodes at once" },

@@ -94,6 +94,9 @@ struct node {
     /* Called for each policy record from gossip, unless it is NULL. If it returns true, the model
      * does not get that record. */
     bool (*hides_record)(struct node *n, const struct model_record *r);
+    /* May the model lack a route that other nodes have, because hides_record() has hidden it? It is
+     * called only if hides_record is set. */
+    bool (*may_lack_routes)(const struct node *n);
     /* Returns t, or a copy with newer headers if its headers_file has changed since the
      * configuration was read. The copy is valid for this turn of the loop. */
     const struct config_target *(*newest_target)(const struct node *n,

@@ -206,13 +206,21 @@ def test_a_split_lasts_until_the_weights_of_its_rule_change(mesh):
     put(first, first, timeout="5s")
     assert versions() == [b"v2", b"v2"]
     assert "requests again" not in put(first, second)
+    put(first, first)  # the rule for /api has kept the override, so both have it again
+    assert versions() == [b"v2", b"v2"]
+    out = put(second, second)
+    assert "v1 (version=v1) gets 0 % and v2 (version=v2) 100 %" in out and "requests again" not in out
+    assert "v2 (version=v2) 100 %" in wait_for("the event", lambda: n.logged("override.ended"))[0]["now"]
     put(first, first)
-    assert versions() == [b"v2", b"v1"]
+    assert versions() == [b"v1", b"v1"]
+    n.cli("split", "tools", "v2=100")
 
     exported = tree.path / "exported.yaml"
     exported.write_text(n.cli("get", "override", "tools", "-o", "yaml")[0])
     assert "nodes write this kind" in tree.sync(code=1)
     exported.unlink()
     tree.put("route.yaml", subsets("tools", "v1", "v2"))
-    tree.sync()
-    assert not names(n, "vs") and not names(n, "override")
+    assert "returns within ten minutes" in tree.sync()
+    assert not names(n, "vs")
+    put(first, first)
+    assert versions() == [b"v2", b"v2"]

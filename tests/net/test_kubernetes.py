@@ -636,13 +636,16 @@ def test_split_overrides_a_route_until_its_weights_change(mesh, api):
     assert "overrides" in node.cli("get", "vs", "web")[0]
 
     api.put(routes("web", {"match": [{"uri": {"exact": "/new"}}], **route("web", v1=100)}, route("web", v1=100)))
-    wait_for("the new rule", lambda: vm.ask(target="/new", host="web").body == b"one")
+    wait_for("the new rule", lambda: all("/new" in n.cli("get", "vs", "web", "-o", "yaml")[0] for n in (node, vm)))
+    assert vm.ask(target="/new", host="web").body == b"two"
     all_go_to(b"two")
-    (patch,) = json.loads(shlex.split(findings(node)["override"]["hint"])[-1])
+    _, patch = json.loads(shlex.split(findings(node)["override"]["hint"])[-1])
     assert patch == {"op": "replace", "path": "/spec/http/1/route", "value": route("web", v1=0, v2=100)["route"]}
 
-    api.put(routes("web", v1=99), routes("web", v1=100))
+    api.put(routes("web", v1=100, v2=0))
     all_go_to(b"one")
+    (event,) = wait_for("the Event", lambda: [e for e in api.all("events") if e["reason"] == "OverrideEnded"])
+    assert "v1 (version=v1) gets 100 % and v2 (version=v2) 0 %" in event["message"]
     wait_for("its deletion", lambda: "WeightOverride" not in vm.cli("get")[0])
     node.cli("split", "web", "v2=100")
     all_go_to(b"two")

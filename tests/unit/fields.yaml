@@ -6,7 +6,9 @@ items:
 - metadata: { name: base }
   spec:
     hosts: [b.example]
-    http: [{ route: [{ destination: { host: web, subset: v1 } }] }]
+    http:
+    - { match: [{ uri: { prefix: /a } }], route: [{ destination: { host: web, subset: v1 } }] }
+    - { route: [{ destination: { host: web, subset: v1 } }] }
 - metadata: { name: plain }
   spec:
     hosts: [web]
@@ -425,6 +427,23 @@ items:
 - metadata: { name: base }
   spec: # the basis is part of the record format, so this also fixes its hash
     rules: [{ basis: hb903aab314281b70, weights: { v1: 7, v2: 3 } }]
+- metadata: { name: fits }
+  spec:
+    splits:
+    - exceptMatches: true
+      destinations:
+      - { host: web.default, subset: v1, ownWeight: 100, weight: 6 }
+      - &added { host: web.default, subset: v2, weight: 4 }
+- metadata: { name: other-labels }
+  spec:
+    splits:
+    - destinations:
+      - { host: web.default, subset: v1, labels: { version: v0 }, ownWeight: 100 }
+      - *added
+- metadata: { name: other-port }
+  spec:
+    splits:
+    - destinations: [{ host: web.default, port: 81, subset: v1, ownWeight: 100 }, *added]
 ---
 apiVersion: gossamer.dev/v1
 kind: NoteList

@@ -136,6 +136,7 @@ unit_tests = {
     'sites': [config_dep, model_dep],
     'offers': [config_dep, model_dep, live_memory_dep],
     'outlier': [proxy_dep, threads_dep],
+    'overrides': [config_dep, model_dep],
     'own': [config_dep, model_dep],
     'mux': proxy_dep,
     'mux_get': proxy_dep,

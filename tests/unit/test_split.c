@@ -2,6 +2,8 @@
 #include "tests/unit/models.h"
 
 #include "mesh/model/admin/moves.h"
+#include "mesh/model/admin/reapply.h"
+#include "mesh/model/catalog/catalog.h"
 
 /* The route that `split` would write. */
 static gs_err
@@ -354,6 +356,19 @@ start_world(struct world *w, const char *manifests)
     (void)model_flush(w->model, 1000);
 }
 
+/* The WeightOverride that gives the stored route these weights. */
+static const struct policy_object *
+override_for(const struct world *w, const struct policy_object *wanted, struct gs_arena *arena)
+{
+    const struct object *o =
+        objects_named(&w->model->objects, wanted->kind, wanted->ns, wanted->name);
+    struct model_change c = { .force = true };
+
+    reapply_override(w->model, object_version_own(o->active), wanted, arena, &c);
+    assert_int_equal(c.object_count, 1);
+    return c.objects[0];
+}
+
 /* Each row runs with the changed route, and again with its WeightOverride. */
 static void
 other_rules_follow_or_are_named(void **state)
@@ -399,8 +414,7 @@ other_rules_follow_or_are_named(void **state)
                                        &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena, &o,
                                        &problems),
                          GS_E_OK);
-        put_object(&w, i % 2 && moved[0] ? model_override(w.model, o, &arena) : o,
-                   (struct deed){ 2 });
+        put_object(&w, i % 2 && moved[0] ? override_for(&w, o, &arena) : o, (struct deed){ 2 });
         (void)model_flush(w.model, 1000);
         for (size_t k = 0; moved[k]; k++) {
             const struct route_rule *r = &find_routes(&w, "web", 80)->rules[k];
@@ -423,7 +437,8 @@ a_route_waits_for_the_transaction_of_its_override(void **state)
 {
     struct deed both = { .generation = 2, .transaction = 7, .transaction_count = 2 },
                 deletion = both;
-    struct policy_object *promoted = NULL, *override;
+    struct policy_object *promoted = NULL;
+    const struct policy_object *override;
     GS_PROBLEMS_LOCAL(problems);
     GS_ARENA_LOCAL(arena, 1024);
     struct world w;
@@ -434,7 +449,7 @@ a_route_waits_for_the_transaction_of_its_override(void **state)
                                    &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena,
                                    &promoted, &problems),
                      GS_E_OK);
-    override = model_override(w.model, promoted, &arena);
+    override = override_for(&w, promoted, &arena);
     deletion.deleted = true;
     for (int record = 0; record < 3; record++) {
         put_object(&w, record < 2 ? override : promoted,

@@ -46,6 +46,13 @@
 /* Destinations with a subset, in the routes of one tenant's namespace, that can cause such a wait.
  * Each is compared with many rules, so further routes take effect without waiting. */
 #define POLICY_HOLD_USES_MAX 1024
+/* A change from Kubernetes that may end a WeightOverride waits this long for the other objects of
+ * its commit. */
+#define OVERRIDE_COMMIT_MS 3000
+/* A WeightOverride is kept for this long while no rule has its destinations, so that it outlasts
+ * the renaming of a route. */
+#define OVERRIDE_UNUSED_MS 600000
+#define OVERRIDE_ENDS_MAX 256 /* ends of WeightOverrides that a node keeps, to report them */
 
 /* ---- state files ---- */
 /* Bytes of a state file. There is room for all records, and for the overhead of the frames that

@@ -41,6 +41,7 @@ const KNOWN = new Map(Object.entries({
   'service.not_overloaded': (e) => ['ok', `${subsetOf(e)} is no longer overloaded`],
   'service.failing': (e) => ['failing', `${subsetOf(e)} fails at all instances, ${e.why}`],
   'service.not_failing': (e) => ['idle', `${subsetOf(e)} is no longer seen to fail at all instances`],
+  'override.ended': (e) => ['idle', `WeightOverride ${e.ns}/${e.name} has ended, so ${e.now}`],
   'rollout.started': (e) => ['idle', `${rolloutOf(e)} started with ${e.percent}%`],
   'rollout.step': (e) => ['idle', `${rolloutOf(e)} went on to ${e.percent}%: ${e.why}`],
   'rollout.paused': (e) => ['idle', `${rolloutOf(e)} was paused`],

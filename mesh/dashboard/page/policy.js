@@ -19,7 +19,9 @@ function applies(object, service, endpoints) {
   const isService = (ref) => ref.name === service.service && (ref.namespace ?? namespace) === service.namespace;
   if (kind === 'RolloutDecision' || (kind === 'Rollout' && object.status.state === 'inactive')) return false;
   if (kind === 'WeightOverride') {
-    return service.policy?.endsWith(`/${namespace}/${name.replace(/\.(http|grpc)route$/, '')}`);
+    return service.policy?.endsWith(`/${namespace}/${name.replace(/\.(http|grpc)route$/, '')}`)
+      || (spec.splits ?? []).flatMap((split) => split.destinations)
+        .some((to) => namesHost(to.host, namespace, service));
   }
   if (!['AuthorizationPolicy', 'PeerAuthentication', 'RequestAuthentication'].includes(kind)) {
     return keyOf(object) === service.policy || (spec.parentRefs ?? []).some(isService)

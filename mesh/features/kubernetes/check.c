@@ -283,11 +283,9 @@ put_override(struct check_lines *l, const struct model_object *o)
 static bool
 is_overridden_by_rollout(const struct model *m, const struct model_object *route)
 {
-    char name[POLICY_KEY_TEXT];
     struct model_object by;
 
-    return model_find_object(m, POLICY_WEIGHT_OVERRIDE, route->ns,
-                             http_route_override_name(route->kind, route->name, name), &by) &&
+    return model_find_object(m, POLICY_WEIGHT_OVERRIDE, route->ns, route->overridden_by, &by) &&
            by.object && policy_annotation(by.object, OVERRIDE_BY_ROLLOUT);
 }
 

@@ -10,9 +10,12 @@
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
+#include <gossamer/limits/policy.h>
 
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
+#include "mesh/model/admin/reapply.h"
+#include "mesh/model/catalog/catalog.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 #include "mesh/peers/survey.h"
@@ -54,6 +57,8 @@ struct watch_list { /* an array of vec.h, sorted by run */
 struct decider {
     struct node *node;
     struct gs_timer timer;
+    struct gs_timer tidying; /* for WeightOverrides that have ended */
+    uint64_t last_end;       /* the number of the last such end that this process has logged */
     struct watch_list watched;
     struct survey *survey; /* NULL: none is in progress */
     struct runs counts;    /* of this node, and of the responses that were read so far */
@@ -282,7 +287,8 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
 struct writing {
     struct gossip_call call;
     struct gs_arena arena;
-    const char *site; /* only while the ops are added */
+    const char *site;             /* only while the ops are added */
+    struct gs_version if_version; /* for an op that must not overwrite a newer version */
     struct gossip_op ops[ORPHANS_MAX];
     size_t count;
 };
@@ -327,8 +333,10 @@ add_op(struct writing *w, struct model_key k, struct gs_slice value)
                                              .remove = value.len == 0 };
 }
 
+/* if_version: NULL, or the version that the only object of the change must still have. */
 static void
-write_change(struct decider *d, const struct model_change *c)
+write_change_if(struct decider *d, const struct model_change *c,
+                const struct gs_version *if_version)
 {
     struct writing *w = gs_zalloc(sizeof(*w));
     bool fits = true;
@@ -347,12 +355,22 @@ write_change(struct decider *d, const struct model_change *c)
         add_op(w, (struct model_key){ o->kind, o->ns, o->name }, gs_buf_slice(&value));
     }
     GS_ASSERT(w->count > 0); /* run_writing() reads the last op */
+    if (if_version) {
+        w->if_version = *if_version;
+        w->ops[0].if_version = &w->if_version;
+    }
     if (fits) {
         gossip_loop_call(d->node->peers.gossip, &w->call);
         return;
     }
     LOG_ERROR("rollout.not_recorded", "why=\"the route would exceed %d bytes\"", OBJECT_BYTES_MAX);
     free_writing(&w->call);
+}
+
+static void
+write_change(struct decider *d, const struct model_change *c)
+{
+    write_change_if(d, c, NULL);
 }
 
 /* Writes a rollout's decision and the changed route as separate transactions. The decision to roll
@@ -406,6 +424,31 @@ decide_running(struct decider *d, const struct rollout *r, const struct runs *c,
         make_move(d, r, (struct rollout_move){ ROLLOUT_PROMOTED, .reason = v.reason });
 }
 
+/* kubectl writes the objects of a commit one after the other. A Rollout that comes first must not
+ * start with the labels of the last release. */
+static bool
+awaits_commit(const struct decider *d, const struct rollout *r, const struct rollout_facts *f)
+{
+    return f->awaits_subsets || (policy_source(r->object).len > 0 &&
+                                 lasted_ms(d, find(&d->watched, r->run)->step_ms) < CHANGED_MS);
+}
+
+/* Returns why a running rollout that no longer sets the weights is over, or NULL if it may go on. A
+ * service that has no route at all may only be waiting for the route's new name. */
+static const char *
+why_over(const struct decider *d, const struct rollout *r, const struct rollout_facts *f)
+{
+    uint64_t changed_ms = lasted_ms(d, find(&d->watched, r->run)->changed_ms);
+
+    if (changed_ms < CHANGED_MS)
+        return NULL;
+    if (progress_is_relabeled(d->node->model, r))
+        return "an operator has changed the labels of its subsets";
+    if (f->has_route)
+        return "an operator has changed the weights";
+    return changed_ms >= OVERRIDE_UNUSED_MS ? "an operator has deleted its route" : NULL;
+}
+
 /* Makes the next decision about one rollout, if there is one. A node that was away may have an old
  * view of the rollout, and must not change a route because of that. So a node decides only if it is
  * *informed*: most full nodes have responded to its survey, and none of them has seen more
@@ -426,14 +469,13 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
     if (f.is_second)
         move = (struct rollout_move){ ROLLOUT_REFUSED,
                                       .reason = "another rollout of this service had not ended" };
-    else if (r->state == ROLLOUT_PENDING)
+    else if (r->state == ROLLOUT_PENDING && !awaits_commit(d, r, &f))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
     else if (r->state == ROLLOUT_RUNNING && f.is_in_effect)
         decide_running(d, r, c, is_informed);
-    else if (r->state == ROLLOUT_RUNNING && lasted_ms(d, w->changed_ms) >= CHANGED_MS)
-        move =
-            (struct rollout_move){ ROLLOUT_ENDED, .reason = "an operator has changed the weights" };
+    else if (r->state == ROLLOUT_RUNNING && why_over(d, r, &f))
+        move = (struct rollout_move){ ROLLOUT_ENDED, .reason = why_over(d, r, &f) };
     else if (f.needs_settling && f.health[ROLLOUT_STABLE] == VERSION_HEALTHY)
         move = (struct rollout_move){ ROLLOUT_ROLLED_BACK, .corrects_route = f.routes_to_canary,
                                       .settled = f.routes_to_canary ? 0 : r->promotions + 1 };
@@ -578,6 +620,81 @@ on_tick(struct gs_timer *t)
         gs_loop_arm(d->node->loop, t, tick_ms);
 }
 
+/* ---- WeightOverrides that have ended ---- */
+
+static void
+log_ends(struct decider *d)
+{
+    for (const struct override_end *e; (e = overrides_next_end(d->node->model, &d->last_end));) {
+        const struct journal_field fields[] = {
+            journal_text("name", gs_slice_str(e->name)),
+            journal_text("ns", gs_slice_str(e->ns)),
+            journal_text("now", gs_slice_str(e->text)),
+        };
+
+        journal_add(d->node->journal, gs_clock_wall_ms(), GS_LOG_INFO, "override.ended", fields,
+                    GS_COUNT(fields));
+    }
+}
+
+/* Each node waits a tick longer than the one before it, so usually only one writes. */
+static uint64_t
+tidy_delay_ms(const struct decider *d)
+{
+    return (uint64_t)rank_of(d->node) * TICK_MS;
+}
+
+static void
+plan_tidying(struct decider *d, uint64_t at_least_ms)
+{
+    uint64_t due_ms = UINT64_MAX, now_ms = d->node->loop->now_ms;
+
+    GS_VEC_EACH(const struct override_entry, e, &d->node->model->objects.overrides.table)
+        due_ms = GS_MIN(due_ms, overrides_due_ms(e));
+    gs_loop_disarm(d->node->loop, &d->tidying);
+    if (due_ms != UINT64_MAX)
+        gs_loop_arm(d->node->loop, &d->tidying,
+                    GS_MAX(due_ms + tidy_delay_ms(d), now_ms + at_least_ms) - now_ms);
+}
+
+/* An operator's `split` may replace the WeightOverride meanwhile, so the write names its
+ * version. */
+static bool
+tidy_override(struct decider *d, const struct override_entry *e, uint64_t until_ms, bool sees_all)
+{
+    struct model_change change;
+    struct model_object stored;
+    GS_ARENA_LOCAL(arena, 4096);
+
+    if (!model_find_object(d->node->model, POLICY_WEIGHT_OVERRIDE, e->ns, e->name, &stored))
+        return false;
+    reapply_tidy(d->node->model, e, until_ms, sees_all, &arena, &change);
+    if (change.object_count + change.delete_count > 0)
+        write_change_if(d, &change, &stored.active_version);
+    return change.object_count + change.delete_count > 0;
+}
+
+static void
+on_tidying(struct gs_timer *t)
+{
+    struct decider *d = GS_CONTAINER(t, struct decider, tidying);
+    const struct node *n = d->node;
+    uint64_t until_ms = n->loop->now_ms - GS_MIN(tidy_delay_ms(d), n->loop->now_ms);
+    bool sees_all = !n->hides_record || !n->may_lack_routes(n);
+    size_t written = 0;
+
+    GS_VEC_EACH(const struct override_entry, e, &n->model->objects.overrides.table) {
+        bool may_be_unseen = !sees_all && e->service.len == 0;
+
+        if (may_decide(n) && written < ORPHANS_MAX && !may_be_unseen &&
+            overrides_due_ms(e) <= until_ms)
+            written += tidy_override(d, e, until_ms, sees_all);
+    }
+    plan_tidying(d, TICK_MS);
+}
+
+/* ---- the interface ---- */
+
 void
 decider_on_asked(struct decider *d, const struct gs_id *by)
 {
@@ -602,6 +719,8 @@ decider_on_change(struct decider *d)
 
     if (d->is_stopped)
         return;
+    log_ends(d);
+    plan_tidying(d, LOOP_TICK_MS);
     /* If there is a new run, drop the pending tick, so that the timer is armed below with a short
      * delay. */
     if (update_watched(d))
@@ -618,6 +737,7 @@ decider_new(struct node *n)
 
     d->node = n;
     gs_timer_init(&d->timer, on_tick);
+    gs_timer_init(&d->tidying, on_tidying);
     decider_on_change(d);
     return d;
 }
@@ -628,6 +748,7 @@ decider_stop(void *self)
     struct decider *d = self;
 
     d->is_stopped = true;
+    gs_loop_disarm(d->node->loop, &d->tidying);
     gs_loop_disarm(d->node->loop, &d->timer);
     end_survey(d);
 }

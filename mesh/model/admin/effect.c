@@ -11,7 +11,6 @@
 #include "mesh/model/admin/analyze.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/security.h"
-#include "mesh/model/records/override_name.h"
 #include "mesh/model/records/host.h"
 
 #define HTTP_PORT 80
@@ -379,7 +378,8 @@ is_rolling_out(const struct model *m, const struct object *route)
     struct rollout r;
 
     for (size_t i = 0; i < hosts && m->objects.rollouts.count > 0; i++) {
-        if (rollout_find(m, route->active->hosts[i], route->ns, &r) && r.state == ROLLOUT_RUNNING)
+        if (rollout_find(m, route->active->hosts[i], route->ns, &r) && r.state == ROLLOUT_RUNNING &&
+            !progress_is_relabeled(m, &r))
             return true;
     }
     return false;
@@ -397,15 +397,22 @@ effect_why_undefined(const struct model *m, enum policy_kind kind, struct gs_sli
     return gs_arena_printf(a, "%s, so its requests get 503", why.text);
 }
 
+static bool
+is_in_effect(const struct model *m, const struct model_object *override)
+{
+    GS_VEC_EACH(const struct override_entry, e, &m->objects.overrides.table) {
+        if (e->state == OVERRIDE_IN_EFFECT && gs_slice_eq(e->name, override->name) &&
+            gs_slice_eq(e->ns, override->ns))
+            return true;
+    }
+    return false;
+}
+
 struct effect
 effect_of(const struct model *m, const struct model_object *o)
 {
     struct effect e = { .state = model_state_text(o->state) };
     const char *why = o->why;
-    struct gs_slice name;
-    const struct object *route = o->kind == POLICY_WEIGHT_OVERRIDE
-                                     ? objects_override_target(&m->objects, o->ns, o->name)
-                                     : NULL;
     char key[POLICY_KEY_TEXT];
     GS_ARENA_LOCAL(arena, 512);
 
@@ -425,13 +432,11 @@ effect_of(const struct model *m, const struct model_object *o)
             why = "a Rollout overrides its weights";
     }
     (void)snprintf(e.why, sizeof(e.why), "%s", why ? why : "");
-    if (o->kind == POLICY_WEIGHT_OVERRIDE && o->state == MODEL_ACTIVE &&
-        !(route && route->overridden))
-        e = (struct effect){ "inactive", "its route has changed, or does not exist" };
-    name = http_route_override_name(o->kind, o->name, key);
+    if (o->kind == POLICY_WEIGHT_OVERRIDE && o->state == MODEL_ACTIVE && !is_in_effect(m, o))
+        e = (struct effect){ "inactive", "no rule has its destinations, labels and weights" };
     if (o->overridden && !e.why[0])
         (void)snprintf(e.why, sizeof(e.why), "WeightOverride %.*s overrides its weights",
-                       GS_SLICE_FMT(name));
+                       GS_SLICE_FMT(o->overridden_by));
     return e;
 }
 

@@ -1,240 +1,575 @@
-/* reapply.c - keeps, shortens or deletes the WeightOverride of each route in a change. */
+/* reapply.c - edits a copy of the model's table of splits, and turns the difference into objects to
+ * write and to delete. Start reading at reapply_plan(). */
 #include "mesh/model/admin/reapply.h"
 
 #include <limits.h>
 
-#include "mesh/model/catalog/catalog.h"
+#include <gossamer/base/alloc.h>
+
+#include "mesh/model/admin/sets.h"
+#include "mesh/model/admin/shares.h"
 #include "mesh/model/admin/split.h"
 #include "mesh/model/records/codes.h"
-#include "mesh/model/records/http_route.h"
 #include "mesh/model/records/override_name.h"
 
 struct planning {
     const struct model *m;
     struct gs_arena *arena;
-    struct gs_problems *problems;
     const struct model_change *given;
-    /* The results. Each array has room for all that can be added. */
-    const struct policy_object **objects, **in_effect;
-    struct model_key *deletes;
-    size_t object_count, delete_count;
+    struct object_index subsets;     /* the DestinationRules after the change */
+    struct override_table table;     /* the splits after the change */
+    GS_VEC(struct model_key) edited; /* the WeightOverrides whose splits have changed */
 };
 
 static bool
-is_route(enum policy_kind kind)
+is_key_of(struct model_key k, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
 {
-    return kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(kind);
+    return k.kind == kind && gs_slice_eq(k.ns, ns) && gs_slice_eq(k.name, name);
 }
 
 static const struct policy_object *
 find_written(const struct model_change *c, struct model_key k)
 {
     for (size_t i = 0; i < c->object_count; i++) {
-        const struct policy_object *o = c->objects[i];
-
-        if (o->kind == k.kind && gs_slice_eq(o->name, k.name) && gs_slice_eq(o->ns, k.ns))
-            return o;
+        if (is_key_of(k, c->objects[i]->kind, c->objects[i]->ns, c->objects[i]->name))
+            return c->objects[i];
     }
     return NULL;
 }
 
+/* Does the change write or delete the object? */
 static bool
-is_deleted(const struct model_change *c, struct model_key k)
+is_named(const struct model_change *c, struct model_key k)
 {
     GS_EACH(const struct model_key, d, c->deletes, c->delete_count) {
-        if (d->kind == k.kind && gs_slice_eq(d->name, k.name) && gs_slice_eq(d->ns, k.ns))
+        if (is_key_of(k, d->kind, d->ns, d->name))
             return true;
     }
-    return false;
+    return find_written(c, k) != NULL;
 }
 
-/* Returns the stored route without its override, or NULL if no override applies to it. */
-static const struct policy_object *
-find_overridden(const struct planning *p, const struct object *route)
+static struct model_key
+key_of(const struct object *o)
 {
-    struct policy_object *own;
-
-    if (!route || !route->overridden ||
-        policy_decode(route->key, route->overridden->value, p->arena, &own, NULL) != GS_E_OK)
-        return NULL;
-    return own;
+    return (struct model_key){ o->kind, o->ns, o->name };
 }
 
-struct share {
-    struct gs_slice version; /* a subset, or the name of a backend */
-    bool gets_requests;
+static struct model_key
+override_key(const struct override_entry *e)
+{
+    return (struct model_key){ POLICY_WEIGHT_OVERRIDE, e->ns, e->name };
+}
+
+/* ---- the splits after the change ---- */
+
+/* The index has stored objects, so a DestinationRule from a file gets a stand-in. */
+static void
+add_written_rule(struct planning *p, const struct policy_object *rule)
+{
+    const struct object *stored = objects_named(&p->m->objects, rule->kind, rule->ns, rule->name);
+    struct object_version *v = gs_arena_zalloc(p->arena, sizeof(*v));
+    struct object *o = gs_arena_zalloc(p->arena, sizeof(*o));
+
+    v->object = (struct policy_object *)(uintptr_t)rule;
+    v->born_hlc = stored && stored->active ? stored->active->born_hlc : UINT64_MAX;
+    v->hosts = object_hosts(rule, p->arena, &v->host_count);
+    *o = (struct object){ .kind = rule->kind,
+                          .ns = rule->ns,
+                          .name = rule->name,
+                          .root_ns = p->m->o.root_ns,
+                          .active = v };
+    *GS_VEC_PUSH(&p->subsets) = (struct object_host){ v->hosts[0], o };
+}
+
+static const struct policy_object *
+find_namesake(const struct planning *p, struct gs_slice ns, struct gs_slice name)
+{
+    struct model_key route = { .ns = ns, .name = name };
+
+    route.kind = http_route_override_target(&route.name);
+    return is_named(p->given, route) ? find_written(p->given, route)
+                                     : overrides_namesake(&p->m->objects, ns, name);
+}
+
+static void
+planning_init(struct planning *p, const struct model *m, const struct model_change *c,
+              struct gs_arena *a)
+{
+    const struct override_table *stored = &m->objects.overrides.table;
+
+    *p = (struct planning){ .m = m, .arena = a, .given = c };
+    p->table = (struct override_table){ &p->subsets, stored->keeps_destinations };
+    GS_VEC_EACH(const struct object_host, h, &m->objects.destination_rules) {
+        if (!is_named(c, key_of(h->o)))
+            *GS_VEC_PUSH(&p->subsets) = *h;
+    }
+    for (size_t i = 0; i < c->object_count; i++) {
+        if (c->objects[i]->kind == POLICY_DESTINATION_RULE)
+            add_written_rule(p, c->objects[i]);
+    }
+    objects_sort_index(&p->subsets);
+    GS_VEC_EACH(const struct override_entry, e, stored) {
+        if (!is_named(c, override_key(e)))
+            *GS_VEC_PUSH(&p->table) = *e;
+    }
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct policy_object *o = c->objects[i];
+
+        if (o->kind == POLICY_WEIGHT_OVERRIDE)
+            overrides_add_object(&p->table, o, find_namesake(p, o->ns, o->name), UINT64_MAX, a);
+    }
+    overrides_sort(&p->table);
+}
+
+static void
+planning_fini(struct planning *p)
+{
+    gs_free(p->subsets.items);
+    gs_free(p->table.items);
+    gs_free(p->edited.items);
+}
+
+static void
+note_edited(struct planning *p, struct model_key k)
+{
+    if (!is_named(p->given, k) &&
+        !GS_ANY(i, p->edited.count, is_key_of(p->edited.items[i], k.kind, k.ns, k.name)))
+        *GS_VEC_PUSH(&p->edited) = k;
+}
+
+/* This moves the later entries of the table. */
+static void
+remove_entry(struct planning *p, const struct override_entry *e)
+{
+    note_edited(p, override_key(e));
+    GS_VEC_REMOVE(&p->table, (size_t)(e - p->table.items));
+}
+
+static const struct override_entry *
+first_applied(const struct planning *p, const struct policy_object *route)
+{
+    struct override_matches all = overrides_match(&p->table, route, p->arena);
+
+    GS_VEC_EACH(const struct override_match, m, &all) {
+        if (m->entry)
+            return m->entry;
+    }
+    return NULL;
+}
+
+/* Removes the splits that apply to `former`, and adds those that turn `own` into `wanted`. They go
+ * into the WeightOverride that has applied so far, even if its route has been renamed since. */
+static void
+replace_splits(struct planning *p, const struct policy_object *former,
+               const struct policy_object *own, const struct policy_object *wanted)
+{
+    const struct override_entry *e = first_applied(p, former);
+    char *text = gs_arena_bytes(p->arena, POLICY_KEY_TEXT);
+    struct model_key key = { POLICY_WEIGHT_OVERRIDE, own->ns,
+                             e ? e->name : http_route_override_name(own->kind, own->name, text) };
+    struct weight_override w = { .splits.count = 0 };
+
+    for (; e; e = first_applied(p, former))
+        remove_entry(p, e);
+    overrides_describe(&p->table, own, wanted, p->arena, &w);
+    GS_VEC_EACH(const struct override_split, s, &w.splits) {
+        (void)overrides_add(&p->table, key.ns, key.name, s, UINT64_MAX);
+        note_edited(p, key);
+    }
+    overrides_sort(&p->table);
+}
+
+/* ---- from splits to objects ---- */
+
+/* Returns the WeightOverride with the table's splits for this key, or NULL if there are none. */
+static struct policy_object *
+build_override(const struct planning *p, struct model_key k)
+{
+    struct override_table own = { p->table.subsets, p->table.keeps_destinations };
+    const struct policy_object *namesake = find_namesake(p, k.ns, k.name);
+    struct policy_object *o = gs_arena_zalloc(p->arena, sizeof(*o));
+    struct weight_override *w = &o->override;
+    struct model_object stored;
+
+    GS_VEC_EACH(const struct override_entry, e, &p->table) {
+        if (is_key_of(k, k.kind, e->ns, e->name) && e->split->destinations.count > 0)
+            (void)overrides_add(&own, k.ns, k.name, e->split, 0);
+    }
+    overrides_sort(&own);
+    *o = (struct policy_object){ k.kind, k.ns, k.name };
+    if (model_find_object(p->m, k.kind, k.ns, k.name, &stored) && stored.object)
+        o->metadata = stored.object->metadata;
+    w->place = (struct policy_place){ .line = UINT_MAX, .given = true }; /* it is in no file */
+    w->splits.place.given = true;
+    w->splits.items = gs_arena_alloc(p->arena, (own.count + 1) * sizeof(*w->splits.items));
+    GS_VEC_EACH(const struct override_entry, e, &own)
+        w->splits.items[w->splits.count++] = *e->split;
+    if (namesake) {
+        struct override_matches matches = overrides_match(&own, namesake, p->arena);
+
+        overrides_write_rules(namesake, overrides_apply(namesake, matches, p->arena), p->arena, w);
+    }
+    gs_free(own.items);
+    return w->splits.count > 0 ? o : NULL;
+}
+
+/* Appends the edited WeightOverrides to *c. */
+static void
+add_edited(const struct planning *p, struct model_change *c)
+{
+    const struct policy_object **objects =
+        gs_arena_alloc(p->arena, (c->object_count + p->edited.count + 1) * sizeof(*objects));
+    struct model_key *deletes =
+        gs_arena_alloc(p->arena, (c->delete_count + p->edited.count + 1) * sizeof(*deletes));
+
+    for (size_t i = 0; i < c->object_count; i++)
+        objects[i] = c->objects[i];
+    for (size_t i = 0; i < c->delete_count; i++)
+        deletes[i] = c->deletes[i];
+    GS_VEC_EACH(const struct model_key, edited, &p->edited) {
+        struct model_key k = { edited->kind, gs_arena_copy(p->arena, edited->ns),
+                               gs_arena_copy(p->arena, edited->name) };
+
+        objects[c->object_count] = build_override(p, k);
+        if (objects[c->object_count])
+            c->object_count++;
+        else
+            deletes[c->delete_count++] = k;
+    }
+    c->objects = objects;
+    c->deletes = deletes;
+}
+
+/* ---- `split`, and splits that have expired ---- */
+
+void
+reapply_override(const struct model *m, const struct policy_object *own,
+                 const struct policy_object *wanted, struct gs_arena *a, struct model_change *c)
+{
+    const struct model_change before = *c;
+    struct planning p;
+
+    planning_init(&p, m, &before, a);
+    replace_splits(&p, own, own, wanted);
+    add_edited(&p, c);
+    planning_fini(&p);
+}
+
+void
+reapply_tidy(const struct model *m, const struct override_entry *due, uint64_t until_ms,
+             bool sees_all, struct gs_arena *a, struct model_change *c)
+{
+    const struct model_change none = { .force = true };
+    struct planning p;
+
+    planning_init(&p, m, &none, a);
+    for (size_t i = p.table.count; i-- > 0;) {
+        const struct override_entry *e = &p.table.items[i];
+
+        if (!is_key_of(override_key(due), POLICY_WEIGHT_OVERRIDE, e->ns, e->name) ||
+            overrides_due_ms(e) > until_ms)
+            continue;
+        if (e->state == OVERRIDE_IN_EFFECT)
+            note_edited(&p, override_key(e));
+        else if (sees_all || e->service.len > 0)
+            remove_entry(&p, e);
+    }
+    *c = none;
+    add_edited(&p, c);
+    planning_fini(&p);
+}
+
+/* ---- `apply` and `delete` ---- */
+
+struct planned_route {
+    const struct policy_object *own; /* after the change */
+    struct gs_slice service;         /* its first host */
+    struct override_matches matches;
 };
 
-/* Reads destination k of rule i. Returns false if the route has no such destination. */
-static bool
-share_at(const struct policy_object *route, size_t i, size_t k, struct share *out)
-{
-    const struct vs_rule *r =
-        route->kind == POLICY_VIRTUAL_SERVICE ? vs_rule_at(&route->vs, i) : NULL;
-    const struct hr_backend *b;
+struct routes {
+    struct planned_route *items;
+    size_t count, cap;
+    GS_VEC(uint64_t) subjects; /* of the rules that had their own weights before, sorted */
+};
 
-    if (r && k < r->destinations.count) {
-        *out =
-            (struct share){ r->destinations.items[k].to.subset.text,
-                            r->destinations.count == 1 || r->destinations.items[k].weight.n > 0 };
-        return true;
-    }
-    if (!policy_kind_has_parents(route->kind) || i >= route->route.rules.count ||
-        k >= route->route.rules.items[i].backends.count)
-        return false;
-    b = &route->route.rules.items[i].backends.items[k];
-    *out = (struct share){ b->to.name.text, http_route_weight(b) > 0 };
-    return true;
+/* The file's weights are unchanged, but `split` has edited the route before a rollout. So the
+ * override refers to the weights of that split, and must now refer to those of the file. */
+static void
+refer_to_file(struct planning *p, const struct policy_object *route)
+{
+    const struct object *stored =
+        objects_named(&p->m->objects, route->kind, route->ns, route->name);
+    const struct policy_object *former = stored ? object_version_own(stored->active) : NULL;
+    const struct policy_pair *applied =
+        former ? policy_annotation(former, SPLIT_APPLIED_WEIGHTS) : NULL;
+    struct override_matches matches;
+
+    if (!applied || !gs_slice_eq(applied->value, overrides_all_bases(route, p->arena)))
+        return;
+    matches = overrides_match(&p->table, former, p->arena);
+    if (matches.overridden > 0)
+        replace_splits(p, former, route, overrides_apply(former, matches, p->arena));
 }
 
 static bool
-is_idle(const struct policy_object *route, size_t rule, struct gs_slice version)
+has_overrides(const struct planning *p, struct gs_slice ns)
 {
-    struct share s;
+    return overrides_has_namespace(&p->table, ns) ||
+           overrides_has_namespace(&p->m->objects.overrides.table, ns);
+}
 
-    for (size_t k = 0; share_at(route, rule, k, &s); k++) {
-        if (gs_slice_eq(s.version, version))
-            return !s.gets_requests;
+static void
+add_route(const struct planning *p, const struct policy_object *own, struct routes *out)
+{
+    size_t count;
+    const struct gs_slice *hosts = object_hosts(own, p->arena, &count);
+
+    *GS_VEC_PUSH(out) = (struct planned_route){ own, count > 0 ? hosts[0] : GS_SLICE_NONE,
+                                                overrides_match(&p->table, own, p->arena) };
+}
+
+static int
+compare_subjects(const void *left, const void *right)
+{
+    const uint64_t *a = left, *b = right;
+
+    return GS_CMP(*a, *b);
+}
+
+/* Lists the routes that the namespaces with overrides have after the change, the written ones
+ * first. */
+static void
+list_routes(const struct planning *p, struct routes *out)
+{
+    for (size_t i = 0; i < p->given->object_count; i++) {
+        const struct policy_object *o = p->given->objects[i];
+
+        if (policy_kind_is_route(o->kind) && has_overrides(p, o->ns))
+            add_route(p, o, out);
     }
-    return false;
+    GS_VEC_EACH_POINTER(const struct object, o, &p->m->objects) {
+        const struct policy_object *own = object_version_own(o->active);
+        struct override_matches before;
+
+        if (!own || !policy_kind_is_route(o->kind) || !has_overrides(p, o->ns))
+            continue;
+        before = overrides_match(&p->m->objects.overrides.table, own, p->arena);
+        GS_VEC_EACH(const struct override_match, m, &before) {
+            if (!m->entry)
+                *GS_VEC_PUSH(&out->subjects) = m->subject;
+        }
+        if (!is_named(p->given, key_of(o)))
+            add_route(p, own, out);
+    }
+    GS_VEC_SORT(&out->subjects, compare_subjects);
+}
+
+static bool
+is_new(const struct routes *all, const struct override_match *m)
+{
+    size_t at = GS_VEC_LOWER_BOUND(&all->subjects, s, *s < m->subject);
+
+    return at == all->subjects.count || all->subjects.items[at] != m->subject;
 }
 
 /* Suppose that v2 was promoted, and the file still gives v1 all requests. Whoever adds v3 to the
- * file, with weight 0, ends the override and so returns to v1, probably without meaning to. `route`
- * is the new version as it will be in effect. */
+ * file, with weight 0, ends the override and so returns to v1, probably without meaning to. So
+ * that is a warning. The same holds for a new rule with weights of its own. */
 static void
-warn_of_return(const struct planning *p, const struct policy_object *route)
+report_rule(const struct planning *p, const struct planned_route *r, size_t rule,
+            const struct override_entry *e, bool has_ended, struct gs_problems *problems)
 {
-    struct model_object stored;
-    struct share s;
+    const struct override_split *now = &r->matches.items[rule].rule;
+    const struct override_destination *back = overrides_find_returned(now, e->split);
+    const char *where = shares_rule_text(r->own, rule, p->arena), *why;
 
-    if (!model_find_object(p->m, route->kind, route->ns, route->name, &stored) || !stored.object)
+    if (!back && !has_ended)
         return;
-    for (size_t i = 0; i < stored.overridden_count; i++) {
-        for (size_t k = 0; share_at(route, stored.overridden[i], k, &s); k++) {
-            if (!s.gets_requests || !is_idle(stored.object, stored.overridden[i], s.version))
-                continue;
-            gs_problems_add(p->problems, GS_SEV_WARNING, CODE_POLICY_RETURNS, route->file,
-                            route->place.line, route->place.column, NULL,
-                            "%.*s gets requests again, because this change ends the weights that a "
-                            "rollout or a split has set",
-                            GS_SLICE_FMT(s.version));
-            gs_problem_hint(p->problems, "to keep those weights, write them into the file");
-            return;
+    why = has_ended ? "this change ends the weights that a rollout or a split has set"
+                    : "the weights that a rollout or a split has set do not fit this rule";
+    if (back)
+        why = gs_arena_printf(
+            p->arena, "%.*s gets requests again, because %s",
+            GS_SLICE_FMT(back->subset.text.len > 0 ? back->subset.text : back->host.text), why);
+    gs_problems_add(problems, back ? GS_SEV_WARNING : GS_SEV_NOTE,
+                    back ? CODE_POLICY_RETURNS : CODE_POLICY_OVERRIDE, r->own->file,
+                    r->own->place.line, r->own->place.column, NULL, "%s. In %s, %s", why, where,
+                    overrides_shares_text(now, p->arena));
+    if (back)
+        gs_problem_hint(problems, "to keep those weights, write them into the file");
+}
+
+/* `e` is a split from before the change. Looks for a rule that takes its place: one for the same
+ * service that has its own weights, and did not have them before. */
+static bool
+report_successor(const struct planning *p, const struct routes *all, const struct override_entry *e,
+                 bool has_ended, struct gs_problems *problems)
+{
+    GS_VEC_EACH(const struct planned_route, r, all) {
+        if (!gs_slice_eq(r->service, e->service) || !gs_slice_eq(r->own->ns, e->ns))
+            continue;
+        for (size_t i = r->matches.count; i-- > 0;) {
+            const struct override_match *m = &r->matches.items[i];
+
+            if (overrides_is_successor(m, e->split) && is_new(all, m)) {
+                report_rule(p, r, i, e, has_ended, problems);
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Returns the entry of the planned table that is a copy of e, or NULL. */
+static struct override_entry *
+find_copy(const struct planning *p, const struct override_entry *e)
+{
+    for (size_t i = overrides_lower_bound(&p->table, e->ns, e->key);
+         i < p->table.count && p->table.items[i].key == e->key; i++) {
+        if (p->table.items[i].split == e->split)
+            return &p->table.items[i];
+    }
+    return NULL;
+}
+
+/* Marks each entry of the planned table as in effect, unused or ended, and reports the ends. A
+ * split whose rule has only been removed stays, because its route may be on its way to a new
+ * name. */
+static void
+decide_states(struct planning *p, const struct routes *all, struct gs_problems *problems)
+{
+    GS_VEC_EACH(struct override_entry, e, &p->table)
+        e->state = OVERRIDE_UNUSED;
+    GS_VEC_EACH(const struct planned_route, r, all) {
+        GS_VEC_EACH(const struct override_match, m, &r->matches) {
+            if (m->entry)
+                m->entry->state = OVERRIDE_IN_EFFECT;
+        }
+    }
+    GS_VEC_EACH(const struct override_entry, e, &p->m->objects.overrides.table) {
+        struct override_entry *copy = find_copy(p, e);
+        bool has_ended = !copy || copy->state != OVERRIDE_IN_EFFECT;
+
+        if (e->service.len == 0 || e->state == OVERRIDE_ENDED)
+            continue;
+        if (report_successor(p, all, e, has_ended, problems) && has_ended && copy) {
+            copy->state = OVERRIDE_ENDED;
+        } else if (has_ended && copy && e->state == OVERRIDE_IN_EFFECT) {
+            GS_PROBLEM(problems, GS_SEV_NOTE, CODE_POLICY_OVERRIDE,
+                       "WeightOverride %.*s/%.*s loses its rule. It applies again if such a rule "
+                       "returns within ten minutes",
+                       GS_SLICE_FMT(e->ns), GS_SLICE_FMT(e->name));
+            gs_problem_hint(problems, "to end it now: gossamer delete override %.*s -n %.*s",
+                            GS_SLICE_FMT(e->name), GS_SLICE_FMT(e->ns));
         }
     }
 }
 
-/* Returns what remains of the stored override `by` when `route` is applied, or NULL if nothing
- * does. *is_changed is set if that differs from `by`. */
-static struct policy_object *
-remaining_override(const struct planning *p, const struct policy_object *by,
-                   const struct policy_object *route, bool *is_changed)
+/* Sets the objects of *out to those of c with their overridden weights, followed by the stored
+ * routes whose weights change with them. */
+static void
+list_in_effect(const struct planning *p, const struct routes *all, const struct model_change *c,
+               struct model_change *out)
 {
-    const struct policy_object *former =
-        find_overridden(p, objects_named(&p->m->objects, route->kind, route->ns, route->name));
-    const struct policy_pair *applied =
-        former ? policy_annotation(former, SPLIT_APPLIED_WEIGHTS) : NULL;
-    struct policy_object *kept;
+    const struct policy_object **list =
+        gs_arena_alloc(p->arena, (c->object_count + all->count + 1) * sizeof(*list));
 
-    if (!former)
-        return NULL;
-    /* The file's weights are unchanged, but `split` has edited the route before the rollout. So the
-     * override refers to the weights of that split, and must now refer to those of the file. */
-    if (applied && gs_slice_eq(applied->value, overrides_all_bases(route, p->arena))) {
-        kept = split_override(route, overrides_preview(p->m, by, former, p->arena), p->arena);
-        if (kept)
-            kept->metadata = by->metadata;
-        *is_changed = true;
-        return kept ? policy_copy(kept, p->arena) : NULL;
+    *out = *c;
+    out->objects = list;
+    for (size_t i = 0; i < c->object_count; i++)
+        list[i] = c->objects[i];
+    GS_VEC_EACH(const struct planned_route, r, all) {
+        const struct policy_object *route = overrides_apply(r->own, r->matches, p->arena);
+        const struct object *stored =
+            objects_named(&p->m->objects, route->kind, route->ns, route->name);
+        size_t at = 0;
+
+        while (at < c->object_count && c->objects[at] != r->own)
+            at++;
+        if (at < c->object_count)
+            list[at] = route;
+        else if (!gs_slice_eq(overrides_all_bases(route, p->arena),
+                              overrides_all_bases(stored->active->object, p->arena)))
+            list[out->object_count++] = route;
     }
-    /* A rule of the override must fit the former route, too. If it does not, it has ended before,
-     * and must not come back. */
-    kept = policy_copy(by, p->arena);
-    overrides_drop_unused(p->m, kept, former, p->arena);
-    overrides_drop_unused(p->m, kept, route, p->arena);
-    *is_changed = kept->override.rules.count < by->override.rules.count;
-    return kept->override.rules.count > 0 ? kept : NULL;
 }
 
-/* Plans the override of the route with this key, and returns it as it is after the change, or NULL
- * if there is none then. `route` is the new version of the route, or NULL if it is deleted. */
-static const struct policy_object *
-plan_override(struct planning *p, struct model_key of, const struct policy_object *route)
+/* If a route comes from no set, `split` edits it, and so its weights stay with the names of the
+ * subsets. Other labels then give those weights to a version that nobody has chosen. */
+static void
+warn_of_edited_routes(const struct planning *p, struct gs_problems *problems)
 {
-    struct model_key key = { POLICY_WEIGHT_OVERRIDE, of.ns,
-                             http_route_override_name(of.kind, of.name,
-                                                      gs_arena_bytes(p->arena, POLICY_KEY_TEXT)) };
-    const struct policy_object *written = find_written(p->given, key);
-    struct policy_object *kept;
-    struct model_object stored;
-    bool is_changed = false;
+    GS_VEC_EACH_POINTER(const struct object, o, &p->m->objects) {
+        const struct policy_object *own = object_version_own(o->active);
+        struct override_matches was, is;
+        size_t i;
 
-    if (written || is_deleted(p->given, key) || key.name.len > OVERRIDE_NAME_MAX)
-        return written;
-    if (!model_find_object(p->m, key.kind, key.ns, key.name, &stored) || !stored.object)
-        return NULL;
-    kept = route ? remaining_override(p, stored.object, route, &is_changed) : NULL;
-    if (!kept) {
-        p->deletes[p->delete_count++] = key;
-    } else if (is_changed) {
-        kept->place.line = UINT_MAX; /* so that no finding about a file is attributed to it */
-        p->in_effect[p->object_count] = p->objects[p->object_count] = kept;
-        p->object_count++;
+        if (!own || o->kind != POLICY_VIRTUAL_SERVICE || is_named(p->given, key_of(o)) ||
+            !(policy_annotation(own, SET_GENERATED) ||
+              policy_annotation(own, SPLIT_APPLIED_WEIGHTS)))
+            continue;
+        was = overrides_match(&p->m->objects.overrides.table, own, p->arena);
+        is = overrides_match(&p->table, own, p->arena);
+        for (i = 0; i < is.count && was.items[i].subject == is.items[i].subject; i++)
+            continue;
+        if (i == is.count)
+            continue;
+        GS_PROBLEM(
+            problems, GS_SEV_WARNING, CODE_POLICY_RETURNS,
+            "a rollout or a split has written its weights into %s, and this change gives its "
+            "subsets other labels: %s",
+            shares_rule_text(own, i, p->arena), overrides_shares_text(&is.items[i].rule, p->arena));
+        gs_problem_hint(problems, "apply the route with the weights that you want, in one command");
     }
-    if (route && (!kept || is_changed))
-        warn_of_return(p, kept ? overrides_preview(p->m, kept, route, p->arena) : route);
-    return kept;
 }
 
-/* Returns the route that gets its own weights back because the change deletes this override, or
- * NULL. A route that is itself a part of the change does not count. */
-static const struct policy_object *
-find_restored(const struct planning *p, struct model_key override)
+static bool
+has_kind(const struct model_change *c, bool (*is_wanted)(enum policy_kind))
 {
-    const struct object *route =
-        objects_override_target(&p->m->objects, override.ns, override.name);
-    struct model_key key;
+    return GS_ANY(i, c->object_count, is_wanted(c->objects[i]->kind)) ||
+           GS_ANY(i, c->delete_count, is_wanted(c->deletes[i].kind));
+}
 
-    if (!route)
-        return NULL;
-    key = (struct model_key){ route->kind, route->ns, route->name };
-    return find_written(p->given, key) || is_deleted(p->given, key) ? NULL
-                                                                    : find_overridden(p, route);
+static bool
+has_subsets(enum policy_kind kind)
+{
+    return kind == POLICY_DESTINATION_RULE;
+}
+
+static bool
+affects_weights(enum policy_kind kind)
+{
+    return policy_kind_is_route(kind) || has_subsets(kind) || kind == POLICY_WEIGHT_OVERRIDE;
 }
 
 void
 reapply_plan(const struct model *m, struct model_change *c, struct model_change *in_effect,
              struct gs_arena *a, struct gs_problems *problems)
 {
-    size_t room = 2 * (c->object_count + c->delete_count) + 1, checked;
-    struct planning p = { .m = m,
-                          .arena = a,
-                          .problems = problems,
-                          .given = c,
-                          .objects = gs_arena_alloc(a, room * sizeof(*p.objects)),
-                          .in_effect = gs_arena_alloc(a, room * sizeof(*p.in_effect)),
-                          .deletes = gs_arena_alloc(a, room * sizeof(*p.deletes)),
-                          .object_count = c->object_count,
-                          .delete_count = c->delete_count };
+    const struct model_change given = *c;
+    struct routes routes = { NULL };
+    struct planning p;
 
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct policy_object *o = c->objects[i], *with = NULL;
-
-        if (is_route(o->kind))
-            with = plan_override(&p, (struct model_key){ o->kind, o->ns, o->name }, o);
-        p.objects[i] = o;
-        p.in_effect[i] = with ? overrides_preview(m, with, o, a) : o;
+    *in_effect = *c;
+    if (!has_kind(c, affects_weights))
+        return;
+    planning_init(&p, m, &given, a);
+    for (size_t i = 0; i < given.object_count; i++) {
+        if (policy_kind_is_route(given.objects[i]->kind))
+            refer_to_file(&p, given.objects[i]);
     }
-    checked = p.object_count;
-    for (size_t i = 0; i < c->delete_count; i++) {
-        p.deletes[i] = c->deletes[i];
-        if (is_route(c->deletes[i].kind))
-            (void)plan_override(&p, c->deletes[i], NULL);
-        if (c->deletes[i].kind == POLICY_WEIGHT_OVERRIDE &&
-            (p.in_effect[checked] = find_restored(&p, c->deletes[i])))
-            checked++;
+    if (has_kind(c, has_subsets))
+        warn_of_edited_routes(&p, problems);
+    list_routes(&p, &routes);
+    decide_states(&p, &routes, problems);
+    for (size_t i = p.table.count; i-- > 0;) {
+        if (p.table.items[i].state == OVERRIDE_ENDED)
+            remove_entry(&p, &p.table.items[i]);
     }
-    *c = (struct model_change){ p.objects, p.object_count, p.deletes, p.delete_count, c->force };
-    *in_effect = (struct model_change){ p.in_effect, checked, p.deletes, p.delete_count, c->force };
+    add_edited(&p, c);
+    list_in_effect(&p, &routes, c, in_effect);
+    gs_free(routes.items);
+    gs_free(routes.subjects.items);
+    planning_fini(&p);
 }

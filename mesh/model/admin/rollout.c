@@ -196,6 +196,15 @@ rollout_find(const struct model *m, struct gs_slice host, struct gs_slice ns, st
     return named.count > 0;
 }
 
+static bool
+has_pending_subsets(const struct model *m, const struct rollout *r)
+{
+    struct object_range rules =
+        objects_of_host(&m->objects.destination_rules, r->stored->active->hosts[0]);
+
+    return GS_ANY(i, rules.count, rules.items[i].o->awaits_commit);
+}
+
 struct rollout_facts
 rollout_facts(const struct model *m, const struct rollout *r)
 {
@@ -212,9 +221,11 @@ rollout_facts(const struct model *m, const struct rollout *r)
     f.ns = of.items[0]->ns;
     f.service = of.items[0]->name;
     f.has_service = true;
+    f.awaits_subsets = has_pending_subsets(m, r);
     f.is_second = !has_ended(r) && find_first(m, of, &first) && first.stored != r->stored;
     is_current = rollouts_current(m, of.items[0], &first) && first.stored == r->stored;
     for (struct rule_cursor at = { 0 }; is_current && (rule = next_rule(m, of, &at));) {
+        f.has_route = true;
         f.is_in_effect = f.is_in_effect || rule->rollout;
         f.routes_to_canary |= rule->rollout && rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
         has_changed |= !rule->rollout && rollouts_backend(rule, of.items[0], stable) != NONE &&
@@ -572,6 +583,10 @@ new_decision(const struct rollout *r, const struct rollout_move *move, struct gs
         .reason = copy_text(a, gs_slice(reason, strnlen(reason, ROLLOUT_REASON_MAX))),
         .node = copy_text(a, gs_slice_str(move->node)),
     };
+    if (r->labeled) {
+        o->decision.stable_labels = r->labeled->stable_labels;
+        o->decision.canary_labels = r->labeled->canary_labels;
+    }
     return o;
 }
 
@@ -625,6 +640,12 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
     gs_err e = GS_E_OK;
 
     *out = (struct model_change){ .force = out->force };
+    if (move->state != ROLLOUT_ENDED && move->state != ROLLOUT_REFUSED &&
+        progress_is_relabeled(m, r)) {
+        GS_PROBLEM(problems, GS_SEV_ERROR, CODE_POLICY_ROLLOUT,
+                   "the rollout is over, because its subsets now have other labels");
+        return GS_E_INVALID;
+    }
     if (r->state == ROLLOUT_PENDING && move->state == ROLLOUT_RUNNING) {
         if (!prepare_start(&s))
             return GS_E_INVALID;
@@ -633,6 +654,8 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
         d->stable_weight = policy_int(s.weights[ROLLOUT_STABLE]);
         d->canary_weight = policy_int(s.weights[ROLLOUT_CANARY]);
         d->members = policy_int(move->members);
+        d->stable_labels = overrides_labels(progress_subset(m, r, d->stable.text));
+        d->canary_labels = overrides_labels(progress_subset(m, r, d->canary.text));
         if (!s.is_routed)
             e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
     } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {

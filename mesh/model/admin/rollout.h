@@ -17,6 +17,8 @@ struct rollout_facts {
      * Rollout's namespace and its host as written. */
     struct gs_slice ns, service;
     bool has_service;
+    bool has_route;      /* some rule is for that service. Valid once the rollout has started */
+    bool awaits_subsets; /* new labels for its subsets have arrived, and will apply in a moment */
     /* The rollout overrides the weights of all rules that have both of its versions. */
     bool is_in_effect;
     bool routes_to_canary; /* the route's own weights give the canary a share */

@@ -7,10 +7,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/policy.h>
 
+#include "mesh/model/admin/reapply.h"
 #include "mesh/model/admin/sets.h"
 #include "mesh/model/admin/versions.h"
 #include "mesh/model/records/codes.h"
@@ -639,8 +641,6 @@ split_route(struct splitting *s, struct gs_slice ns)
                                           s->weights[i].weight };
     s->weights = named;
     s->host = host_canonical(s->typed, ns, s->host_text);
-    analyze_init(&s->stored, s->m);
-    analyze_add_stored(&s->stored);
     check_host(s);
     check_weights(s);
     /* An HTTPRoute or GRPCRoute takes precedence over a VirtualService. */
@@ -662,9 +662,6 @@ split_route(struct splitting *s, struct gs_slice ns)
         else
             o = owner ? change(s, owner) : make(s);
     }
-    if (o)
-        s->plan->left_alone = split_rules_left_alone(&s->stored, o, s->arena);
-    analyze_fini(&s->stored);
     if (o && policy_validate(o, s->problems) == GS_E_OK)
         return o;
     GS_ASSERT(s->problems->errors > errors);
@@ -673,82 +670,13 @@ split_route(struct splitting *s, struct gs_slice ns)
 
 /* ---- a WeightOverride instead of a change ---- */
 
-static void
-describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_arena *a)
-{
-    out->weights.items = gs_arena_zalloc(a, r->destinations.count * sizeof(*out->weights.items));
-    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
-        size_t at = 0;
-
-        while (at < out->weights.count &&
-               !gs_slice_eq(out->weights.items[at].name, d->to.subset.text))
-            at++;
-        out->weights.items[at] =
-            (struct policy_named_int){ d->to.subset.text, { .given = true }, d->weight };
-        out->weights.count += at == out->weights.count;
-    }
-}
-
-static void
-describe_backends(const struct hr_rule *r, struct override_rule *out, struct gs_arena *a)
-{
-    out->weights.count = r->backends.count;
-    out->weights.items = gs_arena_zalloc(a, r->backends.count * sizeof(*out->weights.items));
-    for (size_t i = 0; i < r->backends.count; i++)
-        out->weights.items[i] =
-            (struct policy_named_int){ overrides_backend_key(i, a),
-                                       { .given = true },
-                                       policy_int(http_route_weight(&r->backends.items[i])) };
-}
-
-struct policy_object *
-split_override(const struct policy_object *own, const struct policy_object *wanted,
-               struct gs_arena *a)
-{
-    struct policy_object *out = gs_arena_zalloc(a, sizeof(*out));
-    struct weight_override *w = &out->override;
-
-    *out = (struct policy_object){ POLICY_WEIGHT_OVERRIDE, wanted->ns,
-                                   http_route_override_name(wanted->kind, wanted->name,
-                                                            gs_arena_bytes(a, POLICY_KEY_TEXT)) };
-    w->place.given = w->rules.place.given = true;
-    w->rules.items = gs_arena_zalloc(a, OVERRIDE_RULES_MAX * sizeof(*w->rules.items));
-    for (size_t i = 0; w->rules.count < OVERRIDE_RULES_MAX; i++) {
-        struct gs_slice basis = overrides_basis(own, i, a), now = overrides_basis(wanted, i, a);
-        struct override_rule *rule = &w->rules.items[w->rules.count];
-
-        if (basis.len == 0 || now.len == 0)
-            break;
-        if (gs_slice_eq(basis, now))
-            continue;
-        rule->place.given = rule->weights.place.given = true;
-        rule->basis = policy_text(basis);
-        if (policy_kind_has_parents(wanted->kind))
-            describe_backends(&wanted->route.rules.items[i], rule, a);
-        else
-            describe_rule(vs_rule_at(&wanted->vs, i), rule, a);
-        w->rules.count++;
-    }
-    return w->rules.count > 0 ? out : NULL;
-}
-
 /* Returns the stored version of a route, without its override. */
 static const struct policy_object *
-own_version(const struct model *m, const struct policy_object *route, struct gs_arena *a)
+own_version(const struct model *m, const struct policy_object *route)
 {
     const struct object *o = objects_named(&m->objects, route->kind, route->ns, route->name);
-    const struct object_version *v = o->latest && o->latest->object ? o->latest : o->active;
-    struct policy_object *own;
 
-    GS_ASSERT(policy_decode(o->key, o->overridden ? o->overridden->value : v->value, a, &own,
-                            NULL) == GS_E_OK);
-    return own;
-}
-
-struct policy_object *
-model_override(const struct model *m, const struct policy_object *wanted, struct gs_arena *a)
-{
-    return split_override(own_version(m, wanted, a), wanted, a);
+    return object_version_own(o->latest && o->latest->object ? o->latest : o->active);
 }
 
 /* Keeps SPLIT_APPLIED_WEIGHTS on a route that is about to be edited, for as long as its weights
@@ -761,8 +689,7 @@ note_applied_weights(const struct splitting *s, struct policy_object *route)
 
     if (policy_annotation(route, SET_GENERATED))
         return;
-    applied =
-        noted ? noted->value : overrides_all_bases(own_version(s->m, route, s->arena), s->arena);
+    applied = noted ? noted->value : overrides_all_bases(own_version(s->m, route), s->arena);
     annotate(route, SPLIT_APPLIED_WEIGHTS,
              gs_slice_eq(applied, overrides_all_bases(route, s->arena)) ? GS_SLICE_NONE : applied,
              s->arena);
@@ -776,12 +703,11 @@ note_applied_weights(const struct splitting *s, struct policy_object *route)
 static bool
 needs_override(const struct splitting *s, const struct policy_object *route)
 {
-    const struct object *stored =
-        objects_named(&s->m->objects, route->kind, route->ns, route->name);
+    struct model_object stored;
 
-    if (!stored || !object_exists(stored))
+    if (!model_find_object(s->m, route->kind, route->ns, route->name, &stored))
         return false;
-    if (policy_source(route).len > 0 || sets_name_of(route).len > 0 || stored->overridden)
+    if (policy_source(route).len > 0 || sets_name_of(route).len > 0 || stored.overridden)
         return true;
     return s->plan->stable.len > 0 && !policy_annotation(route, SET_GENERATED);
 }
@@ -806,14 +732,65 @@ mark_override(const struct splitting *s, struct policy_object *o)
 {
     GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
     const struct object *stored = objects_named(&s->m->objects, o->kind, o->ns, o->name);
-    struct policy_object marked = *o;
+    struct policy_object marked;
     bool is_same;
 
+    o->metadata = (struct policy_metadata){ .place.given = false };
+    marked = *o;
     annotate(&marked, OVERRIDE_BY_ROLLOUT, GS_SLICE("true"), s->arena);
     is_same = stored && stored->latest && policy_encode(&marked, &value) == GS_E_OK &&
               gs_slice_eq(gs_buf_slice(&value), stored->latest->value);
     if (s->plan->stable.len > 0 || is_same)
         *o = marked;
+}
+
+/* An override also applies to the other routes of the namespace that have the same rule. So those
+ * get their new weights in s->stored, before we look for the rules that keep the former version. */
+static void
+preview_other_routes(struct splitting *s, const struct policy_object *route)
+{
+    const struct override_table *present = &s->m->objects.overrides.table;
+    struct override_table t = { present->subsets, present->keeps_destinations };
+    struct weight_override w = { .splits.count = 0 };
+
+    overrides_describe(&t, own_version(s->m, route), route, s->arena, &w);
+    GS_VEC_EACH(const struct override_split, split, &w.splits)
+        (void)overrides_add(&t, route->ns, route->name, split, 0);
+    overrides_sort(&t);
+    GS_VEC_EACH(struct analyze_object, a, &s->stored) {
+        const struct policy_object *own;
+        struct override_matches matches;
+
+        if (!policy_kind_is_route(a->o->kind) || !gs_slice_eq(a->o->ns, route->ns) ||
+            (a->o->kind == route->kind && gs_slice_eq(a->o->name, route->name)))
+            continue;
+        own = own_version(s->m, a->o);
+        matches = overrides_match(&t, own, s->arena);
+        if (matches.overridden > 0)
+            a->o = overrides_apply(own, matches, s->arena);
+    }
+    gs_free(t.items);
+}
+
+/* Returns the route with the new weights, or NULL after adding an error. */
+static struct policy_object *
+plan_route(struct splitting *s, struct gs_slice ns)
+{
+    struct policy_object *route;
+
+    analyze_init(&s->stored, s->m);
+    analyze_add_stored(&s->stored);
+    route = split_route(s, ns);
+    if (route && needs_override(s, route) && why_no_override(route)) {
+        refuse_rules(s, route, why_no_override(route));
+        route = NULL;
+    }
+    if (route && needs_override(s, route))
+        preview_other_routes(s, route);
+    if (route)
+        s->plan->left_alone = split_rules_left_alone(&s->stored, route, s->arena);
+    analyze_fini(&s->stored);
+    return route;
 }
 
 gs_err
@@ -829,37 +806,27 @@ split_plan(const struct model *m, struct gs_slice host, struct gs_slice ns,
                            .problems = problems,
                            .plan = plan };
     const struct policy_object **list = gs_arena_zalloc(arena, 2 * sizeof(*list));
-    struct policy_object *route = split_route(&s, ns);
-    struct model_key *key = gs_arena_alloc(arena, sizeof(*key));
+    struct policy_object *route = plan_route(&s, ns);
     size_t at = s.versions != NULL;
-    struct policy_object *override;
-    struct model_object present;
 
     if (!route)
         return GS_E_INVALID;
-    if (needs_override(&s, route) && why_no_override(route)) {
-        refuse_rules(&s, route, why_no_override(route));
-        return GS_E_INVALID;
-    }
     if (!out)
         return GS_E_OK;
     list[0] = s.versions;
     list[at] = route;
-    *out = (struct model_change){ list, at + 1, key, .force = out->force };
+    *out = (struct model_change){ list, at + 1, .force = out->force };
     if (!needs_override(&s, route)) {
         note_applied_weights(&s, route);
+        reapply_override(m, route, route, arena, out);
         return GS_E_OK;
     }
     if (model_check_change(m, out, problems) != GS_E_OK)
         return GS_E_INVALID;
-    *key = (struct model_key){ POLICY_WEIGHT_OVERRIDE, route->ns,
-                               http_route_override_name(route->kind, route->name,
-                                                        gs_arena_bytes(arena, POLICY_KEY_TEXT)) };
-    list[at] = override = model_override(m, route, arena);
-    if (override)
-        mark_override(&s, override);
-    out->object_count = at + (list[at] != NULL);
-    out->delete_count = !list[at] && model_find_object(m, key->kind, key->ns, key->name, &present);
+    out->object_count = at;
+    reapply_override(m, own_version(m, route), route, arena, out);
+    if (out->object_count > at)
+        mark_override(&s, (struct policy_object *)(uintptr_t)out->objects[at]);
     return GS_E_OK;
 }
 

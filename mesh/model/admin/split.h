@@ -25,11 +25,6 @@ gs_err split_plan(const struct model *m, struct gs_slice host, struct gs_slice n
  * as it was applied. So `apply` can still recognize the file's weights as unchanged. */
 #define SPLIT_APPLIED_WEIGHTS "gossamer.dev/applied-weights"
 
-/* Returns the WeightOverride that gives the route `own` the weights of `wanted`, which has the same
- * rules. It is in the arena. Returns NULL if the weights are equal. */
-struct policy_object *split_override(const struct policy_object *own,
-                                     const struct policy_object *wanted, struct gs_arena *a);
-
 /* ---- split_rules.c ---- */
 
 /* A range of the rules of a VirtualService: either its http rules, or its tls and tcp rules. */

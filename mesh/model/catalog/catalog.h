@@ -12,6 +12,7 @@
 #include "mesh/model/records/endpoints.h"
 #include "mesh/model/catalog/capacity.h"
 #include "mesh/model/catalog/maint.h"
+#include "mesh/model/catalog/overrides.h"
 
 /* ---- services and nodes ----
  *
@@ -451,6 +452,14 @@ void local_fini(struct local *w);
 
 /* ---- policy objects (objects.c) ---- */
 
+struct overridden { /* a route as it was written, without the weights of WeightOverrides */
+    struct policy_object *object;
+    struct gs_slice value;
+    struct gs_digest hash;
+    uint32_t *rules, count; /* the indexes of the overridden rules; see struct model_object */
+    struct gs_slice by;     /* the name of the WeightOverride for the first of them */
+};
+
 /* One version of a policy object. object.latest and object.active may point to the same version. */
 struct object_version {
     struct gs_arena arena;
@@ -482,14 +491,17 @@ struct object_version {
      * one. */
     struct gs_slice *hosts;
     size_t host_count;
+    const struct overridden *overridden; /* NULL unless a WeightOverride has changed this route */
 };
 
-struct overridden { /* the record of a route as it is without its WeightOverride */
-    struct gs_slice value;
-    struct gs_digest hash;
-    /* The indexes of the rules whose weights are overridden; see struct model_object. */
-    uint32_t rules[OVERRIDE_RULES_MAX], count;
-};
+/* Returns the object as it was written. NULL if v is NULL, deleted or unreadable. */
+static inline const struct policy_object *
+object_version_own(const struct object_version *v)
+{
+    if (!v)
+        return NULL;
+    return v->overridden ? v->overridden->object : v->object;
+}
 
 /* What of a policy object is left out because a service has reached a limit: the whole object, or
  * one of its subsets. See ../compile/left_out.c. */
@@ -504,12 +516,10 @@ struct object {
      * yet. */
     struct object_version *latest;
     struct object_version *active; /* the version that is in effect; NULL: none */
-    struct overridden *overridden; /* NULL: no WeightOverride has changed `latest` */
     /* Records where the object, or one of its subsets, is left out because a host has reached a
      * limit. For each value of enum left_out, there is a bitmap with one bit for each shard of the
      * table of host names. A bit is set if such a host is in that shard. */
     uint64_t left_out[LEFT_OUT_KINDS][NAMES_SHARDS / 64];
-    bool has_ended;
     bool is_doubtful; /* as in struct model_record */
     /* The version that was active before the node restarted could not be restored, because it is
      * quarantined for crashing the node. */
@@ -521,6 +531,10 @@ struct object {
      * objects_activate(). */
     const struct object *needed_by;
     bool may_hold; /* this route is within POLICY_HOLD_USES_MAX; valid like needed_by */
+    /* If `latest` may end a WeightOverride: until when the rest of its commit may arrive, and
+     * whether it still waits for that. See overrides_mark_waiting(). */
+    uint64_t commit_ms;
+    bool awaits_commit;
     enum model_state state;
     char why[256];
     char key_bytes[];
@@ -567,6 +581,7 @@ struct objects {
     struct object_index virtual_services, connection_routes, destination_rules;
     struct object_index http_routes, grpc_routes, rate_limits, rollouts;
     struct maint_set maintenances; /* active ones */
+    struct overrides overrides;
     /* The only objects that can affect the ruleset of an endpoint, sorted by key: security policy,
      * and objects that are quarantined. objects_activate() collects them, so that building the
      * rulesets of many services does not visit all routes for each of them. */
@@ -577,6 +592,7 @@ struct objects {
     const struct catalog *catalog;
     uint64_t catalog_hash; /* capacity_catalog_hash(), when it was last read */
     bool changed;          /* records arrived since the last objects_activate() */
+    bool is_restored;      /* model_restore() has made versions active since then */
     bool activity;         /* the set of active objects changed since the last flush */
     /* What the next flush must recompute because the active objects have changed. `touched` has the
      * shards of the table of host names whose hosts are affected. touched_instances stands for the
@@ -601,49 +617,14 @@ void object_version_unref(struct object_version *v); /* NULL is fine */
  * the version again, which makes it usable. */
 void object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason);
 
+/* Returns the record from which this version of o was made. It borrows from v. */
+struct model_record object_version_record(const struct object *o, const struct object_version *v);
+
 #define OVERRIDE_NAME_MAX 253
-/* objects.c. Returns the route whose weights the WeightOverride with this name changes, or NULL if
- * there is no such route. */
-struct object *objects_override_target(const struct objects *s, struct gs_slice ns,
-                                       struct gs_slice name);
-
-/* overrides.c. Applies the WeightOverride `by`, which may be NULL, to r, a record of the route o.
- * If a rule matches, r gets a new value in the arena, and o->overridden keeps the original. */
-void overrides_apply(const struct model *m, struct object *by, struct object *o,
-                     struct model_record *r, struct gs_arena *a);
-/* Returns a copy of a route that need not be stored, with the weights of the WeightOverride `with`.
- * The copy is in the arena, and borrows from the route. */
-const struct policy_object *overrides_preview(const struct model *m,
-                                              const struct policy_object *with,
-                                              const struct policy_object *route,
-                                              struct gs_arena *a);
-/* Removes the rules of the WeightOverride `with` that change no rule of the route. */
-void overrides_drop_unused(const struct model *m, struct policy_object *with,
-                           const struct policy_object *route, struct gs_arena *a);
-/* Fills r with the record of the route o as it was written, so that another override can be
- * applied. Returns false if o is NULL or deleted. */
-bool overrides_original(struct object *o, struct model_record *r, struct gs_arena *a);
-/* Returns the *basis* of a rule, which is a hash of the rule's destinations and weights. A
- * WeightOverride refers to a rule by its basis. The result is empty if the route has no rule with
- * this index. */
-struct gs_slice overrides_basis(const struct policy_object *o, size_t rule, struct gs_arena *a);
-/* Returns one hash of the bases of all rules of the route. */
-struct gs_slice overrides_all_bases(const struct policy_object *o, struct gs_arena *a);
-/* Does the rule match on headers, the query or the caller? */
-bool overrides_selects_callers(const struct vs_rule *r);
-/* Returns true if the rule is *pinned*: it has a single destination, and it either matches only
- * certain callers or edits headers for that destination. */
-bool overrides_is_pinned(const struct vs_rule *r);
-/* Returns the key by which a WeightOverride refers to the backend at index i. The key is the
- * position and not the name, because backends may share a name. */
-struct gs_slice overrides_backend_key(size_t i, struct gs_arena *a);
-/* Would overrides_set_weights() neither add nor remove a destination? */
-bool overrides_keeps_destinations(const struct vs_rule *r, const struct split_weight *weights,
-                                  size_t count);
-void overrides_set_weights(struct vs_rule *r, struct vs_target like,
-                           const struct split_weight *weights, size_t weight_count,
-                           struct gs_arena *a);
-
+/* objects.c. Puts `next` wherever o has the version `former`, and takes over its reference. The two
+ * may be the same. If that changes the active version, the caller must call objects_index(). */
+void objects_replace_version(struct objects *s, struct object *o, struct object_version *former,
+                             struct object_version *next);
 void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */
 uint32_t objects_activate(struct objects *s, uint64_t now_ms);
@@ -673,8 +654,12 @@ struct object_range objects_of_host(const struct object_index *i, struct gs_slic
 /* Returns the active DestinationRule that defines the subset of a canonical host, for a route in
  * the namespace ns, or NULL. Rules of all namespaces count, but a tenant's rule counts only if the
  * route or the host is in that tenant's namespace. */
-const struct object *objects_defining(const struct objects *s, struct gs_slice ns,
+const struct object *objects_defining(const struct object_index *rules, struct gs_slice ns,
                                       struct gs_slice host, struct gs_slice subset);
+/* The same, but returns the subset itself. */
+const struct dr_subset *objects_subset(const struct object_index *rules, struct gs_slice ns,
+                                       struct gs_slice host, struct gs_slice subset);
+void objects_sort_index(struct object_index *index);
 /* This annotation marks a DestinationRule that `gossamer split` or a rollout has generated, for a
  * service without subsets. Such a rule has a subset for each value of the label "version". It
  * applies in addition to the service's other DestinationRules, and never replaces one. */

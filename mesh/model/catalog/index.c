@@ -22,6 +22,12 @@ compare_hosts(const void *a, const void *b)
     return order != 0 ? order : object_precedence(v->object, v->born_hlc, w->object, w->born_hlc);
 }
 
+void
+objects_sort_index(struct object_index *index)
+{
+    GS_VEC_SORT(index, compare_hosts);
+}
+
 static void
 index_add(struct object_index *i, struct gs_slice host, const struct object *o)
 {
@@ -120,10 +126,10 @@ defines(const struct object *rule, struct gs_slice ns, struct gs_slice host, str
 }
 
 const struct object *
-objects_defining(const struct objects *s, struct gs_slice ns, struct gs_slice host,
+objects_defining(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,
                  struct gs_slice subset)
 {
-    struct object_range range = objects_of_host(&s->destination_rules, host);
+    struct object_range range = objects_of_host(rules, host);
     bool is_named = false;
 
     for (size_t i = 0; i < range.count; i++) {
@@ -133,13 +139,26 @@ objects_defining(const struct objects *s, struct gs_slice ns, struct gs_slice ho
     }
     /* Now try the rules with a wildcard host, which come first in the index. They apply only if no
      * rule names the host itself. */
-    for (size_t i = 0; !is_named && i < s->destination_rules.count; i++) {
-        const struct object_host *h = &s->destination_rules.items[i];
+    for (size_t i = 0; !is_named && i < rules->count; i++) {
+        const struct object_host *h = &rules->items[i];
 
         if (h->host.ptr[0] != '*')
             break;
         if (defines(h->o, ns, host, subset) && host_includes(h->host, host))
             return h->o;
+    }
+    return NULL;
+}
+
+const struct dr_subset *
+objects_subset(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,
+               struct gs_slice subset)
+{
+    const struct object *rule = subset.len > 0 ? objects_defining(rules, ns, host, subset) : NULL;
+
+    for (size_t i = 0; rule && i < rule->active->object->dr.subsets.count; i++) {
+        if (gs_slice_eq(rule->active->object->dr.subsets.items[i].name.text, subset))
+            return &rule->active->object->dr.subsets.items[i];
     }
     return NULL;
 }

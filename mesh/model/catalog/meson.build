@@ -14,6 +14,8 @@ model_catalog_lib = static_library('model_catalog', files(
     'objects.c',
     'offers.c',
     'local.c',
+    'override_rules.c',
+    'override_splits.c',
     'overrides.c',
     'owners.c',
     'progress.c',

@@ -6,6 +6,7 @@
  *                         ├─ it is quarantined, because it has crashed the node ────────▶ rejected
  *                         ├─ it exceeds a limit together with older objects ────────────▶ rejected
  *                         ├─ it is from Kubernetes, and a route would lack a subset ────▶ pending
+ *                         ├─ it is from Kubernetes, and may end a WeightOverride ───────▶ pending
  *                         └─ otherwise ─────────────────────────────────────────────────▶ active
  *
  * While an object is pending, its former version stays active. But a new node has no former
@@ -27,7 +28,6 @@
 #include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/codec.h"
-#include "mesh/model/records/override_name.h"
 #include "mesh/model/records/kinds.h"
 
 /* The most deleted objects that are remembered. A transaction is a list of objects that were
@@ -67,7 +67,6 @@ object_free(struct object *o)
 {
     object_version_unref(o->latest);
     object_version_unref(o->active);
-    gs_free(o->overridden);
     gs_free(o);
 }
 
@@ -151,12 +150,13 @@ object_view(const struct object *o, struct model_object *out)
         .why = o->state == MODEL_ACTIVE ? NULL : o->why,
         .from_cluster = shown->refusal || (shown->object && policy_source(shown->object).len > 0),
     };
-    out->has_ended = o->has_ended;
+    out->awaits_commit = o->awaits_commit;
     out->is_doubtful = o->is_doubtful;
     out->quarantined = shown->quarantined;
-    if (o->overridden) {
-        out->overridden = o->overridden->rules;
-        out->overridden_count = o->overridden->count;
+    if (shown->overridden) {
+        out->overridden = shown->overridden->rules;
+        out->overridden_count = shown->overridden->count;
+        out->overridden_by = shown->overridden->by;
     }
     if (shown->refusal) {
         out->state = MODEL_REJECTED;
@@ -168,11 +168,36 @@ object_view(const struct object *o, struct model_object *out)
     }
 }
 
+void
+objects_replace_version(struct objects *s, struct object *o, struct object_version *former,
+                        struct object_version *next)
+{
+    bool is_latest = o->latest == former;
+
+    if (next == former)
+        return;
+    if (o->active == former) {
+        touch(s, o);
+        o->active = is_latest ? version_ref(next) : next;
+        touch(s, o);
+        object_version_unref(former);
+    }
+    if (is_latest) {
+        object_version_unref(o->latest);
+        o->latest = next;
+    }
+}
+
+static bool
+is_made_from(const struct object_version *v, const struct model_record *r)
+{
+    return v && gs_digest_eq(v->overridden ? &v->overridden->hash : &v->hash, &r->hash);
+}
+
 static gs_err
 put_version(struct objects *s, struct object *o, const struct model_record *r, struct gs_why *why)
 {
-    if (o->latest && gs_version_cmp(&o->latest->version, &r->version) == 0 &&
-        gs_digest_eq(&o->latest->hash, &r->hash))
+    if (is_made_from(o->latest, r) && gs_version_cmp(&o->latest->version, &r->version) == 0)
         return GS_E_OK;
     /* Even a rejected version has an effect if the object is security policy, or if an earlier
      * version of it is quarantined, because requests are then denied: see ../compile/rulesets.c. */
@@ -181,13 +206,14 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
         s->activity = s->touched_instances = true;
     o->lacks_former = o->lacks_former && !r->deleted;
     object_version_unref(o->latest);
-    if (o->active && gs_digest_eq(&o->active->hash, &r->hash)) {
+    if (is_made_from(o->active, r)) {
         /* This version was restored from mesh.state before its record arrived. */
         o->latest = version_ref(o->active);
         o->latest->transaction = r->transaction;
         o->latest->transaction_count = r->transaction_count;
     } else {
         o->latest = object_version_new(r);
+        objects_replace_version(s, o, o->latest, overrides_version(&s->overrides, o, o->latest));
     }
     s->changed = true;
     if (o->latest->quarantined)
@@ -204,55 +230,22 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
     return GS_E_OK;
 }
 
-static struct object *
-find_override(const struct objects *s, const struct object *route)
-{
-    char text[POLICY_KEY_TEXT];
-    struct gs_slice name = http_route_override_name(route->kind, route->name, text);
-
-    return name.len <= OVERRIDE_NAME_MAX ? objects_named(s, POLICY_WEIGHT_OVERRIDE, route->ns, name)
-                                         : NULL;
-}
-
-struct object *
-objects_override_target(const struct objects *s, struct gs_slice ns, struct gs_slice name)
-{
-    struct gs_slice route = name;
-    enum policy_kind kind = http_route_override_target(&route);
-    struct object *o = objects_named(s, kind, ns, route);
-
-    return o ? o : objects_named(s, POLICY_VIRTUAL_SERVICE, ns, name);
-}
-
 gs_err
-model_on_record(struct model *m, const struct model_record *from, struct gs_why *why)
+model_on_record(struct model *m, const struct model_record *r, struct gs_why *why)
 {
-    struct objects *s = &m->objects;
-    struct model_record r = *from;
-    GS_ARENA_LOCAL(arena, 4096);
-    struct object *o, *route = NULL;
+    struct object *o;
     enum policy_kind kind;
     struct gs_slice ns, name;
     gs_err e;
 
     /* This comes first, because object_get() would leave an object without a version. */
-    if (policy_key_parse(r.key, &kind, &ns, &name) == GS_E_OK && (uint16_t)kind != r.kind)
+    if (policy_key_parse(r->key, &kind, &ns, &name) == GS_E_OK && (uint16_t)kind != r->kind)
         return gs_refuse(why, GS_E_MALFORMED, "%.*s has another kind than its key",
-                         GS_SLICE_FMT(r.key));
-    if ((e = object_get(m, r.key, &o, why)) != GS_E_OK)
+                         GS_SLICE_FMT(r->key));
+    if ((e = object_get(m, r->key, &o, why)) != GS_E_OK)
         return e;
-    if (o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind))
-        overrides_apply(m, find_override(s, o), o, &r, &arena);
-    e = put_version(s, o, &r, why);
-    o->has_ended = false;
-    o->is_doubtful = from->is_doubtful;
-    if (o->kind == POLICY_WEIGHT_OVERRIDE)
-        route = objects_override_target(s, o->ns, o->name);
-    if (route && overrides_original(route, &r, &arena)) {
-        overrides_apply(m, o, route, &r, &arena);
-        (void)put_version(s, route, &r, NULL);
-    }
-    return e;
+    o->is_doubtful = r->is_doubtful;
+    return put_version(&m->objects, o, r, why);
 }
 
 void
@@ -273,6 +266,7 @@ objects_fini(struct objects *s)
     gs_free(s->rollouts.items);
     gs_free(s->destination_rules.items);
     maint_fini(&s->maintenances);
+    overrides_fini(&s->overrides);
     *s = (struct objects){ 0 };
 }
 
@@ -438,20 +432,6 @@ awaits_transaction(const struct objects *s, const struct object *o, size_t *arri
            !is_complete(s, o->latest, arrived);
 }
 
-/* A WeightOverride changes the newest version of its route as soon as its record arrives. So the
- * route must wait for the override's transaction. For example, one `apply` may write the promoted
- * weights into a route and delete its override. If the deletion arrived first and took effect, the
- * former version of the service would get all requests for a moment. */
-static bool
-awaits_override(const struct objects *s, const struct object *o)
-{
-    bool is_route = o->kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(o->kind);
-    const struct object *by = is_route && !o->latest->is_released ? find_override(s, o) : NULL;
-    size_t arrived;
-
-    return by && awaits_transaction(s, by, &arrived);
-}
-
 void
 model_on_caught_up(struct model *m)
 {
@@ -460,8 +440,7 @@ model_on_caught_up(struct model *m)
     begin_tallies(&m->objects);
     GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         /* model_on_ready() releases the objects without an active version. */
-        if (o->active && (awaits_transaction(&m->objects, o, &arrived) ||
-                          (!is_current(o) && awaits_override(&m->objects, o))))
+        if (o->active && awaits_transaction(&m->objects, o, &arrived))
             o->latest->is_released = true;
     }
     end_tallies(&m->objects);
@@ -525,6 +504,7 @@ activate(struct objects *s, struct object *o)
     touch(s, o);
     s->touched_instances |= o->lacks_former;
     o->lacks_former = false;
+    o->commit_ms = 0;
     o->state = MODEL_ACTIVE;
     o->why[0] = '\0';
     if (policy_kind_routes(o->kind)) /* other kinds have no effect on requests */
@@ -544,9 +524,9 @@ must_wait(const struct objects *s, const struct object *o, struct gs_why *why)
                        o->latest->transaction_count);
         return true;
     }
-    if (awaits_override(s, o)) {
+    if (o->awaits_commit) {
         (void)snprintf(why->text, sizeof(why->text),
-                       "waits for the transaction of its WeightOverride");
+                       "it may end a WeightOverride, so it waits a moment for related changes");
         return true;
     }
     return !o->latest->is_released && !o->latest->rejected && subsets_hold_back(s, o, why);
@@ -705,16 +685,13 @@ activate_stage(struct objects *s, enum kind_stage stage, uint64_t now_ms)
     return changed;
 }
 
-uint32_t
-objects_activate(struct objects *s, uint64_t now_ms)
+static uint32_t
+activate_stages(struct objects *s, uint64_t now_ms)
 {
+    uint64_t commit_ms = overrides_mark_waiting(s, now_ms);
     uint32_t changed;
 
-    if (!s->changed && now_ms < s->release_ms)
-        return 0;
-    s->changed = false;
-    begin_tallies(s);
-    end_holds(s, now_ms);
+    s->release_ms = GS_MIN(s->release_ms, commit_ms);
     subsets_mark_needed(s);
     changed = admit_latest(s);
     changed += activate_stage(s, STAGE_SUBSETS, now_ms);
@@ -727,7 +704,27 @@ objects_activate(struct objects *s, uint64_t now_ms)
         s->activity = true;
     }
     changed += activate_stage(s, STAGE_OVERRIDES, now_ms);
-    changed += activate_stage(s, STAGE_STORED, now_ms);
+    return changed + activate_stage(s, STAGE_STORED, now_ms);
+}
+
+/* An override can add destinations to routes, so their memory must then be admitted again. */
+uint32_t
+objects_activate(struct objects *s, uint64_t now_ms)
+{
+    uint32_t changed;
+
+    if (!s->changed && now_ms < s->release_ms)
+        return 0;
+    s->changed = false;
+    begin_tallies(s);
+    end_holds(s, now_ms);
+    changed = activate_stages(s, now_ms);
+    if ((changed > 0 || s->is_restored) && overrides_update(s, now_ms) > 0) {
+        s->activity = true;
+        if (activate_stages(s, now_ms) > 0)
+            (void)overrides_update(s, now_ms);
+    }
+    s->is_restored = false;
     forget_transactions(s);
     end_tallies(s);
     prune_deleted(s);
@@ -786,7 +783,7 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
     touch(s, o);
     set_pending(o, "its newest version has not arrived yet");
     objects_index(s);
-    s->activity = s->changed = true;
+    s->activity = s->changed = s->is_restored = true;
     return GS_E_OK;
 }
 
@@ -799,14 +796,16 @@ model_next_frame(const struct model *m, size_t *at, struct gs_buf *out)
         const struct object *o = s->items[(*at)++];
         char key[SITE_KEY_TEXT];
         struct codec_active a;
+        struct model_record r;
 
         if (!o->active || o->active == o->latest) /* its record alone will restore it */
             continue;
+        r = object_version_record(o, o->active);
         a = (struct codec_active){ .key = site_key(m->catalog.self->place.site, o->key, key),
-                                   .value = o->active->value,
-                                   .version = o->active->version,
-                                   .born_hlc = o->active->born_hlc,
-                                   .hash = o->active->hash };
+                                   .value = r.value,
+                                   .version = r.version,
+                                   .born_hlc = r.born_hlc,
+                                   .hash = r.hash };
         gs_buf_clear(out);
         if (codec_put_active(&a, out) == GS_E_OK)
             return true;

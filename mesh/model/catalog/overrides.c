@@ -1,318 +1,407 @@
-/* overrides.c - applies WeightOverrides. An override changes the weights of a VirtualService,
- * HTTPRoute or GRPCRoute without editing it. The model then holds the route as if it had been
- * written that way.
+/* overrides.c - gives the model's routes the weights of the active WeightOverrides, and notes which
+ * splits apply to no rule any more. Start reading at overrides_update().
  *
- * An override names a rule by its "basis", a hash of the rule's destinations and weights. So the
- * override survives other changes of the route, but ends for good when the basis changes. */
-#include <inttypes.h>
+ * An overridden route gets another struct object_version, as if it had been written that way. So no
+ * other part of the model needs to know about overrides. */
+#include "mesh/model/catalog/overrides.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/log.h>
+#include <gossamer/limits/api.h>
+#include <gossamer/limits/policy.h>
 
 #include "mesh/model/catalog/catalog.h"
-#include "mesh/model/records/http_route.h"
+#include "mesh/model/records/override_name.h"
 
-static struct vs_rule *
-rule_at(struct policy_object *o, size_t i)
-{
-    return (struct vs_rule *)(uintptr_t)vs_rule_at(&o->vs, i);
-}
-
-static uint64_t
-hash_backends(const struct hr_rule *r)
-{
-    uint64_t hash = 0;
-
-    GS_VEC_EACH(const struct hr_backend, b, &r->backends) {
-        hash = gs_hash(b->to.name.text.ptr, b->to.name.text.len, hash + http_route_weight(b));
-        hash = gs_hash(b->to.ns.text.ptr, b->to.ns.text.len, hash + b->to.port.n);
-    }
-    return hash;
-}
-
-bool
-overrides_selects_callers(const struct vs_rule *r)
-{
-    GS_VEC_EACH(const struct vs_match, m, &r->matches) {
-        if (m->headers.count + m->query.count + m->source_labels.count + m->source_ns.text.len > 0)
-            return true;
-    }
-    return false;
-}
-
-bool
-overrides_is_pinned(const struct vs_rule *r)
-{
-    return r->destinations.count == 1 &&
-           (overrides_selects_callers(r) || r->destinations.items[0].headers.place.given);
-}
-
-static uint64_t
-hash_destinations(const struct virtual_service *vs, size_t i)
-{
-    const struct vs_rule *r = vs_rule_at(vs, i);
-    const char *section = vs_rule_section(vs, &i);
-    /* A rule with a match often has the same single destination as the general rule. The two must
-     * get different hashes. Otherwise a pinned rule, such as one for certain callers
-     * (overrides_is_pinned()), could get the weights that are meant for another rule. */
-    bool is_special = r->destinations.count == 1 && r->matches.count > 0;
-    uint64_t hash = gs_hash(section, strlen(section),
-                            !is_special              ? 0
-                            : overrides_is_pinned(r) ? 1
-                                                     : 2);
-
-    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
-        hash = gs_hash(d->to.host.text.ptr, d->to.host.text.len, hash + d->weight.n);
-        hash = gs_hash(d->to.subset.text.ptr, d->to.subset.text.len, hash + d->to.port.number.n);
-    }
-    return hash;
-}
-
-struct gs_slice
-overrides_basis(const struct policy_object *o, size_t i, struct gs_arena *a)
-{
-    bool has_backends = policy_kind_has_parents(o->kind);
-
-    if (has_backends ? i >= o->route.rules.count : !vs_rule_at(&o->vs, i))
-        return GS_SLICE_NONE;
-    return GS_ARENA_SLICE(a, "h%016" PRIx64,
-                          has_backends ? hash_backends(&o->route.rules.items[i])
-                                       : hash_destinations(&o->vs, i));
-}
-
-struct gs_slice
-overrides_all_bases(const struct policy_object *o, struct gs_arena *a)
-{
-    struct gs_slice basis;
-    uint64_t hash = 0;
-
-    for (size_t i = 0; (basis = overrides_basis(o, i, a)).len > 0; i++)
-        hash = gs_hash(basis.ptr, basis.len, hash);
-    return GS_ARENA_SLICE(a, "h%016" PRIx64, hash);
-}
-
-struct gs_slice
-overrides_backend_key(size_t i, struct gs_arena *a)
-{
-    return GS_ARENA_SLICE(a, "backend-%zu", i);
-}
-
-bool
-overrides_keeps_destinations(const struct vs_rule *r, const struct split_weight *weights,
-                             size_t count)
-{
-    if (GS_ANY(i, r->destinations.count, r->destinations.items[i].to.subset.text.len == 0))
-        return false;
-    for (const struct split_weight *w = weights; w < weights + count; w++) {
-        size_t at = 0;
-
-        while (at < r->destinations.count &&
-               !gs_slice_eq(r->destinations.items[at].to.subset.text, w->subset))
-            at++;
-        if (at == r->destinations.count)
-            return false;
-    }
-    return true;
-}
-
-/* Gives the rule these weights. Destinations keep their order. A subset that `weights` does not
- * name stays with weight 0, so that a later split can use it again. A destination without a subset
- * is removed, because it includes all subsets. New destinations get the host and port of `like`. */
 void
-overrides_set_weights(struct vs_rule *r, struct vs_target like, const struct split_weight *weights,
-                      size_t weight_count, struct gs_arena *a)
+overrides_init(struct overrides *all, const struct object_index *subsets, bool keeps_destinations)
 {
-    struct vs_destination *out =
-        gs_arena_zalloc(a, (r->destinations.count + weight_count + 1) * sizeof(*out));
-    size_t count = 0;
-
-    for (size_t i = 0; i < r->destinations.count; i++) {
-        out[count] = r->destinations.items[i];
-        out[count].weight = policy_int(0);
-        count += out[count].to.subset.text.len > 0;
-    }
-    for (const struct split_weight *w = weights; w < weights + weight_count; w++) {
-        bool there = false;
-
-        for (size_t k = 0; k < count; k++) {
-            if (gs_slice_eq(out[k].to.subset.text, w->subset)) {
-                out[k].weight = policy_int(w->weight);
-                there = true;
-            }
-        }
-        like.subset = policy_text(gs_arena_copy(a, w->subset));
-        if (!there)
-            out[count++] = (struct vs_destination){ .to = like, .weight = policy_int(w->weight) };
-    }
-    GS_ASSERT(count > 0);
-    r->destinations.place.given = true;
-    r->destinations.items = out;
-    r->destinations.count = count;
+    *all = (struct overrides){ .table = { subsets, keeps_destinations } };
+    gs_arena_init(&all->arena, NULL, 0, 4096);
 }
 
-static bool
-set_destinations(const struct model *m, const struct override_rule *from, struct vs_rule *r,
-                 struct gs_arena *a)
+static void
+end_fini(struct override_end *e)
 {
-    struct split_weight *weights = gs_arena_alloc(a, from->weights.count * sizeof(*weights));
-
-    if (r->destinations.count == 0)
-        return false;
-    for (size_t i = 0; i < from->weights.count; i++)
-        weights[i] =
-            (struct split_weight){ from->weights.items[i].name, from->weights.items[i].value.n };
-    if (m->o.api_policy_only && !overrides_keeps_destinations(r, weights, from->weights.count))
-        return false;
-    overrides_set_weights(r, r->destinations.items[0].to, weights, from->weights.count, a);
-    return true;
+    gs_free(e->ns);
+    gs_free(e->name);
+    gs_free(e->route);
+    gs_free(e->text);
 }
 
-/* Sets the weights of an HTTPRoute's rule. Returns false unless the override has exactly one valid
- * weight for each backend. check_weight_override() has ensured that not all are 0. */
-static bool
-set_backends(const struct override_rule *from, struct hr_rule *r, struct gs_arena *a)
+void
+overrides_fini(struct overrides *all)
 {
-    struct hr_backend *out = gs_arena_alloc(a, (r->backends.count + 1) * sizeof(*out));
-    size_t found = 0;
-
-    for (size_t i = 0; i < r->backends.count; i++) {
-        struct gs_slice key = overrides_backend_key(i, a);
-
-        out[i] = r->backends.items[i];
-        GS_VEC_EACH(const struct policy_named_int, w, &from->weights) {
-            if (gs_slice_eq(w->name, key) && w->value.n <= HTTP_ROUTE_WEIGHT_MAX) {
-                out[i].weight = policy_int(w->value.n);
-                found++;
-            }
-        }
-    }
-    if (found != r->backends.count || found != from->weights.count)
-        return false;
-    r->backends.items = out;
-    return true;
-}
-
-static bool
-apply_rule(const struct model *m, const struct override_rule *from, struct policy_object *o,
-           struct gs_arena *a, uint32_t *at)
-{
-    struct gs_slice basis;
-
-    for (*at = 0; (basis = overrides_basis(o, *at, a)).len > 0; ++*at) {
-        if (gs_slice_eq(basis, from->basis.text) &&
-            (policy_kind_has_parents(o->kind) ? set_backends(from, &o->route.rules.items[*at], a)
-                                              : set_destinations(m, from, rule_at(o, *at), a)))
-            return true;
-    }
-    return false;
-}
-
-static void *
-copy_items(const void *items, size_t bytes, struct gs_arena *a)
-{
-    return bytes > 0 ? memcpy(gs_arena_alloc(a, bytes), items, bytes) : NULL;
-}
-
-/* Copies as much of a route as apply_rule() changes. Unlike policy_copy(), this keeps the places in
- * the file, to which findings refer. */
-static struct policy_object *
-copy_rules(const struct policy_object *route, struct gs_arena *a)
-{
-    struct policy_object *o = copy_items(route, sizeof(*route), a);
-    struct virtual_service *vs = &o->vs;
-
-    if (policy_kind_has_parents(o->kind)) {
-        o->route.rules.items =
-            copy_items(o->route.rules.items, o->route.rules.count * sizeof(struct hr_rule), a);
-        return o;
-    }
-    vs->rules.items = copy_items(vs->rules.items, vs->rules.count * sizeof(struct vs_rule), a);
-    vs->tls.items = copy_items(vs->tls.items, vs->tls.count * sizeof(struct vs_rule), a);
-    vs->tcp.items = copy_items(vs->tcp.items, vs->tcp.count * sizeof(struct vs_rule), a);
-    return o;
+    GS_VEC_EACH(struct override_end, e, &all->ends)
+        end_fini(e);
+    gs_free(all->ends.items);
+    gs_free(all->table.items);
+    gs_arena_fini(&all->arena);
 }
 
 const struct policy_object *
-overrides_preview(const struct model *m, const struct policy_object *with,
-                  const struct policy_object *route, struct gs_arena *a)
+overrides_namesake(const struct objects *s, struct gs_slice ns, struct gs_slice name)
 {
-    struct policy_object *o = copy_rules(route, a);
-    uint32_t at;
+    struct gs_slice route = name;
+    enum policy_kind kind = http_route_override_target(&route);
+    const struct object *o = objects_named(s, kind, ns, route);
 
-    GS_VEC_EACH(const struct override_rule, rule, &with->override.rules)
-        (void)apply_rule(m, rule, o, a, &at);
-    return o;
+    if (!o || !object_exists(o))
+        o = objects_named(s, POLICY_VIRTUAL_SERVICE, ns, name);
+    return o ? object_version_own(o->active) : NULL;
 }
 
-void
-overrides_drop_unused(const struct model *m, struct policy_object *with,
-                      const struct policy_object *route, struct gs_arena *a)
-{
-    struct policy_object *o = copy_rules(route, a);
-    size_t kept = 0;
-    uint32_t at;
+/* ---- the versions of routes ---- */
 
-    GS_VEC_EACH(const struct override_rule, rule, &with->override.rules) {
-        if (apply_rule(m, rule, o, a, &at))
-            with->override.rules.items[kept++] = *rule;
+static void
+note_original(struct object_version *v, struct gs_slice key, const struct model_record *own,
+              struct override_matches matches)
+{
+    struct overridden *out = gs_arena_zalloc(&v->arena, sizeof(*out));
+
+    out->value = gs_arena_copy(&v->arena, own->value);
+    out->hash = own->hash;
+    out->rules = gs_arena_alloc(&v->arena, matches.overridden * sizeof(*out->rules));
+    GS_ASSERT(policy_decode(key, out->value, &v->arena, &out->object, NULL) == GS_E_OK);
+    for (uint32_t i = 0; i < matches.count; i++) {
+        if (matches.items[i].entry && out->count == 0)
+            out->by = gs_arena_copy(&v->arena, matches.items[i].entry->name);
+        if (matches.items[i].entry)
+            out->rules[out->count++] = i;
     }
-    with->override.rules.count = kept;
+    v->overridden = out;
 }
 
-void
-overrides_apply(const struct model *m, struct object *by, struct object *o, struct model_record *r,
-                struct gs_arena *a)
+/* Sets the value and the hash of *r to those of the overridden route. */
+static bool
+encode(const struct policy_object *own, struct override_matches matches, struct gs_arena *a,
+       struct model_record *r)
 {
-    const struct policy_object *with =
-        by && by->latest && !by->has_ended ? by->latest->object : NULL;
-    struct overridden *was = o->overridden, *is = NULL;
-    struct policy_object *route;
+    uint64_t hash[2] = { gs_hash(&r->hash, sizeof(r->hash), 0) };
     GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
 
-    if (with && !r->deleted && policy_decode(r->key, r->value, a, &route, NULL) == GS_E_OK) {
-        GS_WORK_ON({ by->key, NULL, by->latest->content });
-        is = gs_zalloc(sizeof(*is) + r->value.len);
-        for (size_t i = 0; i < with->override.rules.count; i++)
-            is->count +=
-                apply_rule(m, &with->override.rules.items[i], route, a, &is->rules[is->count]);
-        if (is->count == 0 || policy_encode(route, &value) != GS_E_OK) {
-            gs_free(is);
-            is = NULL;
-        }
-    }
-    if (is) {
-        uint64_t hash[2] = { gs_hash(&r->hash, sizeof(r->hash), 0),
-                             gs_hash(value.ptr, value.len, 0) };
-
-        is->value = gs_slice(memcpy(is + 1, r->value.ptr, r->value.len), r->value.len);
-        is->hash = r->hash;
-        r->value = gs_arena_copy(a, gs_buf_slice(&value));
-        memcpy(&r->hash, hash, sizeof(r->hash));
-    }
-    if (with && was && !is)
-        by->has_ended = true;
-    o->overridden = is;
-    gs_free(was);
+    if (policy_encode(overrides_apply(own, matches, a), &value) != GS_E_OK)
+        return false;
+    hash[1] = gs_hash(value.ptr, value.len, 0);
+    GS_VEC_EACH(const struct override_match, m, &matches)
+        hash[1] = m->entry ? gs_hash(m->entry->name.ptr, m->entry->name.len, hash[1]) : hash[1];
+    r->value = gs_arena_copy(a, gs_buf_slice(&value));
+    memcpy(&r->hash, hash, sizeof(r->hash));
+    return true;
 }
 
-bool
-overrides_original(struct object *o, struct model_record *r, struct gs_arena *a)
+static struct object_version *
+version_with(const struct object *o, struct object_version *v, struct override_matches matches,
+             struct gs_arena *a)
 {
-    const struct object_version *v = o ? o->latest : NULL;
+    const struct model_record own = object_version_record(o, v);
+    struct object_version *next = NULL;
+    struct model_record r = own;
 
-    if (!v || v->deleted)
+    if (matches.overridden > 0 && encode(object_version_own(v), matches, a, &r)) {
+        if (gs_digest_eq(&r.hash, &v->hash))
+            return v;
+        next = object_version_new(&r);
+    }
+    if (next && !next->rejected) {
+        note_original(next, o->key, &own, matches);
+    } else {
+        if (matches.overridden > 0)
+            LOG_WARN("override.not_applied", "object=%.*s why=\"%s\"", GS_SLICE_FMT(o->key),
+                     next ? next->rejected : "the route would be too large");
+        object_version_unref(next);
+        if (!v->overridden)
+            return v;
+        next = object_version_new(&own);
+    }
+    next->is_released = v->is_released;
+    return next;
+}
+
+static bool
+may_be_overridden(const struct overrides *all, const struct object *o,
+                  const struct object_version *v)
+{
+    return policy_kind_is_route(o->kind) && object_version_own(v) &&
+           (v->overridden || overrides_has_namespace(&all->table, o->ns));
+}
+
+struct object_version *
+overrides_version(const struct overrides *all, const struct object *o, struct object_version *v)
+{
+    GS_ARENA_LOCAL(a, 4096);
+
+    if (!may_be_overridden(all, o, v))
+        return v;
+    return version_with(o, v, overrides_match(&all->table, object_version_own(v), &a), &a);
+}
+
+/* Returns whether the route's active version has changed. */
+static bool
+update_active(struct objects *s, struct object *o)
+{
+    struct overrides *all = &s->overrides;
+    struct override_matches matches;
+    struct object_version *next;
+    GS_ARENA_LOCAL(a, 4096);
+
+    if (!may_be_overridden(all, o, o->active))
         return false;
-    *r = (struct model_record){
-        .kind = o->kind,
-        .key = o->key,
-        .value = gs_arena_copy(a, o->overridden ? o->overridden->value : v->value),
-        .version = v->version,
-        .born_hlc = v->born_hlc,
-        .transaction = v->transaction,
-        .transaction_count = v->transaction_count,
-        .hash = o->overridden ? o->overridden->hash : v->hash,
-        .refusal = v->refusal ? gs_arena_strdup(a, gs_slice_str(v->refusal)) : NULL,
-    };
-    gs_free(o->overridden);
-    o->overridden = NULL;
+    matches = overrides_match(&all->table, object_version_own(o->active), &a);
+    GS_VEC_EACH(const struct override_match, m, &matches) {
+        if (!m->entry || m->entry->state == OVERRIDE_IN_EFFECT || o->active->host_count == 0)
+            continue;
+        m->entry->state = OVERRIDE_IN_EFFECT;
+        m->entry->service = gs_arena_copy(&all->arena, o->active->hosts[0]);
+    }
+    next = version_with(o, o->active, matches, &a);
+    if (next == o->active)
+        return false;
+    objects_replace_version(s, o, o->active, next);
     return true;
+}
+
+/* ---- splits that have ceased to apply ---- */
+
+static void
+add_end(struct overrides *all, const struct override_entry *e, const struct object *route,
+        const char *text, uint64_t now_ms)
+{
+    uint64_t number = all->ends.count > 0 ? all->ends.items[all->ends.count - 1].number + 1 : 1;
+
+    if (all->ends.count == OVERRIDE_ENDS_MAX) {
+        end_fini(&all->ends.items[0]);
+        GS_VEC_REMOVE(&all->ends, 0);
+    }
+    *GS_VEC_PUSH(&all->ends) = (struct override_end){
+        .number = number,
+        .at_ms = now_ms,
+        .ns = gs_slice_dup(e->ns),
+        .name = gs_slice_dup(e->name),
+        .route = route ? gs_slice_dup(route->key) : NULL,
+        .route_generation = route ? route->active->version.generation : 0,
+        .text = gs_slice_dup(gs_slice_str(text)),
+    };
+}
+
+const struct override_end *
+overrides_next_end(const struct model *m, uint64_t *after)
+{
+    const struct overrides *all = &m->objects.overrides;
+    size_t at = GS_VEC_LOWER_BOUND(&all->ends, e, e->number <= *after);
+
+    if (at == all->ends.count)
+        return NULL;
+    *after = all->ends.items[at].number;
+    return &all->ends.items[at];
+}
+
+/* Looks for a rule that has taken the place of the entry's, in the routes for the same service. If
+ * there is one, it records the end of the entry and returns true. The last rule of a route is the
+ * most general one, so its weights are reported. */
+static bool
+end_if_replaced(struct objects *s, const struct override_entry *e, uint64_t now_ms)
+{
+    const struct object_index *indexes[] = { &s->http_routes, &s->grpc_routes, &s->virtual_services,
+                                             &s->connection_routes };
+    GS_ARENA_LOCAL(a, 4096);
+
+    for (size_t k = 0; k < GS_COUNT(indexes); k++) {
+        struct object_range routes = objects_of_host(indexes[k], e->service);
+
+        GS_EACH(const struct object_host, h, routes.items, routes.count) {
+            struct override_matches all = { .count = 0 };
+
+            if (gs_slice_eq(h->o->ns, e->ns))
+                all = overrides_match(&s->overrides.table, object_version_own(h->o->active), &a);
+            for (size_t i = all.count; i-- > 0;) {
+                if (!overrides_is_successor(&all.items[i], e->split))
+                    continue;
+                add_end(&s->overrides, e, h->o, overrides_shares_text(&all.items[i].rule, &a),
+                        now_ms);
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Finds the entry of the same WeightOverride that has the subject of e. Sets *is_in_effect if that
+ * subject is overridden by any of them. */
+static const struct override_entry *
+find_like(const struct override_table *t, const struct override_entry *e, bool *is_in_effect)
+{
+    const struct override_entry *found = NULL;
+
+    *is_in_effect = false;
+    for (size_t i = overrides_lower_bound(t, e->ns, e->key);
+         i < t->count && t->items[i].key == e->key && gs_slice_eq(t->items[i].ns, e->ns); i++) {
+        if (t->items[i].subject != e->subject)
+            continue;
+        *is_in_effect = *is_in_effect || t->items[i].state == OVERRIDE_IN_EFFECT;
+        found = gs_slice_eq(t->items[i].name, e->name) ? &t->items[i] : found;
+    }
+    return found;
+}
+
+/* A split that this node has never seen in effect does not count as ended, because its route may
+ * just be late to arrive. */
+static void
+carry_state(struct objects *s, const struct override_table *former, struct override_entry *e,
+            uint64_t now_ms)
+{
+    bool is_in_effect;
+    const struct override_entry *was = find_like(former, e, &is_in_effect);
+
+    (void)find_like(&s->overrides.table, e, &is_in_effect);
+    if (was && e->state != OVERRIDE_IN_EFFECT && was->service.len > 0) {
+        e->service = gs_arena_copy(&s->overrides.arena, was->service);
+        if (was->state == OVERRIDE_ENDED || (!is_in_effect && end_if_replaced(s, e, now_ms)))
+            e->state = OVERRIDE_ENDED;
+    }
+    e->since_ms = was && was->state == e->state && was->hlc == e->hlc ? was->since_ms : now_ms;
+}
+
+static void
+note_if_deleted(struct objects *s, const struct override_entry *was, uint64_t now_ms)
+{
+    bool is_in_effect;
+
+    if (find_like(&s->overrides.table, was, &is_in_effect) || is_in_effect ||
+        was->state == OVERRIDE_ENDED || was->service.len == 0)
+        return;
+    if (!end_if_replaced(s, was, now_ms) && was->state == OVERRIDE_UNUSED)
+        add_end(&s->overrides, was, NULL, "no rule divides the requests among its versions",
+                now_ms);
+}
+
+/* The table outlives the versions of its WeightOverrides, so it decodes them once more. */
+static void
+read_active(struct objects *s)
+{
+    struct overrides *all = &s->overrides;
+
+    GS_VEC_EACH_POINTER(const struct object, o, s) {
+        struct policy_object *copy;
+
+        if (o->kind != POLICY_WEIGHT_OVERRIDE || !o->active ||
+            policy_decode(o->key, o->active->value, &all->arena, &copy, NULL) != GS_E_OK)
+            continue;
+        GS_WORK_ON(object_subject(o));
+        overrides_add_object(&all->table, copy, overrides_namesake(s, o->ns, o->name),
+                             o->active->version.hlc, &all->arena);
+    }
+    overrides_sort(&all->table);
+}
+
+uint32_t
+overrides_update(struct objects *s, uint64_t now_ms)
+{
+    struct overrides *all = &s->overrides;
+    struct override_table former = all->table;
+    struct gs_arena former_arena = all->arena;
+    uint32_t changed = 0;
+
+    all->table = (struct override_table){ former.subsets, former.keeps_destinations };
+    gs_arena_init(&all->arena, NULL, 0, 4096);
+    read_active(s);
+    GS_VEC_EACH_POINTER(struct object, o, s) {
+        changed += update_active(s, o);
+        if (o->latest != o->active)
+            objects_replace_version(s, o, o->latest, overrides_version(all, o, o->latest));
+    }
+    if (changed > 0)
+        objects_index(s);
+    GS_VEC_EACH(struct override_entry, e, &all->table)
+        carry_state(s, &former, e, now_ms);
+    GS_VEC_EACH(const struct override_entry, was, &former)
+        note_if_deleted(s, was, now_ms);
+    gs_free(former.items);
+    gs_arena_fini(&former_arena);
+    return changed;
+}
+
+/* An ended split is not deleted at once. Other nodes may still wait for the rest of the commit, and
+ * would return to the old weights of their old route meanwhile. */
+uint64_t
+overrides_due_ms(const struct override_entry *e)
+{
+    if (e->state == OVERRIDE_UNUSED)
+        return e->since_ms + OVERRIDE_UNUSED_MS;
+    return e->state == OVERRIDE_ENDED || e->is_derived ? e->since_ms + OVERRIDE_COMMIT_MS
+                                                       : UINT64_MAX;
+}
+
+/* ---- changes from Kubernetes that end a split ----
+ *
+ * Suppose that v2 was promoted, and that the next commit changes both the route's weights and the
+ * labels of its subsets. kubectl writes one object after the other, and the first one ends the
+ * override. With the new route and the old labels, v1 would get requests again, although it may be
+ * gone. The other way round, v3 would get the weight that was meant for v2. So such objects wait
+ * until no further one has arrived in their namespace for a moment, and take effect together. */
+
+static bool
+relabels(const struct destination_rule *was, const struct destination_rule *is)
+{
+    GS_VEC_EACH(const struct dr_subset, a, &was->subsets) {
+        GS_VEC_EACH(const struct dr_subset, b, &is->subsets) {
+            if (gs_slice_eq(a->name.text, b->name.text) &&
+                !policy_labels_equal(&a->labels, &b->labels))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool
+has_host(const struct override_entry *e, struct gs_slice host)
+{
+    return GS_ANY(i, e->split->destinations.count,
+                  gs_slice_eq(e->split->destinations.items[i].host.text, host));
+}
+
+static bool
+may_end_a_split(const struct overrides *all, const struct object *o)
+{
+    const struct override_table *t = &all->table;
+    GS_ARENA_LOCAL(a, 256);
+
+    if (!o->active || !o->latest || o->latest == o->active || !o->latest->object ||
+        o->latest->is_released || policy_source(o->latest->object).len == 0)
+        return false;
+    if (o->kind == POLICY_DESTINATION_RULE)
+        return relabels(&o->active->object->dr, &o->latest->object->dr) &&
+               GS_ANY(i, t->count,
+                      t->items[i].state == OVERRIDE_IN_EFFECT &&
+                          has_host(&t->items[i], o->active->hosts[0]));
+    return o->active->overridden &&
+           !gs_slice_eq(overrides_all_bases(object_version_own(o->active), &a),
+                        overrides_all_bases(object_version_own(o->latest), &a));
+}
+
+uint64_t
+overrides_mark_waiting(struct objects *s, uint64_t now_ms)
+{
+    GS_VEC(struct object *) ending = { NULL };
+    uint64_t first_ms = UINT64_MAX;
+
+    GS_VEC_EACH_POINTER(struct object, o, s) {
+        bool may_end = s->overrides.table.count > 0 && may_end_a_split(&s->overrides, o);
+
+        o->awaits_commit = false;
+        o->commit_ms = may_end ? o->commit_ms ?: now_ms + OVERRIDE_COMMIT_MS : 0;
+        if (may_end)
+            *GS_VEC_PUSH(&ending) = o;
+    }
+    GS_VEC_EACH_POINTER(struct object, o, &ending) {
+        uint64_t until_ms = 0;
+
+        GS_VEC_EACH_POINTER(const struct object, other, &ending)
+            until_ms =
+                gs_slice_eq(other->ns, o->ns) ? GS_MAX(until_ms, other->commit_ms) : until_ms;
+        o->awaits_commit = now_ms < until_ms;
+        first_ms = o->awaits_commit ? GS_MIN(first_ms, until_ms) : first_ms;
+    }
+    gs_free(ending.items);
+    return first_ms;
 }

@@ -129,12 +129,36 @@ progress_read(const struct model *m, const struct object *o, struct rollout *out
         out->step = higher(out->step, d->step.n < out->step_count ? d->step.n : 0);
         out->pauses = higher(out->pauses, d->pauses.n);
         out->settled = higher(out->settled, d->settled.n);
+        if (d->stable_labels.place.given || d->canary_labels.place.given)
+            out->labeled = d;
         if (!outranks(d, time_ms, out))
             continue;
         out->last = d;
         out->decided_ms = time_ms;
     }
     out->state = (enum rollout_state)out->last->state.n;
+}
+
+const struct dr_subset *
+progress_subset(const struct model *m, const struct rollout *r, struct gs_slice name)
+{
+    return objects_subset(&m->objects.destination_rules, r->object->ns, r->stored->active->hosts[0],
+                          name);
+}
+
+static bool
+has_other_labels(const struct dr_subset *now, const struct policy_labels *first)
+{
+    return now && first->place.given && !policy_labels_equal(&now->labels, first);
+}
+
+bool
+progress_is_relabeled(const struct model *m, const struct rollout *r)
+{
+    const struct rollout_decision *d = r->labeled;
+
+    return d && (has_other_labels(progress_subset(m, r, d->stable.text), &d->stable_labels) ||
+                 has_other_labels(progress_subset(m, r, d->canary.text), &d->canary_labels));
 }
 
 bool

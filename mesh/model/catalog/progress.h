@@ -30,10 +30,19 @@ struct rollout { /* borrowed until the model changes */
     /* The decision that sets the state, and its time since 1970. All zero while it is pending. */
     const struct rollout_decision *last;
     uint64_t decided_ms;
+    /* A decision with the labels that the two subsets had at the start, or NULL. Builds that do not
+     * know those fields leave them out, so it need not be the last one. */
+    const struct rollout_decision *labeled;
 };
 
 /* Computes the state of o, which must be an active Rollout. */
 void progress_read(const struct model *m, const struct object *o, struct rollout *out);
+/* Returns the active subset with this name, of the rollout's service, or NULL. */
+const struct dr_subset *progress_subset(const struct model *m, const struct rollout *r,
+                                        struct gs_slice name);
+/* Does one of the two subsets have other labels than at the start of the run? The run is then about
+ * versions that the route no longer has. */
+bool progress_is_relabeled(const struct model *m, const struct rollout *r);
 bool progress_is_same_run(const struct object *o, const struct policy_object *replacement);
 /* Iterates over the active Rollouts, by host and then by age. Set *at to 0 to start. Returns false
  * after the last one. */

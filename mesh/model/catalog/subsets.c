@@ -54,7 +54,8 @@ subsets_find_undefined(const struct objects *s, const struct object_version *v,
                        const struct object_version *former, struct gs_why *why)
 {
     for (struct use u = { NULL }; next_use(v, &u);) {
-        if (objects_defining(s, v->object->ns, u.host, u.subset) || has_use(former, &u))
+        if (objects_defining(&s->destination_rules, v->object->ns, u.host, u.subset) ||
+            has_use(former, &u))
             continue;
         (void)snprintf(why->text, sizeof(why->text),
                        "no DestinationRule defines subset \"%.*s\" of %.*s", GS_SLICE_FMT(u.subset),
@@ -86,13 +87,13 @@ keeps_subset(const struct object *rule, struct gs_slice subset)
 static bool
 has_arrived(const struct objects *s, const struct object *route, const struct use *u)
 {
-    if (objects_defining(s, route->ns, u->host, u->subset))
+    if (objects_defining(&s->destination_rules, route->ns, u->host, u->subset))
         return true;
     gs_pulse_beat();
     for (size_t i = 0; i < s->count; i++) {
         const struct object_version *v = s->items[i]->latest;
         bool is_rule = s->items[i]->kind == POLICY_DESTINATION_RULE;
-        bool is_held_back = s->items[i]->needed_by != NULL;
+        bool is_held_back = s->items[i]->needed_by || s->items[i]->awaits_commit;
 
         if (!is_rule || is_held_back || !v || !v->object)
             continue;
@@ -109,11 +110,25 @@ keeps_waiting(const struct objects *s, const struct object *route)
 {
     if (route->latest == route->active || !route->latest || route->latest->is_released)
         return false;
+    if (route->awaits_commit)
+        return true;
     for (struct use u = { NULL }; next_use(route->latest, &u);) {
         if (!has_use(route->active, &u) && !has_arrived(s, route, &u))
             return true;
     }
     return false;
+}
+
+/* A subset that only a WeightOverride adds holds no rule back. The override finds that version
+ * again under a new name, and ends if it is gone. */
+static bool
+is_written(const struct object_version *v, const struct use *u)
+{
+    const struct vs_rule *own = vs_rule_at(&object_version_own(v)->vs, u->rule);
+
+    return !v->overridden ||
+           GS_ANY(i, own->destinations.count,
+                  gs_slice_eq(own->destinations.items[i].to.subset.text, u->subset));
 }
 
 /* v is a version of the route. A tenant must not delay the changes of another namespace. */
@@ -122,10 +137,11 @@ mark_rules_of(struct objects *s, const struct object *route, const struct object
 {
     gs_pulse_beat();
     for (struct use u = { NULL }; next_use(v, &u);) {
-        const struct object *rule = objects_defining(s, route->ns, u.host, u.subset);
+        const struct object *rule =
+            objects_defining(&s->destination_rules, route->ns, u.host, u.subset);
         bool loses_subset = rule && is_changing_rule(rule) && !keeps_subset(rule, u.subset);
 
-        if (loses_subset &&
+        if (loses_subset && is_written(v, &u) &&
             (gs_slice_eq(rule->ns, route->ns) || !policy_is_of_tenant(v->object, route->root_ns)))
             objects_find(s, rule->key)->needed_by = route;
     }

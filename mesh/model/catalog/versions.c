@@ -145,6 +145,21 @@ object_version_new(const struct model_record *r)
     return v;
 }
 
+struct model_record
+object_version_record(const struct object *o, const struct object_version *v)
+{
+    return (struct model_record){ .kind = o->kind,
+                                  .key = o->key,
+                                  .value = v->overridden ? v->overridden->value : v->value,
+                                  .deleted = v->deleted,
+                                  .version = v->version,
+                                  .born_hlc = v->born_hlc,
+                                  .transaction = v->transaction,
+                                  .transaction_count = v->transaction_count,
+                                  .hash = v->overridden ? v->overridden->hash : v->hash,
+                                  .refusal = v->refusal };
+}
+
 void
 object_version_exclude(struct object_version *v, struct gs_slice key, const char *reason)
 {

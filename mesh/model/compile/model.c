@@ -24,6 +24,7 @@ model_new(const struct model_options *o)
     catalog_init(&m->catalog, o);
     m->objects.catalog = &m->catalog;
     m->objects.release_ms = UINT64_MAX;
+    overrides_init(&m->objects.overrides, &m->objects.destination_rules, o->api_policy_only);
     external_init(&m->external);
     return m;
 }

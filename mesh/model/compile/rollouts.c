@@ -1,7 +1,7 @@
 /* rollouts.c - applies a Rollout to a virtual host, by overriding the weights of the rules that
- * have both of its versions. It does so only while a rule's own weights are still those from the
- * start of the rollout. So if an operator changes the weights, that takes effect on each node at
- * once, before any node has recorded that the rollout has ended. */
+ * have both of its versions. It does so only while a rule's own weights, and the labels of its
+ * subsets, are still those from the start of the rollout. So if an operator changes them, that
+ * takes effect on each node at once, before any node has recorded that the rollout has ended. */
 #include "mesh/model/compile/build.h"
 
 #include <gossamer/base/alloc.h>
@@ -45,7 +45,7 @@ rollouts_input(const struct model *m, const struct catalog_service *s, struct gs
 {
     struct rollout r;
 
-    if (rollouts_current(m, s, &r))
+    if (rollouts_current(m, s, &r) && !progress_is_relabeled(m, &r))
         (void)gs_buf_printf(out, "%s %d %u %u %u %u %u %.*s %.*s", r.run, r.state, r.step,
                             r.settled, r.promotions, r.last->stable_weight.n,
                             r.last->canary_weight.n, GS_SLICE_FMT(r.last->stable.text),
@@ -163,7 +163,7 @@ rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs
     struct route_rollout with;
     struct rollout r;
 
-    if (!rollouts_current(m, s, &r))
+    if (!rollouts_current(m, s, &r) || progress_is_relabeled(m, &r))
         return;
     GS_WORK_ON(object_subject(r.stored));
     copy_rules(out->tables, out->table_count, a);

@@ -15,9 +15,30 @@ check_note(struct reader *r, const struct policy_object *o)
         reader_error(r, "text", CODE_POLICY_MISSING, text->place, "a note needs a text");
 }
 
+static bool
+is_valid_split(const struct override_split *s)
+{
+    bool has_own = false;
+    uint64_t total = 0;
+
+    GS_VEC_EACH(const struct override_destination, d, &s->destinations) {
+        bool needs_subset = d->subset.place.given || !d->own_weight.place.given;
+
+        if (d->host.text.len == 0 || (needs_subset && !name_is_label(d->subset.text)))
+            return false;
+        has_own = has_own || d->own_weight.place.given;
+        total += d->weight.n;
+    }
+    return has_own && total > 0 && total <= INT32_MAX;
+}
+
 void
 check_weight_override(struct reader *r, const struct policy_object *o)
 {
+    GS_VEC_EACH(const struct override_split, split, &o->override.splits)
+        reader_require(r, is_valid_split(split), "splits", split->place,
+                       "each destination needs a host, and an ownWeight or a subset; one must have "
+                       "an ownWeight, and not all weights may be 0");
     GS_VEC_EACH(const struct override_rule, rule, &o->override.rules) {
         bool are_subsets = true;
         uint64_t total = 0;

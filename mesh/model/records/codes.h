@@ -58,3 +58,4 @@
 
 /* Notes */
 #define CODE_POLICY_NOT_CAPTURED "GS0250" /* a host that is reachable only through the proxy port */
+#define CODE_POLICY_OVERRIDE "GS0251"     /* a change ends a WeightOverride, or takes its rule */

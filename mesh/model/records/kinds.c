@@ -153,6 +153,12 @@ policy_kind_has_parents(enum policy_kind k)
     return k == POLICY_HTTP_ROUTE || k == POLICY_GRPC_ROUTE;
 }
 
+bool
+policy_kind_is_route(enum policy_kind k)
+{
+    return k == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(k);
+}
+
 enum policy_kind
 policy_kind_find(struct gs_slice text)
 {

@@ -419,6 +419,21 @@ kube_hides_record(struct node *n, const struct model_record *r)
     return is_ignored(k, r) || hidden;
 }
 
+bool
+kube_may_lack_routes(const struct node *n)
+{
+    const struct kube *k = kube_of(n);
+
+    GS_VEC_EACH_POINTER(const struct kube_policy, p, &k->policies) {
+        bool is_routing = policy_kind_is_route(kube_resources[p->kind].policy) ||
+                          kube_resources[p->kind].policy == POLICY_DESTINATION_RULE;
+
+        if (is_routing && !gs_slice_eq(gs_buf_slice(&p->value), gs_buf_slice(&p->copy)))
+            return true;
+    }
+    return k->ignored.count > 0;
+}
+
 void
 kube_policies_check(const struct kube *k)
 {

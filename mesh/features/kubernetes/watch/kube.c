@@ -530,6 +530,7 @@ create(struct node *n)
     k->node = n;
     k->view.changed = on_change;
     n->hides_record = kube_hides_record;
+    n->may_lack_routes = kube_may_lack_routes;
     kube_client_init(&k->client, n->loop, n->config);
     kube_writer_init(k);
     kube_taint_init(k);

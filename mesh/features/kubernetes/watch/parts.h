@@ -247,6 +247,7 @@ void kube_drop_restored_policies(struct kube *k);
 /* The callback for node.hides_record. Returns true if the model must not get this policy record
  * from gossip. */
 bool kube_hides_record(struct node *n, const struct model_record *r);
+bool kube_may_lack_routes(const struct node *n); /* the callback for node.may_lack_routes */
 void kube_policies_fini(struct kube *k);
 /* Asserts the invariants of k->policies. Tests call it between events. */
 void kube_policies_check(const struct kube *k);

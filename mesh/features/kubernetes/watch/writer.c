@@ -18,8 +18,8 @@
 #include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/admin/rollout.h"
+#include "mesh/model/catalog/overrides.h"
 #include "mesh/model/records/codec.h"
-#include "mesh/model/records/override_name.h"
 #include "mesh/peers/roster.h"
 
 #define WRITERS 3
@@ -183,21 +183,6 @@ write_copies(struct kube *k, uint64_t wait_ms)
     gs_free(due.items);
 }
 
-static void
-delete_ended_override(struct kube *k, const struct kube_policy *p, uint64_t wait_ms)
-{
-    enum policy_kind kind = kube_resources[p->kind].policy;
-    char key[POLICY_KEY_TEXT], name[POLICY_KEY_TEXT];
-    bool is_route = kind == POLICY_VIRTUAL_SERVICE || policy_kind_has_parents(kind);
-    struct model_object o;
-
-    if (is_route && kube_now_ms(k) >= p->changed_ms + wait_ms &&
-        model_find_object(k->node->model, POLICY_WEIGHT_OVERRIDE, p->ns,
-                          http_route_override_name(kind, p->name, name), &o) &&
-        o.has_ended)
-        write_record(k, o.kind, gs_slice_str(policy_key(o.kind, o.ns, o.name, key)), GS_SLICE_NONE);
-}
-
 /* ---- Events ---- */
 
 static const char *
@@ -244,9 +229,29 @@ rollout_event(const struct model *m, const struct kube_policy *p, struct gs_aren
     return e;
 }
 
+/* The end of an override is news only for a while, and only until the route changes again. */
 static struct event
-event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
+override_event(const struct kube *k, const struct kube_policy *p, struct gs_arena *a)
 {
+    const struct override_end *last = NULL, *e;
+
+    for (uint64_t after = 0; (e = overrides_next_end(k->node->model, &after));) {
+        if (e->route && gs_slice_eq(gs_slice_str(e->route), p->key))
+            last = e;
+    }
+    if (!last || last->route_generation != p->generation ||
+        kube_now_ms(k) >= last->at_ms + EVENT_AGAIN_MS)
+        return (struct event){ NULL };
+    return (struct event){ "OverrideEnded",
+                           gs_arena_printf(a, "WeightOverride %s has ended, so %s", last->name,
+                                           last->text),
+                           "These are the route's own weights.", .is_normal = true };
+}
+
+static struct event
+event_of(const struct kube *k, const struct kube_policy *p, struct gs_arena *a)
+{
+    const struct model *m = k->node->model;
     enum policy_kind kind = kube_resources[p->kind].policy;
     const char *confined = model_why_confined(m, kind, p->ns, p->name, a);
     const char *left_out = effect_why_left_out(m, kind, p->ns, p->name, a);
@@ -255,7 +260,7 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
 
     if (p->refusal)
         return (struct event){ "Refused", p->refusal, outcome_of(p) };
-    if (model_find_object(m, kind, p->ns, p->name, &o) && o.why)
+    if (model_find_object(m, kind, p->ns, p->name, &o) && o.why && !o.awaits_commit)
         return (struct event){ "Pending", o.why,
                                o.state == MODEL_PENDING ? PENDING_EFFECT
                                : o.active               ? outcome_of(p)
@@ -269,6 +274,8 @@ event_of(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
                                .is_pending = true };
     if (kind == POLICY_ROLLOUT)
         return rollout_event(m, p, a);
+    if (!confined && policy_kind_is_route(kind))
+        return override_event(k, p, a);
     return (struct event){ "Confined", confined, CONFINED_EFFECT, .is_pending = true };
 }
 
@@ -352,7 +359,7 @@ report_policy(struct kube *k, struct kube_policy *p, struct gs_arena *a, uint64_
                               .uid = p->uid,
                               .generation = p->generation,
                               .report = &p->report },
-           event_of(k->node->model, p, a), wait_ms);
+           event_of(k, p, a), wait_ms);
 }
 
 static void
@@ -444,8 +451,6 @@ kube_writer_run(struct kube *k)
     write_copies(k, (uint64_t)rank * TURN_MS);
     (void)node_records_flush(k->node->records);
     GS_VEC_EACH_POINTER(struct kube_policy, p, &k->policies) {
-        if (p->exists || !kube_is_foreign(k, p->copy_cluster))
-            delete_ended_override(k, p, (uint64_t)rank * TURN_MS);
         if (p->exists)
             report_policy(k, p, &arena, (uint64_t)rank * TURN_MS);
     }
