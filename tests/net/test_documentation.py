@@ -155,6 +155,36 @@ def test_the_git_example(mesh, tmp_path):
     assert re.sub(r"version \w+", "", n.cli(*sync, dry_run)[0]) == re.sub(r"version \w+", "", shown)
 
 
+def test_three_releases_from_git(tmp_path):
+    """The commands of that section in one shell. Each comment there has the shares that `count` must show."""
+    if not shutil.which("curl"):
+        pytest.skip("curl is not installed: the releases of examples/git were not tested")
+    host = new_address()
+    for name in "git/README.md", "git/gossamer.yaml", "kubernetes/article.yaml":
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        text = (EXAMPLES / name).read_text().replace("127.0.0.1", host)
+        (tmp_path / name).write_text(text.replace("/tmp/", f"{tmp_path}/"))
+    section = (tmp_path / "git" / "README.md").read_text().split("## Three releases")[1]
+    script = re.sub(r"&& count +#.*", "&& echo ==== && count", "\n".join(re.findall(r"^    (.*)", section, re.M)))
+    p = subprocess.run(
+        ["timeout", str(DEADLINE_S), "bash", "-ec", "trap 'kill $(jobs -p) 2>/dev/null || :' EXIT\n" + script],
+        cwd=tmp_path / "git",
+        capture_output=True,
+        text=True,
+        env=environment(
+            PATH=f"{os.path.dirname(BIN)}:{os.environ['PATH']}",
+            GOSSAMER_SOCKET=str(tmp_path / "admin.sock"),
+            RUNTIME_DIRECTORY=str(tmp_path),
+        ),
+    )
+    assert p.returncode == 0 and "requests again" not in p.stderr, p.stdout + p.stderr
+    assert "stable (version=v1.1.0) gets 90 % and canary (version=v1.2.0) 10 %" in " ".join(p.stdout.split())
+    promised = [dict(re.findall(r"(v[\d.]+): (\d+)", line)) for line in re.findall(r"&& count +#.*", section)]
+    counted = [{v: n for n, v in re.findall(r'(\d+) "version":"(.*)"', out)} for out in p.stdout.split("====")[1:]]
+    assert len(promised) == 6 and [c.keys() for c in counted] == [c.keys() for c in promised], p.stdout
+    assert all(abs(int(c[v]) - int(want[v])) <= 5 for c, want in zip(counted, promised) for v in want), p.stdout
+
+
 def test_the_grpc_example(copy, tmp_path):
     """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has grpcio."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
