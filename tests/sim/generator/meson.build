@@ -23,6 +23,26 @@ generator_dep = declare_dependency(
     ],
     dependencies: node_dep)
 
+# A month of a team's releases.
+month_releases_lib = static_library('month_releases', 'month_releases.c', dependencies: node_dep)
+test('sim_month_releases',
+    executable('sim_month_releases', 'sim_month_releases.c',
+        link_with: month_releases_lib,
+        dependencies: node_dep),
+    args: ['--seeds', '4'],
+    suite: 'sim',
+    timeout: 600)
+
+if cmocka_dep.found()
+    test('sim_month_releases_bites',
+        executable('sim_month_releases_bites', 'sim_month_releases_bites.c',
+            link_with: month_releases_lib,
+            dependencies: [node_dep, cmocka_dep],
+            link_args: '-Wl,--wrap=objects_subset,--wrap=overrides_match,--wrap=overrides_mark_waiting'),
+        suite: ['sim', 'oracles'],
+        timeout: 600)
+endif
+
 # CI also runs these seeds with sanitizers, and the following ones without.
 test('sim_generator',
     executable('sim_generator', 'sim_generator.c', dependencies: generator_dep),

@@ -25,6 +25,16 @@ cluster_configure(struct mesh *m, const char *config)
 }
 
 void
+cluster_mount_account(struct node *n)
+{
+    char name[16];
+
+    (void)snprintf(name, sizeof(name), "n%u", n->machine->index);
+    disk_put(n->machine, ACCOUNT "/token", gs_slice_str(name));
+    disk_put(n->machine, ACCOUNT "/namespace", GS_SLICE("shop"));
+}
+
+void
 cluster_start(struct mesh *m, const char *config)
 {
     char name[16];
@@ -39,8 +49,7 @@ cluster_start(struct mesh *m, const char *config)
 
         (void)snprintf(name, sizeof(name), "n%u", i);
         apiserver_put(KUBE_NODE, name, "", "\"spec\":{}");
-        disk_put(n->machine, ACCOUNT "/token", gs_slice_str(name));
-        disk_put(n->machine, ACCOUNT "/namespace", GS_SLICE("shop"));
+        cluster_mount_account(n);
         whole_restart(n);
         mesh_until(m, n->process && process_view(n->process));
     }

@@ -8,6 +8,7 @@
  * config: further keys of `kubernetes`, each after a comma. */
 void cluster_start(struct mesh *m, const char *config);
 void cluster_configure(struct mesh *m, const char *config); /* for the next start of each node */
+void cluster_mount_account(struct node *n); /* writes the files of its service account */
 /* One event, and then the invariants of all nodes. */
 void cluster_step(struct mesh *m);
 void cluster_run(struct mesh *m, uint64_t ns);

@@ -1,0 +1,87 @@
+/* sim_month_releases_bites.c - puts faults back that the program once had. The months of
+ * month_releases.h must find each of them by themselves. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "mesh/model/catalog/catalog.h"
+#include "tests/sim/generator/month_releases.h"
+
+#define SEEDS 20 /* one of them must detect the fault */
+
+enum fault { SOUND, IGNORES_LABELS, FIRST_RULE_ONLY, DOES_NOT_WAIT };
+
+static const struct bite {
+    const char *name;
+    enum fault fault;
+    const char *oracle;
+} bites[] = {
+    { "the next release inherits a promotion", IGNORES_LABELS, "weight:" },
+    { "a new rule takes the override", FIRST_RULE_ONLY, "kept:" },
+    { "half a commit ends an override", DOES_NOT_WAIT, "weight:" },
+};
+
+static enum fault fault;
+
+__typeof__(objects_subset) __real_objects_subset, __wrap_objects_subset;
+__typeof__(overrides_match) __real_overrides_match, __wrap_overrides_match;
+__typeof__(overrides_mark_waiting) __real_overrides_mark_waiting, __wrap_overrides_mark_waiting;
+
+const struct dr_subset *
+__wrap_objects_subset(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,
+                      struct gs_slice subset)
+{
+    static const struct dr_subset without_labels;
+    const struct dr_subset *found = __real_objects_subset(rules, ns, host, subset);
+
+    return found && fault == IGNORES_LABELS ? &without_labels : found;
+}
+
+struct override_matches
+__wrap_overrides_match(const struct override_table *t, const struct policy_object *route,
+                       struct gs_arena *a)
+{
+    struct override_matches all = __real_overrides_match(t, route, a);
+
+    for (size_t i = all.count; fault == FIRST_RULE_ONLY && i-- > 0 && all.overridden > 1;) {
+        all.overridden -= all.items[i].entry != NULL;
+        all.items[i].entry = NULL;
+    }
+    return all;
+}
+
+uint64_t
+__wrap_overrides_mark_waiting(struct objects *s, uint64_t now_ms)
+{
+    return fault == DOES_NOT_WAIT ? UINT64_MAX : __real_overrides_mark_waiting(s, now_ms);
+}
+
+static void
+bites_and_only_then(void **state)
+{
+    const struct bite *b = *state;
+    uint64_t seed = 1;
+
+    for (fault = b->fault; seed <= SEEDS; seed++) {
+        if (strstr(month_releases_run(seed, NULL).why, b->oracle))
+            break;
+    }
+    print_message("found with seed %u\n", (unsigned)seed);
+    assert_true(seed <= SEEDS);
+    fault = SOUND;
+    assert_false(month_releases_run(seed, NULL).failed);
+}
+
+int
+main(void)
+{
+    struct CMUnitTest tests[GS_COUNT(bites)];
+
+    for (size_t i = 0; i < GS_COUNT(bites); i++)
+        tests[i] = (struct CMUnitTest){ bites[i].name, bites_and_only_then,
+                                        .initial_state = (void *)(uintptr_t)&bites[i] };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
