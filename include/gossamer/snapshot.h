@@ -176,6 +176,11 @@ const struct gs_slice *label_find(const struct label *labels, uint32_t count, st
 bool label_is_among(const struct label *labels, uint32_t count, struct label wanted);
 /* The value of the label `version`, or of one that Istio reads instead. Empty: none. */
 struct gs_slice label_version(const struct label *labels, uint32_t count);
+/* The *revision* of an endpoint identifies the build that it runs, as far as a node can tell. Pods
+ * of one template share it, and it then has the bit REVISION_OF_TEMPLATE. Any other instance has
+ * its own, which changes with its node, its address and its labels. */
+uint64_t endpoint_revision(const struct endpoint *e);
+#define REVISION_OF_TEMPLATE UINT64_C(1)
 
 /* The text that users see for an endpoint: its address, or the name of a target or of another
  * server outside the mesh. The result points to `out` or into the snapshot. */

@@ -113,3 +113,17 @@ label_version(const struct label *labels, uint32_t count)
     }
     return GS_SLICE("");
 }
+
+uint64_t
+endpoint_revision(const struct endpoint *e)
+{
+    uint64_t hash = e->hash;
+
+    GS_EACH(const struct label, l, e->labels, e->label_count) {
+        if (gs_slice_among(l->name, "pod-template-hash rollouts-pod-template-hash "
+                                    "controller-revision-hash"))
+            return gs_hash(l->value.ptr, l->value.len, 0) | REVISION_OF_TEMPLATE;
+        hash = gs_hash(l->value.ptr, l->value.len, hash);
+    }
+    return hash & ~REVISION_OF_TEMPLATE;
+}

@@ -3,6 +3,9 @@
  * 64-bit words in two tables, proxy.brakes and proxy.counted, so it needs no lock. */
 #include "proxy/exchange/canary.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/services.h>
 
@@ -361,6 +364,19 @@ is_failover(const struct exchange *x, const struct endpoint *e)
     return has_near;
 }
 
+/* Each revision of the canary has its own cell of counters, so that the judge can tell which counts
+ * are about the instances that run now. The cell's version holds the revision as a number. */
+static struct stat_cell *
+canary_cell(const struct exchange *x, uint32_t id)
+{
+    struct stat_callee callee = { .hash = endpoint_revision(x->attempt.endpoint) };
+    char text[24];
+
+    (void)snprintf(text, sizeof(text), "%" PRIu64, callee.hash);
+    callee.version = gs_slice_str(text);
+    return stat_table_get(x->worker->stats, id, &(struct stat_key){ "", .callee = &callee });
+}
+
 void
 canary_begin(struct exchange *x)
 {
@@ -368,8 +384,10 @@ canary_begin(struct exchange *x)
     const struct endpoint *e = x->attempt.endpoint;
     bool is_canary = x->route.backend == &x->route.rule->backends[r->backends[ROLLOUT_CANARY]];
     bool braked = is_braked(x->worker, r);
-    struct stat_cell *cell = stat_table_get(
-        x->worker->stats, (braked ? r->braked : r->stats)[is_canary], &(struct stat_key){ "" });
+    uint32_t id = (braked ? r->braked : r->stats)[is_canary];
+    struct stat_cell *cell = is_canary
+                                 ? canary_cell(x, id)
+                                 : stat_table_get(x->worker->stats, id, &(struct stat_key){ "" });
 
     /* Do not count a request while the other version is unusable, because both versions must be
      * counted over the same period. Also skip a session or hash key that was moved from the canary

@@ -22,6 +22,7 @@ decide(const struct run_counts *of)
     struct verdict v;
 
     memcpy(in.recent, of->steps[0], sizeof(in.recent));
+    memcpy(in.gone, of->gone, sizeof(in.gone));
     memcpy(in.counts, of->steps + 1, (STEP + 1) * sizeof(*of->steps));
     v = judge(&in);
     GS_ASSERT(memchr(v.reason, '\0', sizeof(v.reason)));
@@ -34,8 +35,10 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const struct survey_answer from = { .id = { { 1 } }, .body = gs_slice(data, size) };
     struct runs runs = { NULL };
 
-    runs_add_run(&runs, &(struct rollout){ .run = RUN, .state = ROLLOUT_RUNNING, .step = STEP }, 0);
-    runs_add_run(&runs, &(struct rollout){ .run = "pending", .state = ROLLOUT_PENDING }, 0);
+    runs_add_run(&runs, &(struct rollout){ .run = RUN, .state = ROLLOUT_RUNNING, .step = STEP }, 0,
+                 (struct revisions){ 0 });
+    runs_add_run(&runs, &(struct rollout){ .run = "pending", .state = ROLLOUT_PENDING }, 0,
+                 (struct revisions){ 0 });
     for (size_t at = 0, cost; runs_read(&runs, &from, &at, &cost) == SURVEY_PIECE;)
         GS_ASSERT(at <= size && cost > 0);
     GS_ASSERT(runs_find(&runs, RUN)->answers <= 2); /* a node has one vote */

@@ -58,6 +58,19 @@ def test_a_bad_version_is_rolled_back_and_a_good_one_promoted(mesh):
     assert responders(caller) == {b"new"}
 
 
+def test_requests_to_a_replaced_canary_do_not_count(mesh):
+    def status():
+        return other.json("rollout", "status", "tools")["rollouts"][0]
+
+    caller, other, _ = two_versions(mesh)
+    mesh.apply(caller, manifest("Rollout", "tools", {"host": "tools", "to": "2.0", "steps": [50], "stepTime": "1h"}))
+    wait_for("the counts", lambda: responders(caller) and status().get("canary_step_requests", 0) >= 100)
+    other.config["services"] = [service("tools", **{"2.0": mesh.app("newer")})]
+    other.write()
+    other.signal("HUP")
+    wait_for("the wait", lambda: re.search("finished 0 of the 100 .* instances that are gone", status()["waiting"]))
+
+
 def test_a_version_with_lower_scores_is_rolled_back(mesh):
     """The scores come from a header and from a trailer, and another node than the caller reports them."""
 

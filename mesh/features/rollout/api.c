@@ -136,7 +136,9 @@ write_judged(const struct status *s, const struct rollout *r, struct json_out *j
     for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++) {
         json_ku64(j, keys[k][0], judge_total(&in, k, JUDGE_FINISHED));
         json_ku64(j, keys[k][1], judge_total(&in, k, JUDGE_FAILED));
-        json_ku64(j, keys[k][2], in.counts[in.step][k][JUDGE_FINISHED]);
+        json_ku64(j, keys[k][2],
+                  k == ROLLOUT_CANARY ? judge_present(&in, JUDGE_FINISHED)
+                                      : in.counts[in.step][k][JUDGE_FINISHED]);
         if (judge_total(&in, k, JUDGE_SCORES) == 0)
             continue;
         json_ku64(j, keys[k][3], judge_total(&in, k, JUDGE_SCORES));

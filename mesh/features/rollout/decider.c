@@ -35,13 +35,16 @@
 #define GONE_MS 10000
 /* How long decisions are kept if their Rollout is missing. The Rollout may still arrive. */
 #define ORPHANS_MS 600000
-#define ORPHANS_MAX 64 /* the most orphaned decisions that one change deletes */
+#define ORPHANS_MAX 64   /* the most orphaned decisions that one change deletes */
+#define TEMPLATES_MAX 16 /* the most pod templates of a canary that are remembered */
 
 struct watched { /* what this process has seen of a run; all times are monotonic */
     char run[ROLLOUT_RUN_TEXT];
     enum rollout_state state;
     uint32_t step, pauses;
-    uint64_t step_ms; /* when this process first saw this state and step */
+    uint64_t step_ms; /* when this process first saw this state and step, or a new pod template */
+    uint64_t templates[TEMPLATES_MAX]; /* the revisions of the canary's pods that it has seen */
+    size_t template_count;
     uint64_t down_ms; /* the total time in which only the canary had no healthy instance */
     /* The next two fields hold the time since which their condition has been true, or 0 if it is
      * not true. */
@@ -234,6 +237,21 @@ members_for(const struct decider *d, const struct rollout *r)
     return r->state == ROLLOUT_RUNNING && r->last->members.n < now ? r->last->members.n : now;
 }
 
+/* During a rolling update of the canary, its former pods stay healthy for a while, and their counts
+ * could pass the step. So the step's time starts again when pods of a new template appear. */
+static void
+watch_templates(const struct decider *d, struct watched *w, const struct revisions *present)
+{
+    GS_VEC_EACH(const uint64_t, revision, present) {
+        if (!(*revision & REVISION_OF_TEMPLATE) || w->template_count == TEMPLATES_MAX ||
+            GS_ANY(i, w->template_count, w->templates[i] == *revision))
+            continue;
+        if (w->template_count > 0)
+            w->step_ms = d->node->loop->now_ms;
+        w->templates[w->template_count++] = *revision;
+    }
+}
+
 void
 decider_count(struct decider *d, struct runs *out)
 {
@@ -241,9 +259,14 @@ decider_count(struct decider *d, struct runs *out)
     struct rollout r;
 
     for (size_t at = 0; progress_next(d->node->model, &at, &r);) {
-        const struct watched *w = find(&d->watched, r.run);
+        struct watched *w = find(&d->watched, r.run);
+        struct revisions present = { 0 };
 
-        runs_add_run(out, &r, w && w->step == r.step ? lasted_ms(d, w->step_ms) : 0);
+        if (r.state == ROLLOUT_RUNNING)
+            present = rollout_revisions(d->node->model, &r);
+        if (w)
+            watch_templates(d, w, &present);
+        runs_add_run(out, &r, w && w->step == r.step ? lasted_ms(d, w->step_ms) : 0, present);
         is_running = is_running || r.state == ROLLOUT_RUNNING;
     }
     if (is_running)
@@ -276,6 +299,7 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
     memcpy(out->percents, r->steps, sizeof(out->percents));
     memcpy(out->recent, of->steps[0], sizeof(out->recent));
     memcpy(out->braked, of->braked, sizeof(out->braked));
+    memcpy(out->gone, of->gone, sizeof(out->gone));
     memcpy(out->counts, of->steps + 1, (r->step + 1) * sizeof(*of->steps));
     return true;
 }

@@ -61,6 +61,14 @@ judge_total(const struct judge_input *in, enum rollout_role role, enum judge_cou
     return total;
 }
 
+uint64_t
+judge_present(const struct judge_input *in, enum judge_count which)
+{
+    uint64_t all = in->counts[in->step][ROLLOUT_CANARY][which];
+
+    return all - GS_MIN(all, in->gone[which]);
+}
+
 static uint32_t
 first_step(const struct judge_input *in, enum span span)
 {
@@ -447,6 +455,22 @@ must_wait(const struct judge_input *in, struct verdict *v)
     return true;
 }
 
+/* Suppose that the canary's build is replaced late in a step. The successes of the former build say
+ * nothing about the new one, so the step must also be able to end without them. */
+static bool
+must_wait_for_present(const struct judge_input *in, struct verdict *v)
+{
+    struct judge_input present = *in;
+
+    for (enum judge_count i = 0; i < JUDGE_COUNTS; i++)
+        present.counts[in->step][ROLLOUT_CANARY][i] = judge_present(in, i);
+    if (!must_wait(&present, v))
+        return false;
+    if (in->gone[JUDGE_FINISHED] > 0)
+        add_reason(v, "requests to instances that are gone do not count", GS_SLICE(""));
+    return true;
+}
+
 struct verdict
 judge(const struct judge_input *in)
 {
@@ -460,7 +484,7 @@ judge(const struct judge_input *in)
         else
             add_reason(&v, "the rollback waits for a healthy instance of ",
                        in->versions[ROLLOUT_STABLE]);
-    } else if (!must_wait(in, &v)) {
+    } else if (!must_wait_for_present(in, &v) && !must_wait(in, &v)) {
         v.action = JUDGE_PASS;
         describe(in, WHOLE, JUDGE_FAILED, "failed", &v);
         (void)snprintf(text, sizeof(text),

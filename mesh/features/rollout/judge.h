@@ -54,6 +54,9 @@ struct judge_input {
      * canary was braked. A node brakes the canary, for example after a few failures in a row, by
      * sending it fewer requests: see proxy/exchange/canary.h. */
     uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
+    /* The part of the canary's counts in this step whose revision (endpoint_revision()) has no
+     * healthy instance any more. It can roll the canary back, but cannot help it to pass. */
+    uint64_t gone[JUDGE_COUNTS];
     uint32_t percents[ROLLOUT_STEPS_MAX], step;
     uint64_t age_ms, step_ms; /* the age of this step, and its minimum length */
     uint64_t max_latency_ms;  /* 0: no limit */
@@ -73,6 +76,8 @@ struct verdict {
 struct verdict judge(const struct judge_input *in);
 
 uint64_t judge_total(const struct judge_input *in, enum rollout_role role, enum judge_count which);
+/* Returns a count of the canary in this step, without the part in `gone`. */
+uint64_t judge_present(const struct judge_input *in, enum judge_count which);
 /* Returns a version's mean score in all steps, from 0 to 1, or NaN if it has reported none. */
 double judge_mean_score(const struct judge_input *in, enum rollout_role role);
 /* Returns by how much the canary's failure rate could exceed that of the stable version without the

@@ -10,8 +10,10 @@
 void
 runs_fini(struct runs *c)
 {
-    for (size_t i = 0; i < c->count; i++)
+    for (size_t i = 0; i < c->count; i++) {
         gs_free(c->items[i].steps);
+        gs_free(c->items[i].present.items);
+    }
     gs_free(c->items);
     *c = (struct runs){ 0 };
 }
@@ -37,15 +39,17 @@ runs_find(const struct runs *c, const char *run)
 }
 
 void
-runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms)
+runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms, struct revisions present)
 {
     size_t at = position(c, gs_slice_str(r->run));
     struct run_counts *to = GS_VEC_INSERT(c, at);
 
     GS_ASSERT(r->step < ROLLOUT_STEPS_MAX);
-    *to = (struct run_counts){
-        .answers = 1, .decisions = r->decisions, .step = r->step, .age_ms = age_ms
-    };
+    *to = (struct run_counts){ .answers = 1,
+                               .decisions = r->decisions,
+                               .step = r->step,
+                               .age_ms = age_ms,
+                               .present = present };
     memcpy(to->run, r->run, sizeof(to->run));
     if (r->state == ROLLOUT_RUNNING)
         to->steps = gs_calloc(r->step + 2, sizeof(*to->steps));
@@ -67,6 +71,17 @@ owner_of(const struct reading *r, const struct history_key *key, bool *is_canary
 
     *is_canary = gs_slice_eq(key->texts[HISTORY_SUBSET], GS_SLICE("1"));
     return of && of->steps ? of : NULL;
+}
+
+/* Is the series about this step, and about a revision of the canary that has no healthy instance
+ * now? A series has no revision if an older build has counted it, or if there were too many. */
+static bool
+is_gone(const struct run_counts *of, const struct history_key *key)
+{
+    uint64_t revision;
+
+    return key->port == of->step && gs_slice_to_u64(key->texts[HISTORY_VERSION], &revision) &&
+           !rollout_has_revision(&of->present, revision);
 }
 
 static void
@@ -101,6 +116,8 @@ add_entry(void *arg, const struct history_entry *e)
         add_tally(to->steps[1 + e->key->port][is_canary], &r->tally);
     if (e->key->port == to->step && e->time_s >= r->recent_s)
         add_tally(to->steps[0][is_canary], &r->tally);
+    if (is_gone(to, e->key))
+        add_tally(to->gone, &r->tally);
 }
 
 static void
@@ -151,6 +168,7 @@ void
 runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
 {
     const struct tree *steps = tree_list(item, "steps"), *braked = tree_list(item, "braked");
+    const struct tree *gone = tree_list(item, "gone");
     struct run_counts *to = find(c, gs_slice_str(tree_text(item, "run")));
     uint64_t age_ms = number_of(tree_find(item, "age_ms"));
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
@@ -173,6 +191,8 @@ runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
         return;
     for (size_t i = 0; i < braked->count && i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
         to->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS] += number_of(braked->items[i]);
+    for (size_t i = 0; i < gone->count && i < JUDGE_COUNTS; i++)
+        to->gone[i] += number_of(gone->items[i]);
 }
 
 enum survey_piece
@@ -209,6 +229,10 @@ runs_write(const struct runs *c, struct json_out *j)
             json_karr(j, "braked");
             for (size_t i = 0; i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
                 json_u64(j, r->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS]);
+            json_arr_end(j);
+            json_karr(j, "gone");
+            for (size_t i = 0; i < JUDGE_COUNTS; i++)
+                json_u64(j, r->gone[i]);
             json_arr_end(j);
         }
         json_obj_end(j);

@@ -1,12 +1,14 @@
 /* runs.h - counts the requests and their results for each run of a rollout. This node's counts come
  * from its history. Other nodes send theirs in response to POST COUNTS_PATH, and all are added up:
  *
- *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...], "braked": [...]}]}
+ *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...], "braked": [...],
+ *                  "gone": [...]}]}
  *
  * A set of counts has JUDGE_COUNTS numbers for the stable version, and as many for the canary.
  * While a rollout runs, `steps` has a set for the last seconds, followed by a set for each step.
  * `braked` has one more set, for the time in which a node was sending the canary fewer requests
- * than its weight (proxy/exchange/canary.h). */
+ * than its weight (proxy/exchange/canary.h). `gone` has the numbers of judge_input.gone. Older
+ * builds leave it out, so all their counts are taken to be about present instances. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
@@ -36,7 +38,9 @@ struct run_counts {
     /* The counts of the requests that were sent while a node was sending the canary fewer requests
      * than its weight; see struct judge_input. */
     uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
-    struct gs_id last; /* the node whose counts runs_read() has added last */
+    uint64_t gone[JUDGE_COUNTS]; /* see struct judge_input */
+    struct revisions present;    /* of the canary's healthy instances, as this node sees them */
+    struct gs_id last;           /* the node whose counts runs_read() has added last */
 };
 
 struct runs { /* an array of vec.h, sorted by run; initially zero */
@@ -45,7 +49,9 @@ struct runs { /* an array of vec.h, sorted by run; initially zero */
 };
 
 void runs_fini(struct runs *c);
-void runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms);
+/* Takes over the items of `present`. */
+void runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms,
+                  struct revisions present);
 void runs_add_traffic(struct runs *c, const struct history *h, uint64_t now_s,
                       const struct sampler_source *open);
 enum runs_from { RUNS_FROM_FULL, RUNS_FROM_LIMITED };

@@ -239,6 +239,56 @@ rollout_facts(const struct model *m, const struct rollout *r)
     return f;
 }
 
+/* ---- the revisions of the canary ---- */
+
+bool
+rollout_has_revision(const struct revisions *all, uint64_t revision)
+{
+    size_t at = GS_VEC_LOWER_BOUND(all, item, *item < revision);
+
+    return at < all->count && all->items[at] == revision;
+}
+
+static void
+add_revision(struct revisions *all, uint64_t revision)
+{
+    size_t at = GS_VEC_LOWER_BOUND(all, item, *item < revision);
+
+    if (!rollout_has_revision(all, revision))
+        *GS_VEC_INSERT(all, at) = revision;
+}
+
+static const struct subset *
+canary_subset(const struct model *m, const struct route_rule *rule)
+{
+    const struct route_backend *b = &rule->backends[rule->rollout->backends[ROLLOUT_CANARY]];
+    const struct service *to = snapshot_service(snapshot_current(m->o.hub), b->service);
+
+    return to && b->subset < to->subset_count ? &to->subsets[b->subset] : NULL;
+}
+
+struct revisions
+rollout_revisions(const struct model *m, const struct rollout *r)
+{
+    struct service_range of = services_of(m, r->object->rollout.host.text, r->object->ns);
+    const struct subset *last = NULL;
+    const struct route_rule *rule;
+    struct revisions all = { 0 };
+
+    for (struct rule_cursor at = { 0 }; (rule = next_rule(m, of, &at));) {
+        const struct subset *s = rule->rollout ? canary_subset(m, rule) : NULL;
+
+        if (!s || s == last) /* most rules of a port have the same subset */
+            continue;
+        for (uint32_t i = 0; i < s->count; i++) {
+            if (s->endpoints[i]->tier == TIER_HEALTHY)
+                add_revision(&all, endpoint_revision(s->endpoints[i]));
+        }
+        last = s;
+    }
+    return all;
+}
+
 /* ---- the start ---- */
 
 struct start {

@@ -3,6 +3,8 @@
  * routes as of the last flush. */
 #pragma once
 
+#include <gossamer/base/vec.h>
+
 #include "mesh/model/catalog/progress.h"
 
 enum version_health {
@@ -30,6 +32,14 @@ struct rollout_facts {
     enum version_health health[ROLLOUT_ROLES]; /* valid once the rollout has started */
 };
 struct rollout_facts rollout_facts(const struct model *m, const struct rollout *r);
+
+struct revisions { /* a sorted array of vec.h, with values of endpoint_revision() */
+    uint64_t *items;
+    size_t count, cap;
+};
+/* Returns the revisions of the canary's healthy instances. The caller frees the items. */
+struct revisions rollout_revisions(const struct model *m, const struct rollout *r);
+bool rollout_has_revision(const struct revisions *all, uint64_t revision);
 
 /* Finds the service's rollout that has not ended, or else the rollout that ended last. `host` is
  * the service as the operator has typed it. */

@@ -307,6 +307,81 @@ a_canary_keeps_crashing(struct mesh *m)
     expect(m, are_all(m, ALL, "rolled-back"));
 }
 
+#define ONE_STEP                                                                                   \
+    "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: tools }\n"                      \
+    "spec: { host: tools, to: v2, steps: [50], stepTime: 40s }\n"
+
+/* Only these nodes run a canary. Those that start one now give it the template, as a pod has. */
+static void
+run_canaries(struct mesh *m, unsigned nodes, const char *template)
+{
+    for (uint32_t i = NODES; i < m->instance_count; i++) {
+        if (!m->instances[i].listed)
+            m->instances[i].template = template;
+    }
+    keep_instances(m, 2, nodes);
+    mesh_run(m, 3 * SECOND);
+}
+
+/* The only canary is on node 4. It gets enough requests in the first 20 s of the only step, and
+ * then the callers fall silent. */
+static void
+judge_one_canary(struct mesh *m, const char *template)
+{
+    converge_within(m, 10 * SECOND);
+    run_canaries(m, 0, NULL);
+    run_canaries(m, 0x10, template);
+    start_rollout(m, ONE_STEP);
+    start_traffic(m, ALL);
+    mesh_run(m, 20 * SECOND);
+    stop_traffic(m);
+}
+
+static bool
+is_promoted_after(struct mesh *m, uint64_t seconds)
+{
+    mesh_run(m, seconds * SECOND);
+    return are_all(m, ALL, "promoted");
+}
+
+/* No process that has seen the replacement is left, so only the history can show it. */
+static void
+a_replaced_canary_is_judged_again(struct mesh *m)
+{
+    judge_one_canary(m, m->setup.seed % 2 ? "a" : NULL);
+    run_canaries(m, 0x08, m->setup.seed % 2 ? "b" : NULL);
+    for (uint32_t i = 0; i < NODES; i++) {
+        whole_restart(&m->nodes[i]);
+        mesh_run(m, 3 * SECOND);
+    }
+    expect(m, !is_promoted_after(m, 60));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "finished 0 of the 100"));
+    start_traffic(m, ALL);
+    expect(m, is_promoted_after(m, 20));
+    stop_traffic(m);
+}
+
+/* A pod moves to another node, or an instance without a template gets a second one beside it. */
+static void
+moving_and_scaling_delay_no_step(struct mesh *m)
+{
+    const char *template = m->setup.seed % 2 ? "a" : NULL;
+
+    judge_one_canary(m, template);
+    run_canaries(m, template ? 0x08 : 0x18, template);
+    expect(m, is_promoted_after(m, 24));
+}
+
+/* The pod that was judged is still healthy when the step would end. */
+static void
+a_rolling_update_gets_a_whole_step(struct mesh *m)
+{
+    judge_one_canary(m, "a");
+    run_canaries(m, 0x18, "b");
+    expect(m, !is_promoted_after(m, 32));
+    expect(m, is_promoted_after(m, 15));
+}
+
 static void
 the_stable_version_dies(struct mesh *m)
 {
@@ -771,6 +846,11 @@ const struct scenario_of_path rollout_scenarios[] = {
       polled_tasks_that_are_slow_are_rolled_back, FIVE },
     { "rollout.an_unhealthy_canary_fails_no_request", an_unhealthy_canary_fails_no_request, FIVE },
     { "rollout.a_canary_keeps_crashing", a_canary_keeps_crashing, FIVE },
+    { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
+      .seeds = 2 },
+    { "rollout.moving_and_scaling_delay_no_step", moving_and_scaling_delay_no_step, FIVE,
+      .seeds = 2 },
+    { "rollout.a_rolling_update_gets_a_whole_step", a_rolling_update_gets_a_whole_step, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },

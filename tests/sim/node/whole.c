@@ -41,9 +41,10 @@ put_instances(const struct node *n, struct gs_buf *out)
         if (at->machine != n->machine || !at->listed)
             continue;
         gs_buf_printf(out,
-                      "  - { address: '%s', labels: { version: v%u }, "
+                      "  - { address: '%s', labels: { version: v%u%s%s }, "
                       "health: { interval: 500ms%s }",
                       gs_addr_text(&at->address, text), at->version,
+                      at->template ? ", pod-template-hash: " : "", at->template ?: "",
                       n->mesh->setup.http_checks ? ", http: /healthz" : "");
         if (at->slots > 0)
             gs_buf_printf(out, ", slots: %u", at->slots);

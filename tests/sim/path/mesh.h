@@ -57,6 +57,7 @@ struct instance {
     struct deed mood;          /* for requests without a deed */
     uint32_t slots;            /* its setting; 0: none */
     const char *models;        /* likewise; as YAML for a whole node; may be NULL */
+    const char *template;      /* its label pod-template-hash, on a whole node; may be NULL */
     const char *model_list;    /* its response to GET /v1/models; NULL: 503 */
     struct gs_listener *listener;
     struct gs_list conns, parties; /* of HTTP; of flow.h */
