@@ -1383,6 +1383,31 @@ def test_calls_that_leave_the_cluster(machine):
     )
 
 
+def test_the_runs_of_an_agent_are_one_caller(machine):
+    web, runs = Pod(machine, "web").run(), [Pod(machine, f"run-{i}") for i in range(3)]
+    for pod, job in zip(runs, ("research-x7k2p", "research-bcdfg", None)):
+        pod.manifest["spec"]["serviceAccountName"] = "agent"
+        pod.manifest["metadata"]["ownerReferences"] = [{"kind": "Job", "name": job, "controller": True}] if job else []
+        pod.run()
+    serve(web, 9000, lambda *_: b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+    machine.api.put(service := kube.kube_service("web", target=9000))
+    machine.run()
+    wait_for("the Service", lambda: set(machine.node.states("web").values()) == {"healthy"})
+    limit = {"name": "each", "requests": 2, "reset": "monthly", "per": {"caller": True}}
+    machine.node.cli(
+        "apply",
+        "-f",
+        "-",
+        stdin=json.dumps(manifest("RateLimit", "web", {"host": "web", "scope": "mesh", "limits": [limit]})),
+    )
+    statuses = []
+    for pod in runs:
+        with pod.inside(socket.create_connection, (service["spec"]["clusterIPs"][0], 80), DEADLINE_S) as s:
+            s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
+            statuses.append(s.recv(12)[9:])
+    assert statuses == [b"200", b"200", b"429"]
+
+
 def test_no_identity_is_forged_at_a_port_without_a_service(machine):
     client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
     machine.run()

@@ -171,19 +171,31 @@ a_pod_is_named_after_its_controller(void **state)
     static const struct {
         const char *kind, *name, *workload;
     } rows[] = {
-        { "ReplicaSet", "web-5d4f", "web" },     { "ReplicaSet", "web-own", "web-own" },
-        { "StatefulSet", "db-main", "db-main" }, { "Job", "backup-29384756", "backup" },
-        { "Job", "migrate-2", "migrate-2" },     { "Node", "n1", "a" },
+        { "ReplicaSet", "web-5d4f", "web" },
+        { "ReplicaSet", "web-own", "web-own" },
+        { "StatefulSet", "db-main", "db-main" },
+        { "Job", "backup-29384756", "backup" },
+        { "Job", "migrate", "migrate" },
+        { "Node", "n1", "a" },
+        { "Job", "s3-copy-29384756", "s3-copy" },
+        { "StatefulSet", "pg-16", "pg-16" },
+        { "Job", "task-x7k2p", "agent" },
+        { "Job", "task-xbkzp", "agent" },
+        { "Job", "task-2", "agent" },
+        { "Job", "task-9f1c-12345678abcd", "agent" },
+        { "Workflow", "task-x7k2p", "agent" },
+        { "", "", "agent" },
     };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         struct kube_object *o = kube_object_new(
             KUBE_POD,
-            json(TEXT(
-                "{'metadata':{'name':'a','namespace':'b','labels':{'pod-template-hash':'5d4f'},"
-                "'ownerReferences':[{'kind':'%s','name':'%s','controller':true}]}}",
-                rows[i].kind, rows[i].name)));
+            json(
+                TEXT("{'spec':{'serviceAccountName':'agent'},"
+                     "'metadata':{'name':'a','namespace':'b','labels':{'pod-template-hash':'5d4f'},"
+                     "'ownerReferences':[{'kind':'%s','name':'%s','controller':true}]}}",
+                     rows[i].kind, rows[i].name)));
 
         assert_string_equal(o->pod->workload, rows[i].workload);
         kube_object_free(o);

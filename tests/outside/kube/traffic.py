@@ -22,7 +22,7 @@ def smoke():
     report("the pods are captured", all(p.is_captured() for p in pods.values()))
     settle(ns, web=2)
     expect("both pods respond", lambda: set(pods["client"].count("http://web/", "pod", 30)), {"web-1", "web-2"})
-    expect("the mesh has counted the calls", lambda: lab.gossamer("edges", "-n", ns), r"client.*web")
+    expect("the mesh has counted the calls", lambda: lab.gossamer("edges", "-n", ns), r"default.*web")
     expect("the node is in its sandbox", lambda: lab.gossamer("check", "-o", "json"), "active: seccomp and Landlock")
 
 

@@ -431,29 +431,45 @@ read_slice(struct kube_object *o, const struct tree *t)
 
 /* ---- Pods ---- */
 
-/* The name of the pod's workload: that of its controller, or else the pod's own. A generated suffix
- * is removed, because a Deployment adds the template's hash to the names of its ReplicaSets, and a
- * CronJob adds a time to those of its Jobs. */
+/* Does the name of a Job seem to be made for one run? A pod does not show its owner's generateName.
+ * But that adds five characters without vowels, and programs add a counter, a time or a UUID. */
+static bool
+is_generated(struct gs_slice name)
+{
+    return strpbrk(name.ptr, "0123456789") ||
+           (name.len > 5 && strspn(name.ptr + name.len - 5, "bcdfghjklmnpqrstvwxz") == 5);
+}
+
+/* The name of the pod's workload, under which its calls are counted and charged. It must be the
+ * same for each run, or else an agent would get a new budget each time.
+ *
+ * It is the name of the pod's controller, without the template's hash that a Deployment adds to its
+ * ReplicaSets, and without the time that a CronJob adds to its Jobs. If there is no such lasting
+ * name, it is the service account. Argo's Workflows and Tekton's TaskRuns are treated like Jobs. */
 static const char *
 workload_of(struct kube_object *o, const struct tree *t)
 {
     KUBE_EACH(owner, t, "metadata.ownerReferences") {
         struct gs_slice name = gs_slice_str(kube_text(*owner, "name"));
+        bool is_run =
+            gs_slice_among(gs_slice_str(kube_text(*owner, "kind")), "Job Workflow TaskRun");
         ptrdiff_t dash = gs_slice_rfind(name, '-');
         const char *last = name.ptr + dash + 1;
 
-        if (!kube_is(*owner, "controller", "true") || kube_is(*owner, "kind", "Node") ||
-            !name_is_subdomain(name))
+        if (!kube_is(*owner, "controller", "true") || !name_is_subdomain(name))
             continue;
+        if (kube_is(*owner, "kind", "Node"))
+            return o->name; /* a static pod has no service account */
         if (dash > 0 &&
-            (kube_is(*owner, "kind", "Job")
-                 ? strspn(last, "0123456789") >= 8
-                 : strcmp(last, metadata(t, "labels", "pod-template-hash")) == 0 ||
-                       strcmp(last, metadata(t, "labels", "rollouts-pod-template-hash")) == 0))
+            (is_run ? strlen(last) >= 8 && strspn(last, "0123456789") == strlen(last)
+                    : strcmp(last, metadata(t, "labels", "pod-template-hash")) == 0 ||
+                          strcmp(last, metadata(t, "labels", "rollouts-pod-template-hash")) == 0))
             name.len = (size_t)dash;
+        else if (is_run && is_generated(name))
+            break;
         return gs_arena_strdup(&o->arena, name);
     }
-    return o->name;
+    return o->pod->account;
 }
 
 static void
@@ -649,8 +665,8 @@ read_pod(struct kube_object *o, const struct tree *t)
 
     p->spec = (struct pod_spec){ copy(o, uid_of(t)), o->ns, o->name, .why_not = why_not_of(t) };
     p->choice = choice_of(t);
-    p->workload = workload_of(o, t);
     p->account = name_is_subdomain(gs_slice_str(account)) ? copy(o, account) : "default";
+    p->workload = workload_of(o, t);
     p->labels = read_labels(o, tree_at(t, "metadata.labels"));
     order_labels(&p->labels);
     KUBE_EACH(c, t, "spec.containers")
