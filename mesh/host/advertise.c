@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include <gossamer/base/interfaces.h>
+#include <gossamer/base/vec.h>
 
 #include "mesh/config/config.h"
 
@@ -60,29 +61,98 @@ by_route(const struct interfaces *all, uint8_t family, const struct gs_addr *to,
     return false;
 }
 
+/* Do both addresses belong to one interface? An alias, such as eth0:1, is part of eth0. */
+static bool
+share_interface(const struct interfaces *all, struct gs_addr a, struct gs_addr b)
+{
+    const struct gs_interface *x = find(all, a), *y = find(all, b);
+
+    return x && y &&
+           gs_slice_eq(gs_slice_before(gs_slice_str(x->name), ':'),
+                       gs_slice_before(gs_slice_str(y->name), ':'));
+}
+
+/* Returns the usable source addresses of the routes to the members. */
+static struct advertise_members
+sources_of(const struct interfaces *all, uint8_t family, const struct advertise_members *to)
+{
+    struct advertise_members sources = { .count = 0 };
+
+    for (size_t i = 0; i < to->count; i++)
+        sources.count += by_route(all, family, &to->items[i], 1, &sources.items[sources.count]);
+    return sources;
+}
+
+static size_t
+count_users(const struct interfaces *all, const struct advertise_members *sources, struct gs_addr a)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < sources->count; i++)
+        count += share_interface(all, sources->items[i], a);
+    return count;
+}
+
+/* Finds an address of the interface that leads to most members, or returns false if none leads to
+ * any. The current address wins a tie. Limited nodes count only for that address, because they
+ * could otherwise move this node by lying about their own addresses. */
+static bool
+by_members(const struct interfaces *all, const struct advertise_hints *h, struct gs_addr *out)
+{
+    struct advertise_members full = sources_of(all, h->family, &h->full);
+    struct advertise_members limited = sources_of(all, h->family, &h->limited);
+    size_t most = count_users(all, &full, h->current) + count_users(all, &limited, h->current);
+
+    *out = h->current;
+    GS_VEC_EACH(const struct gs_addr, source, &full) {
+        size_t users = count_users(all, &full, *source);
+
+        if (users > most) {
+            most = users;
+            *out = *source;
+        }
+    }
+    return most > 0;
+}
+
 static const char *
-choose(uint8_t family, const struct advertise_hints *h, struct gs_addr *out)
+by_hints(const struct interfaces *all, const struct advertise_hints *h, struct gs_addr *out)
 {
     /* No network has these addresses, which are for documentation (RFC 5737, RFC 3849). So asking
      * for a route to them finds the default route. */
     static const struct gs_addr far[] = { { 4, 1, { 203, 0, 113, 1 } },
                                           { 6, 1, { 0x20, 0x01, 0x0d, 0xb8, 1 } } };
-    struct interfaces all;
 
-    all.count = gs_interfaces_list(all.items, INTERFACES_MAX);
     *out = h->seen;
-    if (find(&all, *out) && is_usable(&all, family, out))
+    if (find(all, *out) && is_usable(all, h->family, out))
         return "peer";
-    if (by_route(&all, family, h->peers, h->peer_count, out) ||
-        by_route(&all, family, far, GS_COUNT(far), out))
+    if (by_route(all, h->family, h->peers, h->peer_count, out) ||
+        by_route(all, h->family, far, GS_COUNT(far), out))
         return "route";
-    for (size_t i = 0; i < all.count; i++) {
-        *out = all.items[i].address;
-        if (is_usable(&all, family, out))
+    for (size_t i = 0; i < all->count; i++) {
+        *out = all->items[i].address;
+        if (is_usable(all, h->family, out))
             return "interface";
     }
-    *out = gs_addr_local((struct gs_addr){ family });
+    *out = gs_addr_local((struct gs_addr){ h->family });
     return "loopback";
+}
+
+/* A node announces only one address. Suppose that most members share its LAN, and one joins over a
+ * VPN. That member sees the address in the VPN, which the others cannot reach. */
+static const char *
+choose(const struct advertise_hints *h, struct gs_addr *out)
+{
+    struct gs_addr most_used;
+    struct interfaces all;
+    const char *how;
+
+    all.count = gs_interfaces_list(all.items, INTERFACES_MAX);
+    how = by_hints(&all, h, out);
+    if (!by_members(&all, h, &most_used) || share_interface(&all, *out, most_used))
+        return how;
+    *out = most_used;
+    return "members";
 }
 
 bool
@@ -139,7 +209,7 @@ advertise_find(const struct config *c, const struct advertise_hints *h, const ch
     *how = "given";
     if (c->gossip.advertise.family != 0)
         return c->gossip.advertise;
-    *how = gs_addr_is_any(&a) ? choose(h->family, h, &a) : "bind";
+    *how = gs_addr_is_any(&a) ? choose(h, &a) : "bind";
     a.port = c->gossip.bind.port;
     return a;
 }

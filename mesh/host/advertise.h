@@ -6,12 +6,21 @@
 
 struct config;
 
+#define ADVERTISE_MEMBERS_MAX 32
+
+struct advertise_members { /* a sample of the live members */
+    struct gs_addr items[ADVERTISE_MEMBERS_MAX];
+    size_t count;
+};
+
 struct advertise_hints {
     struct gs_addr seen; /* where a peer sees this node; family 0: unknown */
     /* The addresses of other nodes, to which we look for a route. Those of family 0 are skipped. */
     const struct gs_addr *peers;
     size_t peer_count;
-    uint8_t family; /* the address family of the gossip socket: 4 or 6 */
+    uint8_t family;         /* the address family of the gossip socket: 4 or 6 */
+    struct gs_addr current; /* the address that the node announces now; family 0: none */
+    struct advertise_members full, limited;
 };
 
 /* Does the configuration decide the address, by the rule "given" or "bind" of advertise_find()? */
@@ -32,6 +41,8 @@ size_t advertise_seed_ports(const struct config *c, uint16_t out[static 2]);
 /* The address under which other nodes reach this one. The first that applies:
  *     given       gossip.advertise
  *     bind        gossip.bind, if it is not a wildcard
+ *     members     an address of the interface that leads to most members, if the rules below would
+ *                 choose another interface
  *     peer        where a peer sees this node, if an interface has that address
  *     route       the source address for packets to a peer, or by the default route
  *     interface   the first address of an interface

@@ -3,6 +3,7 @@
  * computes both again and passes them to the gossip thread. Start reading there.
  *
  *     netlink, or a peer sees another address ─┐            ┌─▶ gossip_set_address, metadata
+ *     a member has come or gone ───────────────┤            │
  *     a name of gossip.join was looked up ─────┴─▶ update ──┴─▶ gossip_set_seeds */
 #include "mesh/node/location.h"
 
@@ -35,6 +36,9 @@
  * such a name. */
 #define UNREST_MS 30000
 #define TRANSLATED_MS 600000
+/* After a restart, the member that happens to respond first must not decide this node's address. So
+ * for this long, the members in mesh.state count instead of the live ones. */
+#define RESTORED_MS 5000
 
 struct name {
     struct gs_resolve resolve;
@@ -54,7 +58,9 @@ struct location {
      * report another address of this machine are ignored. */
     bool settled;
     struct gs_interfaces *watch;
-    struct gs_timer settle, tick;
+    struct gs_timer settle, tick, forget;
+    struct advertise_members
+        restored[2];    /* full and limited ones; the timer `forget` clears them */
     uint64_t lookup_ms; /* when the names in gossip.join were last looked up */
     uint64_t unrest_ms; /* when this node started or moved, or a member died */
     /* The addresses at which peers last saw this node: `seen` is one of this machine, and
@@ -122,6 +128,30 @@ list_seeds(const struct location *l, struct update *u)
     }
 }
 
+static void
+add_member(struct advertise_members *to, struct gs_addr address)
+{
+    if (to->count < GS_COUNT(to->items))
+        to->items[to->count++] = address;
+}
+
+/* The members are in the order of their ids, which are hashes, so the first ones are a sample. */
+static void
+sample_members(const struct location *l, struct advertise_hints *h)
+{
+    const struct roster *all = l->node->peers.members;
+    const struct roster_node *r;
+
+    h->full = l->restored[false];
+    h->limited = l->restored[true];
+    if (!all || h->full.count + h->limited.count > 0)
+        return;
+    for (size_t at = 0; roster_next(all, &at, &r);) {
+        if (gossip_is_live(r->state))
+            add_member(terms_are_limited(&r->terms) ? &h->limited : &h->full, r->address);
+    }
+}
+
 /* Chooses the address that this node publishes, and sets n->gossip_addr. Returns whether that
  * address has changed. */
 static bool
@@ -129,15 +159,19 @@ find_address(struct location *l, struct update *u)
 {
     struct node *n = l->node;
     const struct roster_node *peer = roster_any_alive(n->peers.members);
-    struct advertise_hints hints = { l->seen, u->seeds, u->count, l->family };
+    struct advertise_hints hints = { l->seen, u->seeds, u->count, l->family, n->gossip_addr };
     const char *how;
 
     if (peer)
         u->seeds[hints.peer_count++] = peer->address;
+    sample_members(l, &hints);
     u->address = advertise_find(n->config, &hints, &how);
     u->address.port = u->address.port ? u->address.port : l->port;
     l->seen.port = u->address.port;
     l->settled = gs_addr_eq(&l->seen, &u->address);
+    /* Forget a report that has lost, or else it would apply as soon as this node is alone. */
+    if (!l->settled)
+        l->seen.family = 0;
     /* While a machine changes its address, it may have only loopback for a moment. Keep the former
      * address then, because other hosts cannot use a loopback address. */
     if (n->gossip_addr.family != 0 && gs_addr_is_loopback(&u->address))
@@ -270,6 +304,15 @@ on_interfaces(void *arg)
 }
 
 static void
+on_forget(struct gs_timer *t)
+{
+    struct location *l = GS_CONTAINER(t, struct location, forget);
+
+    memset(l->restored, 0, sizeof(l->restored));
+    update(l);
+}
+
+static void
 on_resolved(struct gs_resolve *r)
 {
     struct name *name = GS_CONTAINER(r, struct name, resolve);
@@ -317,6 +360,8 @@ location_on_event(struct location *l, const struct gossip_event *e)
         l->unrest_ms = l->node->loop->now_ms;
     if (e->type == GOSSIP_EVENT_NODE && e->node.state == GOSSIP_SUSPECT)
         l->settled = false;
+    if (e->type == GOSSIP_EVENT_NODE && l->running && l->watch)
+        on_interfaces(l); /* another interface may now lead to most members */
     if (e->type != GOSSIP_EVENT_SEEN_AS || !l->running || advertise_is_fixed(l->node->config))
         return;
     if (!advertise_is_local(&e->address)) {
@@ -327,6 +372,13 @@ location_on_event(struct location *l, const struct gossip_event *e)
         l->seen = e->address;
         update(l);
     }
+}
+
+void
+location_on_restored(struct location *l, const struct gossip_event *e)
+{
+    if (e->type == GOSSIP_EVENT_NODE && (e->node.was_live || gossip_is_live(e->node.state)))
+        add_member(&l->restored[terms_are_limited(&e->node.terms)], e->node.address);
 }
 
 /* ---- findings ---- */
@@ -363,6 +415,7 @@ location_new(struct node *n, const struct gs_addr *bound)
     l->family = bound->family;
     gs_timer_init(&l->settle, on_settled);
     gs_timer_init(&l->tick, on_tick);
+    gs_timer_init(&l->forget, on_forget);
     for (size_t i = 0; i < join->count; i++) {
         struct name *name = &l->names[l->name_count];
 
@@ -404,6 +457,7 @@ location_start(struct location *l)
     if (!advertise_is_fixed(l->node->config)) {
         l->watch = gs_interfaces_watch(l->node->loop, on_interfaces, l);
         on_interfaces(l); /* the interfaces may have changed since location_new() */
+        gs_loop_arm(l->node->loop, &l->forget, RESTORED_MS);
     }
     on_tick(&l->tick);
 }
@@ -415,6 +469,7 @@ location_stop(struct location *l)
     gs_interfaces_close(l->watch);
     gs_loop_disarm(l->node->loop, &l->settle);
     gs_loop_disarm(l->node->loop, &l->tick);
+    gs_loop_disarm(l->node->loop, &l->forget);
     for (size_t i = 0; i < l->name_count; i++)
         gs_resolve_cancel(&l->names[i].resolve);
 }

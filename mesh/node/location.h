@@ -15,6 +15,7 @@ void location_join(struct location *l, struct gossip *core);
 void location_start(struct location *l); /* after the gossip thread has started */
 void location_stop(struct location *l);
 void location_on_event(struct location *l, const struct gossip_event *e);
+void location_on_restored(struct location *l, const struct gossip_event *e); /* from mesh.state */
 
 /* A name of gossip.join whose last lookup found no address; NULL: none. */
 const char *location_unresolved(const struct location *l);

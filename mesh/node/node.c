@@ -173,6 +173,7 @@ drain_restored(struct running *r)
             model_set_published(r->node.model, true);
         }
         node_records_on_restored(r->node.records, &e);
+        location_on_restored(r->node.location, &e);
     }
 }
 

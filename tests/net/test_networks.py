@@ -62,6 +62,58 @@ def test_the_defaults_work_with_only_ipv6(mesh):
         first.stop()
 
 
+def test_a_node_announces_the_address_that_most_members_use(mesh):
+    """The first node is in two networks. Each other node is in one of them, in a namespace of its own."""
+
+    def join(net, number):
+        box = stack.enter_context(
+            subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; read _"], stdin=-1, stdout=-1)
+        )
+        box.stdout.readline()
+        inside = ["nsenter", f"--net=/proc/{box.pid}/ns/net"]
+        sh(f"ip link add box{number} master net{net} up type veth peer eth0 netns {box.pid}")
+        sh(
+            f"{' '.join(inside)} sh -c 'ip link set lo up; ip link set eth0 up; ip address add 10.{net}.0.{number}/24 dev eth0'"
+        )
+        n = mesh.node(start=False, gossip={"bind": None, "join": [f"10.{net}.0.1"]}, proxy={"inbound": None})
+        n.spawn(wrapper=inside)
+        stack.callback(n.stop)
+        wait_for("the member", lambda: states().get(n.name) == "alive")
+        return n
+
+    def states():
+        return {m["name"]: m["state"] for m in first.api("GET", "members")["members"]}
+
+    def announced():
+        return [line["address"].partition(":")[0] for line in first.logged("gossip.address")]
+
+    with contextlib.ExitStack() as stack:
+        for net in 71, 72:
+            up = f"ip link add net{net} up type bridge; ip address add 10.{net}.0.1/24 dev net{net}"
+            stack.enter_context(changed(up, f"ip link delete net{net}"))
+        sh("ip route add 203.0.113.0/24 dev net72")  # the node takes this for the default route
+        first = mesh.node(gossip={"bind": None}, proxy={"inbound": None})
+        stack.callback(first.stop)
+        neighbour = join(71, 2)
+        wait_for("the neighbour's network", lambda: announced()[-1] == "10.71.0.1")
+
+        first.stop()
+        neighbour.signal("STOP")  # so only mesh.state shows where the members are
+        before = len(announced())
+        first.spawn()
+        try:
+            wait_for("the same address", lambda: "10.71.0.1" in announced()[before:])
+        finally:
+            neighbour.signal("CONT")
+        wait_for("the neighbour", lambda: states().get(neighbour.name) == "alive" and announced()[-1] == "10.71.0.1")
+
+        before = len(announced())
+        join(72, 3)
+        assert announced()[before:] == []
+        neighbour.cli("node", "leave")
+        wait_for("the other address", lambda: announced()[-1] == "10.72.0.1")
+
+
 def test_a_mapped_inbound_port(mesh):
     caller = mesh.node()
     behind = mesh.node([service("web", v1=mesh.app("web"))], start=False, proxy={"advertise": "127.9.9.9:14143"})
