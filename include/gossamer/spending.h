@@ -69,8 +69,8 @@ struct spending_clock {
 /* If the clock jumps, either time may be the wrong one. So the accounts that are current by one of
  * the last few clocks are kept too, and count again if that time returns. */
 void spending_set_clock(struct spending *s, struct spending_clock c);
-/* Until this monotonic time, a clock that is not confirmed ends no account. Call before workers
- * start. */
+/* Until this monotonic time, no account is dropped, and for a day longer none that lies in the
+ * future. A confirmed clock ends that early if the table is full. Call before workers start. */
 void spending_doubt_clock(struct spending *s, uint64_t until_ms);
 uint64_t spending_wall_ms(const struct spending *s, uint64_t now_ms);
 

@@ -26,7 +26,7 @@
 #define REFRESH_MS 60000
 #define CORRECTED_REFRESH_MS 5000 /* less than the interval of the ledger, which checks the clock */
 /* A machine may boot with a wrong clock. For this long, NTP gets the chance to correct it, before a
- * node that nobody can confirm drops the usage of a window that seems to have ended. */
+ * node drops the usage of a window that seems to have ended. */
 #define BOOT_DOUBT_MS (15 * 60000)
 /* A difference between clocks of up to this much is not corrected. It must exceed WAIT_MS, the time
  * that we wait for responses, because the time in a response can be that old. */

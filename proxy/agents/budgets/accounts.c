@@ -8,6 +8,10 @@
 #include <gossamer/grant.h>
 #include <gossamer/limits/spending.h>
 
+/* A window that lies in the future is a sign that the clock is behind. Such accounts are rare, so
+ * they can wait this much longer for NTP than those of windows that seem to have ended. */
+#define BEHIND_MS (24 * HOUR_MS)
+
 /* ---- sources ---- */
 
 uint64_t
@@ -336,7 +340,8 @@ accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_
      * clock against those of other nodes, so it might be far behind, and we allow much more. */
     uint64_t ahead_ms = s->distrusts ? WINDOW_HOURS_MAX * HOUR_MS : MARGIN_MS;
 
-    if (!s->is_confirmed && now_ms < s->doubt_until_ms)
+    /* After a power cut, all machines may boot with the same wrong date, and confirm it. */
+    if (now_ms < s->doubt_until_ms + (start_ms > wall_ms && s->doubt_until_ms > 0 ? BEHIND_MS : 0))
         return true;
     for (size_t i = 0; i < FORMER_CLOCKS && s->former_offsets_ms[i] != 0; i++) {
         uint64_t former_ms = now_ms + (uint64_t)s->former_offsets_ms[i];

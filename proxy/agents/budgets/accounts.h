@@ -182,7 +182,8 @@ uint64_t accounts_since_reset(const struct account *a, unsigned which);
 uint64_t accounts_used(const struct account *a);
 /* Should the account with this key be kept? Returns false if its window has ended more than
  * margin_ms ago. It also returns false if the window is still far ahead, but only if our clock is
- * confirmed, usually by other nodes. See spending_set_clock() for a clock that has jumped. */
+ * confirmed, usually by other nodes. See spending_set_clock() for a clock that has jumped, and
+ * spending_doubt_clock() for the time after the start. */
 bool accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_ms,
                          uint64_t margin_ms);
 /* Frees the accounts for which accounts_is_current() is false, and the accounts for header values

@@ -135,6 +135,8 @@ make_room(struct spending *s, const struct spending_request *r)
         (s->tenant_bytes < SPENDING_TENANT_BYTES / 4 && !is_nearly_full(s, r->count)))
         return;
     s->cleared_hour = hour;
+    if (s->is_confirmed)
+        s->doubt_until_ms = 0; /* new callers need the room now */
     (void)accounts_drop(s, &s->accounts, r->now_ms, 0);
 }
 

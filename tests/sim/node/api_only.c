@@ -110,6 +110,7 @@ static void
 other_clocks_start_no_window(struct mesh *m)
 {
     use_up_a_budget(m);
+    spending_doubt_clock(process_spending(m->nodes[0].process), 0); /* as after its first day */
     machines.at[1].clock_ns = machines.at[2].clock_ns = DAY;
     cluster_run(m, 61 * SECOND);
     expect(m, call(m, 0) == 429 && call(m, 0) == 429); /* the first one would compare the clocks */

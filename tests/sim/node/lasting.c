@@ -43,6 +43,29 @@ a_wrong_clock_erases_no_usage(struct mesh *m)
     end(m);
 }
 
+/* After a power cut, all machines boot with the same wrong date, and confirm it to each other. */
+static void
+clocks_that_all_start_wrong_erase_no_usage(struct mesh *m)
+{
+    bool is_behind = m->setup.seed % 2;
+
+    begin_with(m, EACH_USER(1000));
+    expect(m, is_admitted(m, 0));
+    run_for(m, 32 * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        node_kill(&m->nodes[i]);
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        m->nodes[i].machine->clock_ns = (is_behind ? -400 : 400) * DAY;
+        node_start(&m->nodes[i]);
+    }
+    run_for(m, (is_behind ? 1200 : 300) * SECOND);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        m->nodes[i].machine->clock_ns = 0;
+    run_for(m, 70 * SECOND);
+    expect(m, !is_admitted(m, 0) && used_on(m, 1, 1) == 1000 && spent(m, 1, "") == 1);
+    end(m);
+}
+
 /* The calls are older than the blocks that a node reports, and the old node leaves at once. */
 static void
 a_successor_that_has_just_joined_gets_the_past(struct mesh *m)
@@ -158,6 +181,8 @@ a_node_stays_if_nobody_takes_its_cost(struct mesh *m)
 const struct scenario_of_path lasting_scenarios[] = {
     { "lasting.a_corrected_clock_books_today", a_corrected_clock_books_today, .seeds = 2, ON(3) },
     { "lasting.wrong_clocks_erase_no_usage", a_wrong_clock_erases_no_usage, .seeds = 2, ON(3) },
+    { "lasting.clocks_that_all_start_wrong", clocks_that_all_start_wrong_erase_no_usage, .seeds = 2,
+      ON(3) },
     { "lasting.a_wrong_clock_erases_no_usage", a_wrong_clock_erases_no_usage, ON(1) },
     { "lasting.a_successor_that_has_just_joined_gets_the_past",
       a_successor_that_has_just_joined_gets_the_past, ON(2) },
