@@ -57,6 +57,37 @@ def test_analyze_warns_of_a_principal_that_nobody_has(mesh):
     assert "no known workload" not in str(node.api("GET", "check"))
 
 
+def test_two_layers_of_allow_get_a_warning(mesh, tmp_path):
+    """In Istio's ambient mode both must hold, while here they add up."""
+
+    def policy(name, **spec):
+        return manifest(
+            "AuthorizationPolicy", name, {"rules": [{"to": [{"operation": {"paths": [f"/{name}"]}}]}], **spec}
+        )
+
+    def warnings(*policies):
+        return node.cli("apply", "-f", "-", stdin=documents(*policies).decode())[1].count("ambient mode")
+
+    def without_a_node(*policies):
+        (file := tmp_path / "policy.yaml").write_bytes(documents(*policies))
+        return subprocess.run([BIN, "analyze", file], capture_output=True, text=True, env=environment()).stdout
+
+    node = mesh.node([service("web", v1=mesh.app("web")), service("other", v2=mesh.app("other"))])
+    outer = policy("outer", targetRefs=[{"kind": "Service", "name": "web"}])
+    inner = policy("inner", selector={"matchLabels": {"version": "v1"}})
+    harmless = [
+        policy("nothing", rules=[]),
+        policy("deny", action="DENY"),
+        policy("other", selector={"matchLabels": {"version": "v2"}}),
+    ]
+    assert warnings(outer, *harmless) == 0 and "ambient mode" not in without_a_node(outer, *harmless)
+    assert warnings(inner) == 1
+    assert warnings({**outer, "spec": {**outer["spec"], "rules": []}}, inner) == 1
+    assert "ambient mode" not in str(node.api("GET", "check"))
+    for selected in ({}, {"selector": {"matchLabels": {"app": "web"}}}):
+        assert "ambient mode" in without_a_node(outer, policy("inner", **selected))
+
+
 def test_policy_decides_by_caller(mesh):
     """This user is "agent" on b. On a it is no service, not even on the port of one."""
     app, port = mesh.app("a"), (new_address(), 5141)

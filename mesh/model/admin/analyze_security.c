@@ -9,6 +9,7 @@
 #include "mesh/model/compile/build.h"
 #include "mesh/model/admin/analyze.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
 #include "mesh/model/records/kinds.h"
 #include "mesh/model/records/security.h"
 
@@ -133,11 +134,12 @@ struct policy_of {
     enum gs_severity severity;
 };
 
-/* On machines, an agent that only calls others is known only to its own node, and only while it
- * runs. So an unknown principal is a warning when the operator writes the policy, but only a note
- * once it is stored. A policy from Kubernetes has had no such moment, and its pods are known. */
+/* Some findings may be intended. For example, a principal may be unknown because its agent only
+ * calls others, and so is known only to its own machine. Such a finding is a warning when the
+ * operator writes the policy, but only a note once it is stored. A policy from Kubernetes has had
+ * no such moment. */
 static enum gs_severity
-severity_of_unknown_caller(const struct analyze_set *s, const struct policy_object *o)
+severity_if_intended(const struct analyze_set *s, const struct policy_object *o)
 {
     GS_BUF_LOCAL(given, OBJECT_BYTES_MAX);
     const struct object *stored = objects_named(&s->m->objects, o->kind, o->ns, o->name);
@@ -493,6 +495,85 @@ check_partner(const struct analyze_set *s, struct reader *r, const struct policy
                                      : "add a RequestAuthentication with the issuer");
 }
 
+/* ---- the two layers of Istio's ambient mode ---- */
+
+static size_t
+count_targets(const struct policy_object *o)
+{
+    size_t count;
+
+    (void)security_targets(&o->authz, &count);
+    return count;
+}
+
+/* Does a policy without targetRefs seem to select the instances of the service `name` in `ns`? If
+ * the instances are not known, a label such as `app: NAME` is the best sign. */
+static bool
+selects_service(const struct model *m, const struct policy_object *o, struct gs_slice ns,
+                struct gs_slice name)
+{
+    const struct az_selector *selector = &o->authz.selector;
+    struct service_range ports = { 0 };
+    char host[HOST_TEXT];
+
+    if (!gs_slice_eq(o->ns, ns) && !(m && gs_slice_eq(o->ns, m->o.root_ns)))
+        return false;
+    if (m)
+        ports = catalog_host(&m->catalog, host_canonical(name, ns, host), ns);
+    for (size_t i = 0; i < ports.count; i++) {
+        if (ports.items[i]->blob && rulesets_select_any(m, o, &ports.items[i]->blob->service))
+            return true;
+    }
+    return ports.count == 0 &&
+           (selector->labels.count == 0 ||
+            GS_ANY(i, selector->labels.count, gs_slice_eq(selector->labels.items[i].value, name)));
+}
+
+/* Returns a target of `outer` whose instances `inner` opens, or NULL. A policy without rules opens
+ * nothing: it is the usual way to deny whatever no other policy allows. */
+static const struct az_target *
+find_opened_target(const struct model *m, const struct policy_object *outer,
+                   const struct policy_object *inner)
+{
+    size_t count;
+    const struct az_target *targets = security_targets(&outer->authz, &count);
+
+    if (count_targets(inner) > 0 || inner->authz.rules.count == 0 || security_is_dry_run(outer) ||
+        security_is_dry_run(inner))
+        return NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (selects_service(m, inner, outer->ns, targets[i].name.text))
+            return &targets[i];
+    }
+    return NULL;
+}
+
+/* In ambient mode, a waypoint enforces the ALLOW policies with targetRefs, and ztunnel the others,
+ * so a call must pass one of each kind. Here any one of them admits the call. An operator may add
+ * the two in either order, so `a` may be of either kind. */
+static void
+check_layers(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
+{
+    bool is_outer = count_targets(a->o) > 0;
+
+    GS_VEC_EACH(const struct analyze_object, b, s) {
+        const struct policy_object *outer = is_outer ? a->o : b->o, *inner = is_outer ? b->o : a->o;
+        const struct az_target *target;
+
+        if (!allows(b->o) || (!is_outer && b->report) ||
+            !(target = find_opened_target(s->m, outer, inner)))
+            continue;
+        reader_problem(r, s->m ? severity_if_intended(s, a->o) : GS_SEV_WARNING, CODE_POLICY_PARTLY,
+                       a->o->place,
+                       "a call to %.*s passes if either %.*s or %.*s/%.*s allows it, but in "
+                       "Istio's ambient mode it must pass both",
+                       GS_SLICE_FMT(target->name.text), GS_SLICE_FMT(outer->name),
+                       GS_SLICE_FMT(inner->ns), GS_SLICE_FMT(inner->name));
+        gs_problem_hint(r->problems, "if both must hold, put their conditions into one rule");
+        return;
+    }
+}
+
 /* ---- headers that are made from claims ---- */
 
 struct header_use {
@@ -625,11 +706,13 @@ analyze_security(const struct analyze_set *s, struct reader *r, const struct ana
         for (size_t i = 0; i < o->authz.rules.count; i++)
             check_tool_paths(r, o, &o->authz.rules.items[i]);
     }
+    if (allows(o))
+        check_layers(s, r, a);
     if (!s->m)
         return;
     if (o->kind == POLICY_AUTHORIZATION)
         field_visit(r, TYPE_authorization, &o->authz, check_callers,
-                    &(struct policy_of){ s->m, o->ns, severity_of_unknown_caller(s, o) });
+                    &(struct policy_of){ s->m, o->ns, severity_if_intended(s, o) });
     find_selected(s->m, o, &selected);
     if (selected.example == 0) {
         reader_warning(r, NULL, CODE_POLICY_EMPTY, o->place,
