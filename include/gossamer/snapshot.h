@@ -826,6 +826,9 @@ struct host_target { /* what a host and port lead to; all NULL: unknown */
  * namespace. */
 struct host_target snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port,
                                  struct gs_slice ns);
+/* Finds a service that has this host on some port, or returns NULL. It may miss a wildcard. */
+const struct service *snapshot_find_on_any_port(const struct snapshot *s, struct gs_slice host,
+                                                struct gs_slice ns);
 /* Looks up the service with the namespace, name and port of `of`, which may be from an older
  * snapshot, and its rules for the callers of `ns`. A host name cannot do that job: the domain of a
  * ServiceEntry has no form with a namespace, and exportTo may hide it even from its own. */

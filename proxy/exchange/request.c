@@ -205,9 +205,9 @@ is_shared_server(const struct exchange *x)
 
 /* One server may be an instance of two services, and tell them apart by the Host. The client of one
  * must not reach the other in that way, past its policies. A server may listen on several
- * addresses, so no instance gets the name of another service. If we know that the server is shared,
- * we cannot list the further names that it takes for the other service. So it then gets only an
- * address, or a name of the port's service. */
+ * addresses, and may ignore the port in a Host, so no instance gets the name of another service.
+ * If we know that the server is shared, we cannot list the further names that it takes for the
+ * other service. So it then gets only an address, or a name of the port's service. */
 static bool
 may_get_client_host(const struct exchange *x)
 {
@@ -219,7 +219,8 @@ may_get_client_host(const struct exchange *x)
     if (!head_split_authority(x->route.client_host, host, &len, &port))
         return false;
     named = snapshot_find(x->root, gs_slice(host, len), port, own->ns).service
-                ?: snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service;
+                ?: snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service
+                ?: snapshot_find_on_any_port(x->root, gs_slice(host, len), own->ns);
     if (named)
         return same_service(named, own);
     return request_host_is_address(x->route.client_host) || !is_shared_server(x);

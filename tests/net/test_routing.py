@@ -591,7 +591,8 @@ def test_an_instance_gets_the_host_of_a_forwarded_ports_client(mesh):
     mesh.wait_endpoints("tools", {alone.address: "healthy"})
     mesh.wait_endpoints("pub", {shared.address: "healthy"})
     assert hosts_seen("s3.example:5181") == {"s3.example:5181"}
-    assert hosts_seen("admin:9000") == {"tools"}  # one server may listen on both services' addresses
+    for host in ("admin:9000", "admin", "ADMIN:1", "admin.default.svc.cluster.local", "ops.other:1"):
+        assert hosts_seen(host) == {"tools"}  # one server may listen on both services' addresses
     for host in ("admin:9000", "admin", "admin:1", "ops", "alias.example"):
         assert hosts_seen(host, 5183) == {"pub"}
     for host in ("127.0.0.1:5183", "localhost:5183", "pub.default:5183"):

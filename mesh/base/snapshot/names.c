@@ -19,6 +19,7 @@
 struct shard {
     struct gs_map ids;       /* key: make_key() or make_service_key(); value: pack_ids() */
     GS_VEC(uint64_t) served; /* sorted names_hash() of hosts, for snapshot_has_served() */
+    GS_VEC(uint16_t) ports;  /* sorted; each port that some host in `ids` has */
     struct gs_arena arena;   /* owns the keys */
     uint32_t refs;
     bool scoped;
@@ -121,11 +122,14 @@ names_put(struct names *n, struct gs_slice host, uint16_t port, uint32_t service
     struct shard *s = own_shard(n, host);
     struct gs_slice key = make_key(gs_arena_bytes(&s->arena, host.len + sizeof(port)), host, port);
     uintptr_t ids = (uintptr_t)gs_map_find(&s->ids, key);
+    size_t at = GS_VEC_LOWER_BOUND(&s->ports, item, *item < port);
 
     GS_ASSERT(host.len > 0);
     if (ids != 0)
         return ids == pack_ids(service, vhost) ? GS_E_OK : GS_E_EXISTS;
     (void)gs_map_put(&s->ids, key, (void *)pack_ids(service, vhost));
+    if (at == s->ports.count || s->ports.items[at] != port)
+        *GS_VEC_INSERT(&s->ports, at) = port;
     s->scoped = s->scoped || gs_slice_find(host, '/') >= 0;
     n->scoped = n->scoped || s->scoped;
     n->wildcards = n->wildcards || host.ptr[0] == '*';
@@ -160,6 +164,7 @@ names_free(struct names *n)
             continue;
         gs_map_fini(&s->ids);
         gs_free(s->served.items);
+        gs_free(s->ports.items);
         gs_arena_fini(&s->arena);
         gs_free(s);
     }
@@ -297,6 +302,17 @@ snapshot_find(const struct snapshot *s, struct gs_slice host, uint16_t port, str
             return t;
     }
     return find(s, host, port, ns);
+}
+
+const struct service *
+snapshot_find_on_any_port(const struct snapshot *s, struct gs_slice host, struct gs_slice ns)
+{
+    const struct shard *shard = s->names ? s->names->shards[names_shard(host)] : NULL;
+    const struct service *found = NULL;
+
+    for (size_t i = 0; shard && i < shard->ports.count && !found; i++)
+        found = snapshot_find(s, host, shard->ports.items[i], ns).service;
+    return found;
 }
 
 /* ---- names that the mesh has served ---- */
