@@ -34,6 +34,24 @@ def test_another_node_finds_a_task_and_counts_its_failure_once(mesh):
     assert "hush" not in json.dumps(failures)
 
 
+def test_a_stream_that_ends_while_its_task_is_working_fails(mesh):
+    """So does a stream of the A2A SDK when uvicorn gets SIGTERM."""
+    app = mesh.app("a")
+    n = mesh.node([service("billing", v1=app)])
+    for last in ("COMPLETED", "WORKING"):
+        results = [{"task": task("SUBMITTED")}, {"statusUpdate": task(last)}]
+        events = "".join(f"data: {json.dumps({'jsonrpc': '2.0', 'id': 1, 'result': r})}\n\n" for r in results).encode()
+        app.raw = (
+            http1.head("HTTP/1.1 200 S", [("Content-Type", "text/event-stream"), ("Content-Length", len(events))])
+            + events
+        )
+        assert (
+            n.ask("POST", "/raw", host="billing", fields=A2A, body=b'{"method": "SendStreamingMessage"}').body == events
+        )
+    wait_for("the counts", lambda: n.stat("billing") == {"200": 2, "TE": 1})
+    assert "ended while its task was working" in n.cli("why")[0]
+
+
 def test_a_second_turn_of_version_0_3_finds_its_task_even_with_a_large_file(mesh):
     """Its SDK reports an unknown task with a 404, or by cutting the stream. The search is no failure."""
     owner, cuts, refuses = apps = [mesh.app(name) for name in ("owner", "cuts", "refuses")]

@@ -579,6 +579,8 @@ on_reply(struct exchange *x)
         state = on_result(x);
     else if (c->reply.context != 0)
         record_context(x);
+    if (state != TASK_NO_STATE || c->reply.is_message)
+        c->is_working = state == TASK_WORKING;
     if (call_only_listens(x))
         call_on_attempt_end(x);
     work_on_stream(x);
@@ -678,19 +680,25 @@ call_on_data(struct exchange *x, struct gs_slice bytes)
 }
 
 /* A tool call or a message fails if its response ends without any reply. A stream with event ids is
- * the exception: a server may end it early, because its client then resumes it. */
+ * the exception: a server may end it early, because its client then resumes it.
+ *
+ * A stream of A2A also fails if it ends while its task is working, as when the agent gets SIGTERM.
+ * Event ids make no difference there, because the clients of A2A do not resume a stream. */
 void
 call_on_end(struct exchange *x)
 {
     struct agent_call *c = x->call;
     const struct method *m = c->request.method;
-    bool lacks_reply = c->step == CALL_IN_RESPONSE && !c->has_reply && !c->lexer.has_event_id;
+    bool lacks_reply = !c->has_reply && !c->lexer.has_event_id && call_is_work(x);
 
-    if (!lacks_reply || !call_is_work(x) || x->result.reason != REASON_NONE)
+    if (c->step != CALL_IN_RESPONSE || x->result.reason != REASON_NONE ||
+        !(lacks_reply || c->is_working))
         return;
-    c->verdict = VERDICT_FAILURE;
+    if (call_is_work(x))
+        c->verdict = VERDICT_FAILURE;
     fail(x, m->protocol == PROTOCOL_MCP ? REASON_TOOL_ERROR : REASON_TASK_FAILED,
-         "the response for ", " ended without a result");
+         "the response for ",
+         lacks_reply ? " ended without a result" : " ended while its task was working");
 }
 
 const char *
@@ -761,15 +769,18 @@ void
 call_end(struct exchange *x)
 {
     const struct method *m = call_method(x);
+    bool is_cut;
 
     if (!m)
         return;
     if ((x->result.is_expected = is_miss(x)))
         x->result.reason = REASON_NONE;
     /* The SDK for A2A 0.3 breaks the response stream off when the agent throws an exception, and
-     * this call then counts as a failure. A later poll of the task may show the same failure, so
-     * record in the table of handles that it has been counted. */
-    if (x->result.reason == REASON_UPSTREAM_CUT && x->call->recorded_ms != 0 && is_home(x))
+     * this call then counts as a failure, like one whose stream ends too early. A later poll of the
+     * task may show the same failure, so record in the table of handles that it was counted. */
+    is_cut = x->result.reason == REASON_UPSTREAM_CUT ||
+             (x->result.reason == REASON_TASK_FAILED && x->call->is_working);
+    if (is_cut && x->call->recorded_ms != 0 && is_home(x))
         (void)handles_put(x->worker->proxy->handles, handle_of(x, x->call->task, counted_flags(x)),
                           0);
 }

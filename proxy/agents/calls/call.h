@@ -68,7 +68,8 @@ struct agent_call { /* in the arena of the exchange */
     /* The request is examined only because its service has TRAIT_COMPRESSES. Nothing in its head
      * suggests a call of MCP or A2A. */
     bool is_only_suspected;
-    bool has_reply; /* a result or an error has arrived */
+    bool has_reply;  /* a result or an error has arrived */
+    bool is_working; /* the last reply that had a state showed the task as working */
     /* True if the balancer has chosen the instance for the work that `verdict` is about. False if
      * the caller has chosen it, for example by naming a task or a session. */
     bool is_balanced;

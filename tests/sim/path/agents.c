@@ -167,12 +167,15 @@ open_stream(struct mesh *m, const char *path, const char *text, const char *firs
 {
     struct call *c = ask_start(m, &(struct ask){ "POST", path, .how = "hold", .fields = A2A,
                                                  .text = text, .leaves_ms = 10000 });
+    char head[160];
 
     m->instances[0].held = 0;
     mesh_until(m, m->instances[0].held == 1);
-    instance_say(
-        &m->instances[0],
-        "HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n");
+    (void)snprintf(head, sizeof(head),
+                   "HTTP/1.1 200 OK\r\nx-call: %" PRIu64 "\r\nx-arrival: 1\r\nconnection: close\r\n"
+                   "content-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n",
+                   c->id);
+    instance_say(&m->instances[0], head);
     send_event(m, first_event);
     return c;
 }
@@ -200,6 +203,41 @@ latency_ends_with_the_answer(struct mesh *m)
                     UPDATE("working"));
     mesh_until(m, c->over);
     expect(m, has_failures(m, 0) && node_stat(&m->nodes[0]).reasons[REASON_CLIENT_LEFT] == 1);
+}
+
+static void
+a_stream_that_ends_too_early_fails(struct mesh *m)
+{
+    static const char send[] = "{\"method\":\"SendStreamingMessage\"}";
+    static const struct {
+        const char *request, *last_event;
+        bool fails;
+    } cases[] = {
+        { send, UPDATE("completed") },
+        { send, UPDATE("input-required") },
+        { send, UPDATE("canceled") },
+        { send, "data: {\"result\":{\"message\":{\"messageId\":\"m\"}}}\n\n" },
+        { send, "id: 1\n" UPDATE("working"), true },
+        { send, "data: {\"result\":{\"artifactUpdate\":{}}}\n\n", true },
+        { "{\"method\":\"SubscribeToTask\",\"params\":{\"id\":\"t-a0\"}}", ": ping\n\n", true },
+    };
+    uint64_t failures = 0;
+
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        struct call *c = open_stream(m, "/", cases[i].request, UPDATE("working"));
+
+        mesh_run(m, 2 * SECOND);
+        send_event(m, cases[i].last_event);
+        c->arrivals[0].answered = c->arrivals[0].is_text = true; /* for the oracle */
+        c->arrivals[0].status = 200;
+        c->arrivals[0].length = strlen(UPDATE("working")) + strlen(cases[i].last_event);
+        send_event(m, ""); /* the last chunk */
+        mesh_until(m, c->over);
+        failures += cases[i].fails;
+        expect(m, has_failures(m, failures));
+    }
+    (void)poll_task(m, &(struct task){ "t-a0" }, (struct ask){ .how = FAILS });
+    expect(m, has_failures(m, failures));
 }
 
 static void
@@ -655,6 +693,8 @@ const struct scenario_of_path agent_scenarios[] = {
     { "agents.an_extended_card_is_optional", an_extended_card_is_optional },
     { "agents.a_failed_task_counts_once", a_failed_task_counts_once, .setup = { .instances = 1 } },
     { "agents.latency_ends_with_the_answer", latency_ends_with_the_answer,
+      .setup = { .instances = 1 } },
+    { "agents.a_stream_that_ends_too_early_fails", a_stream_that_ends_too_early_fails,
       .setup = { .instances = 1 } },
     { "agents.only_models_count_as_models", only_models_count_as_models,
       .setup = { .instances = 1 } },
