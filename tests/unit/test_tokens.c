@@ -63,7 +63,7 @@ static const struct row {
       "{\"usage\":{\"input_tokens\":5,\"output_tokens\":2,\"iterations\":[{\"input_tokens\":900,"
       "\"cache_read_input_tokens\":100,\"output_tokens\":30,\"type\":\"compaction\"},"
       "{\"type\":\"message\",\"input_tokens\":5,\"output_tokens\":2}]}}\n\n",
-      "", 1005, 32, 0, 1 },
+      "", 1005, 32, 100, 1 },
     { "Moonshot", true,
       "data: {\"choices\":[{\"usage\":{\"prompt_tokens\":5,\"completion_tokens\":2}}]}\n\n", "", 5,
       2, 0, 1 },
@@ -130,6 +130,33 @@ test_rows(void **state)
                 tokens_count(&t, TOKENS_CACHED) != r->cached)
                 fail_msg("%s, in pieces of %zu", r->name, piece);
         }
+    }
+}
+
+static void
+each_part_of_a_compaction_has_its_price(void **state)
+{
+    static const struct billed_tokens expected = { { [PRICE_INPUT] = 101,
+                                                     [PRICE_CACHED_INPUT] = 202,
+                                                     [PRICE_CACHE_WRITE] = 303,
+                                                     [PRICE_HOUR_WRITE] = 404,
+                                                     [PRICE_OUTPUT] = 505 } };
+#define PARTS(zeros)                                                                               \
+    "\"input_tokens\":1" zeros ",\"cache_read_input_tokens\":2" zeros ",\"output_tokens\":5" zeros \
+    ",\"cache_creation_input_tokens\":7" zeros                                                     \
+    ",\"cache_creation\":{\"ephemeral_5m_input_tokens\":3" zeros                                   \
+    ",\"ephemeral_1h_input_tokens\":4" zeros "}"
+#define USAGE                                                                                      \
+    "\"usage\":{" PARTS("") ",\"iterations\":[{" PARTS("00") ",\"type\":\"compaction\"},{" PARTS(  \
+        "") "}]}"
+    struct tokens t = { .events = true };
+
+    (void)state;
+    for (int i = 0; i < 2; i++) { /* each event has the totals so far */
+        (void)tokens_feed(&t, i == 0 ? GS_SLICE("data: {\"message\":{" USAGE "}}\n\n")
+                                     : GS_SLICE("data: {" USAGE "}\n\n"));
+        assert_memory_equal(tokens_billed(&t).n, expected.n, sizeof(expected.n));
+        assert_int_equal(tokens_count(&t, TOKENS_INPUT), 1010);
     }
 }
 
@@ -244,6 +271,7 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
+                                        cmocka_unit_test(each_part_of_a_compaction_has_its_price),
                                         cmocka_unit_test(errors_are_found),
                                         cmocka_unit_test(text_begins_with_its_first_byte),
                                         cmocka_unit_test(an_error_is_open_from_its_brace_on),

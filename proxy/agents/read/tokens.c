@@ -83,6 +83,12 @@ scope_of(const struct tokens_document *d)
     return d->depth < GS_COUNT(d->scopes) ? d->scopes[d->depth] : SCOPE_OTHER;
 }
 
+static enum scope
+outer_scope_of(const struct tokens_document *d)
+{
+    return d->depth - 1 < GS_COUNT(d->scopes) ? d->scopes[d->depth - 1] : SCOPE_OTHER;
+}
+
 static bool
 is_at_top(const struct tokens_document *d)
 {
@@ -177,7 +183,10 @@ leave_iteration(struct tokens *t)
     struct tokens_document *d = &t->doc;
 
     if (d->is_for_hour)
-        t->hour_written = GS_MAX(t->hour_written, d->step[TOKENS_INPUT]);
+        t->hour_written = GS_MAX(t->hour_written, d->step[PRICE_INPUT]);
+    /* The count of all tokens written to the cache includes those for an hour. */
+    d->step[PRICE_HOUR_WRITE] = GS_MIN(d->step[PRICE_HOUR_WRITE], d->step[PRICE_CACHE_WRITE]);
+    d->step[PRICE_CACHE_WRITE] -= d->step[PRICE_HOUR_WRITE];
     for (size_t i = 0; i < GS_COUNT(d->step); i++) {
         d->extra[i] += d->is_extra ? d->step[i] : 0;
         t->extra[i] = d->extra[i];
@@ -330,11 +339,26 @@ is_place_of(enum scope s, int field, bool is_at_root)
     return s == SCOPE_USAGE && field != USAGE_CACHED;
 }
 
-static bool
-is_inside_usage(const struct tokens_document *d)
+static enum price_kind
+price_kind_of(int field)
 {
-    return d->depth - 1 < GS_COUNT(d->scopes) &&
-           (d->scopes[d->depth - 1] == SCOPE_USAGE || d->scopes[d->depth - 1] == SCOPE_DETAILS);
+    return field == USAGE_OUTPUT        ? PRICE_OUTPUT
+           : field == USAGE_CACHE_READ  ? PRICE_CACHED_INPUT
+           : field == USAGE_CACHE_WRITE ? PRICE_CACHE_WRITE
+                                        : PRICE_INPUT;
+}
+
+/* This count is in an object inside the usage or inside one of its iterations. With LiteLLM, that
+ * object is inside the details. */
+static void
+count_hour_write(struct tokens *t, uint32_t count)
+{
+    enum scope outer = outer_scope_of(&t->doc);
+
+    if (outer == SCOPE_ITERATION)
+        t->doc.step[PRICE_HOUR_WRITE] = count;
+    else if (outer == SCOPE_USAGE || outer == SCOPE_DETAILS)
+        t->hour_written = GS_MAX(t->hour_written, count);
 }
 
 static void
@@ -347,11 +371,10 @@ end_number(struct tokens *t)
     d->state = IN_SPACE;
     if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
         d->blames_request = true;
-    /* This count is in an object inside the usage, or with LiteLLM inside its details. */
-    if (d->key == KEY_HOUR_WRITE && is_inside_usage(d) && d->number <= UINT32_MAX)
-        t->hour_written = GS_MAX(t->hour_written, (uint32_t)d->number);
+    if (d->key == KEY_HOUR_WRITE && d->number <= UINT32_MAX)
+        count_hour_write(t, (uint32_t)d->number);
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
-        d->step[field == USAGE_OUTPUT ? TOKENS_OUTPUT : TOKENS_INPUT] += (uint32_t)d->number;
+        d->step[price_kind_of(field)] += (uint32_t)d->number;
     if (field < 0 || d->number > UINT32_MAX || !is_place_of(scope_of(d), field, is_at_root))
         return;
     d->has_root_count = d->has_root_count || is_at_root;
@@ -728,19 +751,29 @@ count_of_usage(const struct tokens *t, enum stat_tokens kind)
 uint64_t
 tokens_count(const struct tokens *t, enum stat_tokens kind)
 {
+    const uint32_t *extra = t->extra;
+
     GS_ASSERT(kind <= TOKENS_CACHED);
-    return count_of_usage(t, kind) + (kind == TOKENS_CACHED ? 0 : t->extra[kind]);
+    if (kind != TOKENS_INPUT)
+        return count_of_usage(t, kind) +
+               extra[kind == TOKENS_OUTPUT ? PRICE_OUTPUT : PRICE_CACHED_INPUT];
+    return count_of_usage(t, kind) + extra[PRICE_INPUT] + extra[PRICE_CACHED_INPUT] +
+           extra[PRICE_CACHE_WRITE] + extra[PRICE_HOUR_WRITE];
 }
 
 struct billed_tokens
 tokens_billed(const struct tokens *t)
 {
-    uint64_t input = tokens_count(t, TOKENS_INPUT), cached = tokens_count(t, TOKENS_CACHED);
+    uint64_t input = count_of_usage(t, TOKENS_INPUT), cached = count_of_usage(t, TOKENS_CACHED);
     uint64_t written = t->usage[USAGE_CACHE_WRITE], for_hour;
+    struct billed_tokens all;
 
     cached = cached < input ? cached : input;
     written = written < input - cached ? written : input - cached;
     for_hour = GS_MIN(written, (uint64_t)t->hour_written);
-    return (struct billed_tokens){ { input - cached - written, cached, written - for_hour,
-                                     tokens_count(t, TOKENS_OUTPUT), for_hour } };
+    all = (struct billed_tokens){ { input - cached - written, cached, written - for_hour,
+                                    count_of_usage(t, TOKENS_OUTPUT), for_hour } };
+    for (size_t i = 0; i < PRICE_KINDS; i++)
+        all.n[i] += t->extra[i];
+    return all;
 }

@@ -54,8 +54,8 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     struct tokens_prefix *prefix;
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
-    uint32_t hour_written; /* the part of USAGE_CACHE_WRITE that stays cached for an hour */
-    uint32_t extra[2];     /* the input and the output that Anthropic bills beyond `usage` */
+    uint32_t hour_written;       /* the part of USAGE_CACHE_WRITE that stays cached for an hour */
+    uint32_t extra[PRICE_KINDS]; /* the tokens that Anthropic bills beyond `usage` */
     /* While the start of a line is compared with "data:", this is the number of bytes that have
      * matched so far. Otherwise it is one of the LINE_ values in tokens.c. */
     uint8_t column;
@@ -72,9 +72,9 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
          * complete. */
         uint32_t usage[USAGE_FIELDS];
         uint64_t depth, number;
-        /* Input and output tokens from Anthropic's "iterations": those of the current step, and the
-         * sum of the steps that are billed extra. See leave_iteration(). */
-        uint32_t step[2], extra[2];
+        /* The tokens from Anthropic's "iterations": those of the current step, and the sum of the
+         * steps that are billed extra. See leave_iteration(). */
+        uint32_t step[PRICE_KINDS], extra[PRICE_KINDS];
         bool is_extra, is_for_hour;
         uint8_t scopes[6]; /* the scope at each depth */
         uint8_t state, key, len;
