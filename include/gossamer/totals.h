@@ -10,7 +10,7 @@
 /* Calls on a path that the node does not know have a row without tokens, whose model is this text
  * and the path. So files and messages carry them like any row. */
 #define TOTALS_UNKNOWN "POST "
-/* Likewise, a call that was billed at another tier than its price has a second row, whose model is
+/* Likewise, a call has a further row for another tier and for each surcharge, with a model such as
  * "TIER priority gpt-5". Both kinds of rows are *remarks*, and are no part of any total. */
 #define TOTALS_TIER "TIER "
 

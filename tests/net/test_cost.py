@@ -225,6 +225,16 @@ def test_cost_names_calls_at_another_tier(mesh):
     assert "at another tier: large, priority (2)" in n.cli("cost", "--since", "2d")[1]
 
 
+def test_cost_names_calls_with_a_surcharge(mesh):
+    usage = {**USAGE, "speed": "fast", "server_tool_use": {"web_search_requests": 3}}
+    n = external(mesh, provider(mesh, lambda call: response({"model": "large", "usage": usage})))
+    mesh.apply(n, pricing(LARGE))
+    assert ask(n, "large").status == 200
+    wait_for("the call", lambda: n.json("cost", "--since", "2d")["total"]["calls"] == 1)
+    remarks = n.cli("cost", "--since", "2d")[1]
+    assert "large, fast (1)" in remarks and "large, tools (1)" in remarks
+
+
 def test_the_last_node_is_told_where_its_totals_are(mesh):
     n = external(mesh, billing(mesh))
     assert ask(n, "small").status == 200

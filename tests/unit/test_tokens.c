@@ -199,6 +199,48 @@ errors_are_found(void **state)
     }
 }
 
+static void
+surcharges_are_found(void **state)
+{
+    static const struct {
+        const char *body;
+        enum surcharge found; /* SURCHARGES: none */
+    } cases[] = {
+        { "{\"usage\":{\"speed\":\"fast\"}}", SURCHARGE_FAST },
+        { "{\"message\":{\"usage\":{\"inference_geo\":\"us\"}}}", SURCHARGE_REGION },
+        { "{\"usage\":{\"server_tool_use\":{\"web_search_requests\":2}}}", SURCHARGE_TOOLS },
+        { "{\"output\":[{\"type\":\"web_search_call\"}]}", SURCHARGE_TOOLS },
+        { "{\"candidates\":[{\"groundingMetadata\":{\"webSearchQueries\":[\"a\"]}}]}",
+          SURCHARGE_TOOLS },
+        { "{\"usage\":{\"completion_tokens_details\":{\"audio_tokens\":9}}}", SURCHARGE_AUDIO },
+        { "{\"usageMetadata\":{\"promptTokensDetails\":[{\"modality\":\"AUDIO\"}]}}",
+          SURCHARGE_AUDIO },
+        { "{\"usageMetadata\":{\"candidatesTokensDetails\":[{\"modality\":\"IMAGE\"}]}}",
+          SURCHARGE_IMAGES },
+        { "{\"usage\":{\"iterations\":[{\"type\":\"advisor_message\"}]}}", SURCHARGE_ADVISOR },
+        { "{\"usage\":{\"speed\":\"standard\",\"inference_geo\":\"not_available\",\"server_tool_"
+          "use\":"
+          "{\"web_search_requests\":0},\"prompt_tokens_details\":{\"audio_tokens\":0}}}",
+          SURCHARGES },
+        { "{\"usageMetadata\":{\"promptTokensDetails\":[{\"modality\":\"IMAGE\"}]}}", SURCHARGES },
+        { "{\"usage\":{},\"content\":[{\"type\":\"function_call\",\"input\":{\"speed\":\"fast\"}}]"
+          "}",
+          SURCHARGES },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        struct tokens whole = { .events = false }, bytewise = whole;
+        unsigned expected = cases[i].found < SURCHARGES ? 1U << cases[i].found : 0;
+
+        (void)tokens_feed(&whole, gs_slice_str(cases[i].body));
+        for (const char *c = cases[i].body; *c; c++)
+            (void)tokens_feed(&bytewise, gs_slice(c, 1));
+        if (whole.surcharges != expected || bytewise.surcharges != expected)
+            fail_msg("%s", cases[i].body);
+    }
+}
+
 /* Each body has 4,096 bytes of text, 65,536 of a repeated part, and 4,096 of text again. */
 static void
 estimates_leave_out_base64(void **state)
@@ -273,6 +315,7 @@ main(void)
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
                                         cmocka_unit_test(each_part_of_a_compaction_has_its_price),
                                         cmocka_unit_test(errors_are_found),
+                                        cmocka_unit_test(surcharges_are_found),
                                         cmocka_unit_test(text_begins_with_its_first_byte),
                                         cmocka_unit_test(an_error_is_open_from_its_brace_on),
                                         cmocka_unit_test(estimates_leave_out_base64) };

@@ -139,7 +139,8 @@ show(struct invocation *in)
                       tree_text(unknown->items[i], "calls"));
     GS_VEC_EACH_POINTER(const struct tree, row, tree_list(a->root, "tiers")) {
         (void)fprintf(stderr,
-                      "the total has the standard price for calls at another tier: %s, %s (%s)\n",
+                      "the total has the standard price for calls with a surcharge or at another "
+                      "tier: %s, %s (%s)\n",
                       tree_text(row, "model"), tree_text(row, "tier"), tree_text(row, "calls"));
     }
     list_print_missing(a->root);

@@ -10,6 +10,7 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
+#include "proxy/agents/read/tokens.h"
 #include "proxy/route/per_value.h"
 
 struct priced {
@@ -151,18 +152,35 @@ add_to_totals(struct exchange *x, struct gs_slice model, const struct model_use 
     (void)pthread_mutex_unlock(&proxy->spent_lock);
 }
 
-/* Prices have no tiers, so `cost` must name the calls for which its total is wrong. */
 static void
-count_tier(struct exchange *x, struct gs_slice model, enum billed_tier tier)
+count_remark(struct exchange *x, const char *what, struct gs_slice model)
 {
-    static const char *const names[] = { [BILLED_PRIORITY] = "priority",
+    char name[sizeof(TOTALS_TIER "priority ") + MODEL_NAME_MAX];
+
+    (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", what, GS_SLICE_FMT(model));
+    add_to_totals(x, gs_slice_str(name), &(struct model_use){ "" }, NULL, (struct priced){ 0 });
+}
+
+/* Prices have no tiers and no surcharges, so `cost` must name the calls for which its total is
+ * wrong. A surcharge is stored like a tier, so that older builds show it too. */
+static void
+count_remarks(struct exchange *x, struct gs_slice model, const struct model_use *u)
+{
+    static const char *const tiers[] = { [BILLED_PRIORITY] = "priority",
                                          [BILLED_FLEX] = "flex",
                                          [BILLED_BATCH] = "batch",
                                          [BILLED_OTHER] = "other" };
-    char name[sizeof(TOTALS_TIER "priority ") + MODEL_NAME_MAX];
+    static const char *const surcharges[SURCHARGES] = {
+        [SURCHARGE_FAST] = "fast",   [SURCHARGE_REGION] = "region", [SURCHARGE_TOOLS] = "tools",
+        [SURCHARGE_AUDIO] = "audio", [SURCHARGE_IMAGES] = "images", [SURCHARGE_ADVISOR] = "advisor",
+    };
 
-    (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", names[tier], GS_SLICE_FMT(model));
-    add_to_totals(x, gs_slice_str(name), &(struct model_use){ "" }, NULL, (struct priced){ 0 });
+    if (u->tier != BILLED_STANDARD)
+        count_remark(x, tiers[u->tier], model);
+    for (unsigned i = 0; i < SURCHARGES; i++) {
+        if (u->surcharges >> i & 1)
+            count_remark(x, surcharges[i], model);
+    }
 }
 
 /* On a WebSocket, this runs for each message that has a usage. So it must not allocate in the
@@ -178,8 +196,8 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
     model.len = GS_MIN(model.len, sizeof(id));
     model = serving_model_id(model, id);
     add_to_totals(x, model, u, p, cost);
-    if (p && u->tier != BILLED_STANDARD)
-        count_tier(x, model, u->tier);
+    if (p)
+        count_remarks(x, model, u);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
     stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
     stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);

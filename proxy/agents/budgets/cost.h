@@ -15,6 +15,7 @@ struct model_use {
     const char *model; /* as the response names it; may be empty */
     struct billed_tokens exact, estimated;
     enum billed_tier tier;
+    unsigned surcharges; /* as in struct tokens */
 };
 
 /* The sum of all model_use of an exchange. exchange.usage has it for the log and the span. */

@@ -741,7 +741,7 @@ static struct model_use
 use_of(const struct exchange *x)
 {
     struct model_use u = { x->llm->tokens.model, tokens_billed(&x->llm->tokens),
-                           .tier = x->llm->tokens.tier };
+                           .tier = x->llm->tokens.tier, .surcharges = x->llm->tokens.surcharges };
 
     if (needs_estimate(x)) {
         u.estimated.n[PRICE_INPUT] = estimate_of(x, TOKENS_INPUT);

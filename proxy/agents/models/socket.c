@@ -245,7 +245,8 @@ count(struct exchange *x, const struct tokens *t)
 {
     struct model_socket *s = x->socket;
     uint64_t input = s->prompt + (s->open > 0 || s->texts > 0 ? s->context : 0);
-    struct model_use u = { s->model_name, .tier = t ? t->tier : BILLED_STANDARD };
+    struct model_use u = { s->model_name, .tier = t ? t->tier : BILLED_STANDARD,
+                           .surcharges = t ? t->surcharges : 0 };
 
     if (t)
         u.exact = tokens_billed(t);

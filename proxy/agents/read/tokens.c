@@ -28,6 +28,7 @@ enum scope {
     SCOPE_CHOICE,
     SCOPE_ITERATIONS,
     SCOPE_ITERATION,
+    SCOPE_OUTPUTS,
 };
 enum key {
     KEY_NONE,
@@ -45,8 +46,15 @@ enum key {
     KEY_RPC,
     KEY_CHOICES,
     KEY_ITERATIONS,
+    KEY_SPEED,
+    KEY_REGION,
+    KEY_OUTPUTS,
+    KEY_MODALITY,
+    KEY_SEARCHES,
     KEY_CODE, /* this key and the following ones may have a number as their value */
     KEY_HOUR_WRITE,
+    KEY_TOOL_USES,
+    KEY_AUDIO,
     KEY_COUNT,
     KEY_ROOT_COUNT = KEY_COUNT + USAGE_FIELDS,
 };
@@ -93,6 +101,20 @@ static bool
 is_at_top(const struct tokens_document *d)
 {
     return scope_of(d) == SCOPE_ROOT || scope_of(d) == SCOPE_MESSAGE;
+}
+
+/* Is the lexer in the usage, at any depth? The usage is in the root, or in a wrapper. */
+static bool
+is_in_usage(const struct tokens_document *d)
+{
+    return (d->depth >= 2 && d->scopes[2] == SCOPE_USAGE) ||
+           (d->depth >= 3 && d->scopes[3] == SCOPE_USAGE);
+}
+
+static void
+note_surcharge(struct tokens *t, enum surcharge which, bool applies)
+{
+    t->surcharges |= (uint8_t)(applies << which);
 }
 
 static bool
@@ -151,6 +173,9 @@ enter(struct tokens *t)
         inner = SCOPE_ITERATIONS;
     else if (scope_of(d) == SCOPE_ITERATIONS)
         inner = SCOPE_ITERATION;
+    else if (d->key == KEY_OUTPUTS && scope_of(d) == SCOPE_USAGE)
+        inner = SCOPE_OUTPUTS;
+    note_surcharge(t, SURCHARGE_TOOLS, d->key == KEY_SEARCHES);
     d->has_choice = d->has_choice || inner == SCOPE_CHOICE;
     if (d->depth == 1)
         d->is_start = d->key == KEY_MESSAGE;
@@ -284,6 +309,35 @@ tier_of(struct gs_slice name)
     return gs_slice_eq(name, GS_SLICE("batch")) ? BILLED_BATCH : BILLED_OTHER;
 }
 
+/* Looks for a surcharge in a string value. OpenAI's Responses show a paid tool only as the type of
+ * an item of the output. */
+static void
+read_surcharge(struct tokens *t, struct gs_slice text)
+{
+    const struct tokens_document *d = &t->doc;
+
+    if (d->key == KEY_TYPE && gs_slice_ends(text, GS_SLICE("_call")))
+        note_surcharge(
+            t, SURCHARGE_TOOLS,
+            gs_slice_among(
+                text,
+                "web_search_call file_search_call code_interpreter_call image_generation_call"));
+    if (!is_in_usage(d))
+        return;
+    if (d->key == KEY_TYPE) {
+        note_surcharge(t, SURCHARGE_ADVISOR, gs_slice_eq(text, GS_SLICE("advisor_message")));
+    } else if (d->key == KEY_SPEED) {
+        note_surcharge(t, SURCHARGE_FAST, gs_slice_eq(text, GS_SLICE("fast")));
+    } else if (d->key == KEY_REGION) {
+        note_surcharge(t, SURCHARGE_REGION,
+                       text.len > 0 && !gs_slice_among(text, "global not_available"));
+    } else if (d->key == KEY_MODALITY) {
+        note_surcharge(t, SURCHARGE_AUDIO, gs_slice_among_nocase(text, "audio"));
+        note_surcharge(t, SURCHARGE_IMAGES,
+                       outer_scope_of(d) == SCOPE_OUTPUTS && gs_slice_among_nocase(text, "image"));
+    }
+}
+
 static void
 end_string(struct tokens *t, struct gs_slice text)
 {
@@ -303,6 +357,7 @@ end_string(struct tokens *t, struct gs_slice text)
         return;
     if ((d->key == KEY_TYPE || d->key == KEY_CODE) && may_describe_error(d) && is_bad_request(text))
         d->blames_request = true;
+    read_surcharge(t, text);
     if (d->key == KEY_TYPE && scope_of(d) == SCOPE_ITERATION) {
         d->is_extra = gs_slice_among(text, "compaction advisor_message");
         d->is_for_hour = gs_slice_eq(text, GS_SLICE("1h"));
@@ -371,6 +426,8 @@ end_number(struct tokens *t)
     d->state = IN_SPACE;
     if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
         d->blames_request = true;
+    if ((d->key == KEY_TOOL_USES || d->key == KEY_AUDIO) && is_in_usage(d))
+        note_surcharge(t, d->key == KEY_AUDIO ? SURCHARGE_AUDIO : SURCHARGE_TOOLS, d->number > 0);
     if (d->key == KEY_HOUR_WRITE && d->number <= UINT32_MAX)
         count_hour_write(t, (uint32_t)d->number);
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)

@@ -20,6 +20,17 @@ enum tokens_field {
     USAGE_FIELDS
 };
 
+/* What can make a call dearer than the prices of its tokens, apart from its tier. */
+enum surcharge {
+    SURCHARGE_FAST,    /* a faster mode of the model */
+    SURCHARGE_REGION,  /* inference that is kept in one region */
+    SURCHARGE_TOOLS,   /* a tool that the provider runs for a fee, such as a web search */
+    SURCHARGE_AUDIO,   /* tokens of audio */
+    SURCHARGE_IMAGES,  /* tokens of generated pictures */
+    SURCHARGE_ADVISOR, /* tokens of a second model */
+    SURCHARGES
+};
+
 /* What the "type" of a message means on a WebSocket, where several responses follow each other. */
 enum tokens_stage {
     STAGE_NONE,
@@ -39,7 +50,8 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool is_list;
     /* The enum tokens_stage of the last document that had a stage. It is set only with is_list. */
     uint8_t stage;
-    uint8_t tier; /* enum billed_tier */
+    uint8_t tier;       /* enum billed_tier */
+    uint8_t surcharges; /* a bit for each enum surcharge that the response has shown */
     bool has_model, has_usage;
     bool is_answered;             /* the last event had the final usage */
     bool has_end;                 /* an end marker or a finish reason has passed */
