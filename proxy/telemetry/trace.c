@@ -3,6 +3,8 @@
  * but the request id and tracestate. */
 #include "proxy/telemetry/trace.h"
 
+#include <ctype.h>
+
 #include <gossamer/base/alloc.h>
 #include <gossamer/spans.h>
 
@@ -178,19 +180,33 @@ put_http(const struct draft *d, const struct head *h, unsigned status)
     }
 }
 
+/* Returns the name of a gRPC status, such as "NOT_FOUND". Its reason is called grpc_not_found. */
+static const char *
+grpc_name_of(const struct draft *d, unsigned code)
+{
+    const char *lower;
+    char *name;
+
+    if (code == 0)
+        return "OK";
+    lower = reason_info(REASON_GRPC_CANCELLED + code - 1)->name + strlen("grpc_");
+    name = gs_arena_bytes(d->arena, strlen(lower) + 1);
+    for (size_t i = 0; i <= strlen(lower); i++)
+        name[i] = (char)toupper(lower[i]);
+    return name;
+}
+
 static void
 put_rpc(const struct draft *d, const struct head *h, const struct access_try *t)
 {
     char bare[ACCESS_TEXT_MAX];
-    struct gs_slice method = access_bare_path(path_of(h), bare), service = GS_SLICE("");
+    struct gs_slice method = access_bare_path(path_of(h), bare);
 
     method = gs_slice_from(method, method.len > 0);
     d->span->name = text_of(d, method);
-    (void)gs_slice_cut(&method, '/', &service);
-    put_text(d, "rpc.system", "grpc");
-    put_slice(d, "rpc.service", service);
+    put_text(d, "rpc.system.name", "grpc");
     put_slice(d, "rpc.method", method);
-    put_number(d, "rpc.grpc.status_code", grpc_code_of(t->status, t->reason));
+    put_text(d, "rpc.status_code", grpc_name_of(d, grpc_code_of(t->status, t->reason)));
 }
 
 /* Adds the attributes of a call to a model. The provider is the one whose API the request uses, and
@@ -210,6 +226,10 @@ put_model(const struct draft *d, const struct exchange *x, bool is_last)
     put_text(d, "gen_ai.response.model", usage->model);
     put_number(d, "gen_ai.usage.input_tokens", usage->input);
     put_number(d, "gen_ai.usage.output_tokens", usage->output);
+    if (usage->cache_read > 0)
+        put_number(d, "gen_ai.usage.cache_read.input_tokens", usage->cache_read);
+    if (usage->cache_written > 0)
+        put_number(d, "gen_ai.usage.cache_write.input_tokens", usage->cache_written);
     if (!usage->is_unpriced)
         put_text(d, "gossamer.cost",
                  prices_text(usage->nanos, gs_arena_bytes(d->arena, MONEY_TEXT)));
@@ -286,6 +306,8 @@ static void
 put_error(const struct draft *d, const struct access_try *t)
 {
     enum request_result result = result_classify(t->status, t->reason);
+    bool is_grpc_status =
+        t->reason >= REASON_GRPC_CANCELLED && t->reason <= REASON_GRPC_UNAUTHENTICATED;
 
     if (!gs_slice_eq(t->flag, GS_SLICE("-")))
         put_slice(d, "gossamer.response_flags", t->flag);
@@ -295,9 +317,10 @@ put_error(const struct draft *d, const struct access_try *t)
         return;
     d->span->error = t->reason != REASON_NONE ? reason_info(t->reason)->text : "";
     put_text(d, "error.type",
-             t->reason != REASON_NONE ? reason_info(t->reason)->name
-             : t->status > 0          ? gs_arena_printf(d->arena, "%u", t->status)
-                                      : "_OTHER");
+             is_grpc_status             ? grpc_name_of(d, grpc_code_of(t->status, t->reason))
+             : t->reason != REASON_NONE ? reason_info(t->reason)->name
+             : t->status > 0            ? gs_arena_printf(d->arena, "%u", t->status)
+                                        : "_OTHER");
 }
 
 /* Sets the service that the span belongs to. `name` is "NS/NAME" or "node/NAME", or NULL for this

@@ -2,9 +2,12 @@
 
 import subprocess
 
+from lib import http1
 from lib.collector import Collector
 from lib.gossamer import route, routes, service, subsets
 from lib.wait import BIN, environment, wait_for
+from test_cost import ask, billing
+from test_usage import external
 
 CALLER = "00f067aa0ba902b7"
 
@@ -83,12 +86,36 @@ def test_agents_tools_and_models_have_their_conventions(tmp_path):
     trace = collector.of(model.trace)
     assert [s.service for s in trace if s.parent not in {s.id for s in trace}] == ["node/n1"]
     assert model.service == "specialist" and model.attributes["gen_ai.usage.output_tokens"] == 7
-    assert {(s.service, s.attributes["rpc.grpc.status_code"]) for s in trace if s.name == "demo.Search/Find"} == {
-        ("specialist", 0),
-        ("search", 0),
-    }
+    rpc = {"rpc.system.name": "grpc", "rpc.method": "demo.Search/Find", "rpc.status_code": "OK"}
+    assert {
+        s.service: {k: v for k, v in s.attributes.items() if k.startswith("rpc.")}
+        for s in trace
+        if s.name == "demo.Search/Find"
+    } == {"specialist": rpc, "search": rpc}
     assert model.resource["team"] == "ai" and collector.requests[0].get("api-key") == "a b"
     assert b"refund" not in collector.bodies
+
+
+def test_a_span_has_the_cached_tokens(mesh):
+    collector = Collector()
+    n = external(mesh, billing(mesh), tracing={"endpoint": f"http://{collector.address}", "sample": 0})
+    assert ask(n, "large", *parent("1")).status == 200
+    attributes = spans(collector, "1" * 32, 1)[0].attributes
+    assert [attributes[f"gen_ai.usage.{part}input_tokens"] for part in ("", "cache_read.", "cache_write.")] == [
+        1000,
+        800,
+        100,
+    ]
+
+
+def test_a_span_names_the_status_of_grpc(mesh):
+    collector, app = Collector(), mesh.app("a")
+    n = mesh.node([service("tools", v1=app)], tracing={"endpoint": f"http://{collector.address}", "sample": 0})
+    grpc = ("Content-Type", "application/grpc")
+    app.raw = http1.head("HTTP/1.1 200 S", [grpc, ("grpc-status", 15), ("Content-Length", 0)])
+    n.ask("POST", "/raw/Find", fields=[grpc, *parent("1")])
+    for span in spans(collector, "1" * 32, 2):
+        assert span.attributes["rpc.status_code"] == span.attributes["error.type"] == "DATA_LOSS"
 
 
 def test_a_failing_collector_costs_only_spans(mesh):

@@ -95,6 +95,8 @@ cost_add(struct exchange *x, const struct model_use *u, struct llm_usage *to)
 
     to->input += billed_input(u->exact) + billed_input(u->estimated);
     to->output += u->exact.n[PRICE_OUTPUT] + u->estimated.n[PRICE_OUTPUT];
+    to->cache_read += u->exact.n[PRICE_CACHED_INPUT];
+    to->cache_written += u->exact.n[PRICE_CACHE_WRITE] + u->exact.n[PRICE_HOUR_WRITE];
     to->nanos += cost.exact + cost.estimated;
     to->is_estimated |= billed_sum(u->estimated) > 0;
     to->is_unpriced |= !p;

@@ -22,6 +22,7 @@ struct model_use {
 struct llm_usage {
     const char *model; /* may be empty */
     uint64_t input, output;
+    uint64_t cache_read, cache_written; /* parts of the input */
     uint64_t nanos;
     bool is_estimated; /* some or all of the tokens are estimated */
     bool is_unpriced;  /* some of the tokens have no price, so `nanos` means nothing */
