@@ -14,6 +14,7 @@
 #include <gossamer/mcp_call.h>
 #include <gossamer/stats.h>
 
+#include "mesh/model/compile/compare.h"
 #include "mesh/model/records/endpoints.h"
 
 /* The rulesets of one endpoint. The last three are made from the rules of the first two. */
@@ -44,85 +45,6 @@ predict_fini(struct predictor *p)
 
 /* ---- how two rulesets differ ---- */
 
-static uint64_t
-hash_clauses(const struct authz_clause *clauses, uint32_t count, uint64_t hash)
-{
-    GS_EACH(const struct authz_clause, clause, clauses, count) {
-        GS_EACH(const struct authz_condition, c, clause->conditions, clause->count) {
-            hash = gs_hash(c->header.ptr, c->header.len, hash + 2 * c->key + c->negated);
-            GS_EACH(const struct authz_value, v, c->values, c->count) {
-                const uint32_t form[] = { v->form, v->own_domain, v->addr.family, v->addr.port,
-                                          v->bits };
-
-                hash = gs_hash(form, sizeof(form), gs_hash(v->text.ptr, v->text.len, hash));
-                hash = gs_hash(v->addr.ip, sizeof(v->addr.ip), hash);
-            }
-        }
-        hash = gs_hash("clause", 6, hash);
-    }
-    return gs_hash(&count, sizeof(count), hash);
-}
-
-/* Identifies a rule by what it matches, whichever policy has it. */
-static uint64_t
-hash_rule(const struct authz_policy *p, const struct authz_rule *u)
-{
-    return hash_clauses(
-        &u->when, 1,
-        hash_clauses(u->to, u->to_count, hash_clauses(u->from, u->from_count, p->port)));
-}
-
-static bool
-is_enforced(const struct authz_policy *p, enum authz_action action)
-{
-    return p->action == action && !p->dry_run;
-}
-
-/* Returns a ruleset with only those enforced rules of g that have this action, and that `except`
- * lacks. Without `except`, policies that have no rules stay, because they deny all calls. */
-static struct authz_ruleset
-select_rules(const struct authz_ruleset *g, enum authz_action action,
-             const struct authz_ruleset *except, struct gs_arena *a)
-{
-    const struct authz_policy **policies =
-        gs_arena_alloc(a, (g->policy_count + 1) * sizeof(void *));
-    struct authz_ruleset out = { .instance = g->instance,
-                                 .policies = policies,
-                                 .reads_path = g->reads_path,
-                                 .jwt_rule_count = g->jwt_rule_count };
-    GS_MAP_LOCAL(known, 0);
-
-    for (uint32_t i = 0; except && i < except->policy_count; i++) {
-        const struct authz_policy *p = except->policies[i];
-
-        for (uint32_t k = 0; is_enforced(p, action) && k < p->rule_count; k++) {
-            uint64_t *hash = gs_arena_alloc(a, sizeof(*hash));
-
-            *hash = hash_rule(p, &p->rules[k]);
-            (void)gs_map_put(&known, gs_slice(hash, sizeof(*hash)), hash);
-        }
-    }
-    GS_EACH_AT(const struct authz_policy, p, g->policies[p_at], g->policy_count)
-    {
-        struct authz_policy *part;
-        struct authz_rule *rules;
-
-        if (!is_enforced(p, action))
-            continue;
-        part = memcpy(gs_arena_alloc(a, sizeof(*part)), p, sizeof(*part));
-        part->rules = rules = gs_arena_alloc(a, (p->rule_count + 1) * sizeof(*rules));
-        part->rule_count = 0;
-        GS_EACH(const struct authz_rule, u, p->rules, p->rule_count) {
-            if (!except ||
-                !gs_map_find(&known, gs_slice(&(uint64_t){ hash_rule(p, u) }, sizeof(uint64_t))))
-                rules[part->rule_count++] = *u;
-        }
-        if (!except || part->rule_count > 0)
-            policies[out.policy_count++] = part;
-    }
-    return out;
-}
-
 static bool
 has_other_tokens(const struct predictor *p, const struct place *at)
 {
@@ -146,16 +68,16 @@ has_other_rules(struct predictor *p, const struct place *at)
     bool denies_more = at->new_denials.policy_count + at->lost_permissions.policy_count > 0;
 
     return opens_or_closes || denies_more ||
-           select_rules(&at->before, AUTHZ_DENY, &at->after, &p->arena).policy_count > 0 ||
-           select_rules(&at->after, AUTHZ_ALLOW, &at->before, &p->arena).policy_count > 0;
+           compare_select(&at->before, AUTHZ_DENY, &at->after, &p->arena).policy_count > 0 ||
+           compare_select(&at->after, AUTHZ_ALLOW, &at->before, &p->arena).policy_count > 0;
 }
 
 static void
 compare_rulesets(struct predictor *p, struct place *at)
 {
-    at->admitting_after = select_rules(&at->after, AUTHZ_ALLOW, NULL, &p->arena);
-    at->new_denials = select_rules(&at->after, AUTHZ_DENY, &at->before, &p->arena);
-    at->lost_permissions = select_rules(&at->before, AUTHZ_ALLOW, &at->after, &p->arena);
+    at->admitting_after = compare_select(&at->after, AUTHZ_ALLOW, NULL, &p->arena);
+    at->new_denials = compare_select(&at->after, AUTHZ_DENY, &at->before, &p->arena);
+    at->lost_permissions = compare_select(&at->before, AUTHZ_ALLOW, &at->after, &p->arena);
     at->has_other_tokens = has_other_tokens(p, at);
     at->is_affected =
         at->has_other_tokens || !at->before.strict != !at->after.strict || has_other_rules(p, at);
@@ -203,7 +125,7 @@ build_place(struct predictor *p, const struct seen_call *c, struct place *at)
     at->is_pod = cluster_is_pod_service(s.name, s.port);
     if ((before = model_ruleset(p->model, &s, &e, &p->arena)))
         at->before = *before;
-    at->admitting = select_rules(&at->before, AUTHZ_ALLOW, NULL, &p->arena);
+    at->admitting = compare_select(&at->before, AUTHZ_ALLOW, NULL, &p->arena);
     if (!p->trial)
         return;
     if ((after = model_trial_ruleset(p->trial, &s, &e, &p->arena)))
@@ -475,7 +397,7 @@ predict_admission_id(struct predictor *p, const struct seen_call *c)
         const struct authz_policy *policy = at->admitting.policies[i];
 
         GS_EACH(const struct authz_rule, u, policy->rules, policy->rule_count)
-            id = gs_hash(&id, sizeof(id), hash_rule(policy, u));
+            id = gs_hash(&id, sizeof(id), compare_rule_id(policy, u));
     }
     return at->admitting.policy_count > 0 ? id | 1 : 0;
 }

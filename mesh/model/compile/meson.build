@@ -4,6 +4,7 @@ model_compile_lib = static_library('model_compile', files(
     'balancing.c',
     'build.c',
     'build_names.c',
+    'compare.c',
     'rulesets.c',
     'hash_table.c',
     'hosts.c',
