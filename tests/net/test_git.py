@@ -107,6 +107,10 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
     def peer(name, mode, namespace="default", **more):
         return manifest("PeerAuthentication", name, {"mtls": {"mode": mode}, **more}, namespace)
 
+    def jwt(name, namespace="default", **more):
+        rule = {"issuer": "me", "jwksUri": "http://127.0.0.1:1/", **more}
+        return manifest("RequestAuthentication", name, {"jwtRules": [rule]}, namespace)
+
     def in_dry_run(o):
         return o | {"metadata": o["metadata"] | {"annotations": {"istio.io/dry-run": "true"}}}
 
@@ -118,29 +122,59 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         authorization("deny", "DENY", "/b"),
         peer("strict", "STRICT"),
     )
-    tokens = manifest(
-        "RequestAuthentication", "tokens", {"jwtRules": [{"issuer": "me", "jwksUri": "http://127.0.0.1:1/"}]}
+    tokens, login = jwt("tokens"), jwt("login", presence="REQUIRED", audiences=["a", "b"])
+    user = jwt("user", outputClaimToHeaders=[{"header": "x-user", "claim": "sub"}])
+    staff = jwt("staff", "istio-system", issuer="staff")
+    entry = manifest(
+        "ServiceEntry",
+        "api",
+        {"hosts": ["api.test"], "ports": [{"number": 80, "name": "http", "protocol": "HTTP"}], "resolution": "NONE"},
     )
+    api, llm, tools = ({"targetRefs": [{"kind": "Service", "name": name}]} for name in ("api.test", "llm", "tools"))
+    seen, unseen = "opens the service tools.default: ", "scaled to zero: "
     for pruned, left, error in (
-        (allow, [], "last ALLOW"),
+        (allow, [], seen + "it is the last ALLOW"),
         (allow, [authorization("other", "ALLOW", "/c")], None),
-        (allow, [authorization("other", "ALLOW", "/c", **v1)], "last ALLOW"),
-        (allow, [in_dry_run(authorization("other", "ALLOW", "/c"))], "last ALLOW"),
-        (authorization("retired", "ALLOW", "/a", **v9), [], None),
+        (allow, [authorization("other", "ALLOW", "/c", **v1)], seen + "it is the last ALLOW"),
+        (allow, [authorization("other", "ALLOW", "/c", **tools)], unseen + "it is the last ALLOW"),
+        (allow, [in_dry_run(authorization("other", "ALLOW", "/c"))], seen + "it is the last ALLOW"),
+        (manifest("AuthorizationPolicy", "anybody", {"rules": [{}]}), [], None),
+        (authorization("retired", "ALLOW", "/a", **v9), [], unseen + "it is the last ALLOW"),
+        (authorization("provider", "ALLOW", "/a", **llm), [], unseen + "it is the last ALLOW"),
+        (authorization("provider", "ALLOW", "/a", **llm), [allow], None),
+        (authorization("host", "ALLOW", "/a", **api), [allow], unseen + "it is the last ALLOW"),
         (in_dry_run(deny), [], None),
-        (deny, [authorization("other", "DENY", "/c")], "that it denies"),
+        (deny, [authorization("other", "DENY", "/c")], seen + "the requests that it denies"),
         (deny, [authorization("renamed", "DENY", "/b")], None),
-        (strict, [], "mutual TLS"),
+        (authorization("narrow", "DENY", "/b", **tools), [deny], None),
+        (strict, [], seen + "mutual TLS"),
         (strict, [peer("mesh", "STRICT", "istio-system"), peer("old", "PERMISSIVE", **v1)], None),
-        (peer("v1", "STRICT", **v1), [peer("mesh", "STRICT", "istio-system"), peer("old", "PERMISSIVE")], "mutual TLS"),
-        (tokens, [], "no longer verified"),
+        (peer("v1", "STRICT", **v1), [peer("mesh", "STRICT", "istio-system"), peer("old", "PERMISSIVE")], seen),
+        (peer("v9", "STRICT", **v9), [strict, peer("old", "PERMISSIVE", selector={"matchLabels": {"a": "b"}})], unseen),
+        (peer("v9", "STRICT", **v9), [strict, peer("old", "PERMISSIVE", **v1)], None),
+        (peer("port", "UNSET", portLevelMtls={"9": {"mode": "STRICT"}}, **v1), [], unseen + "mutual TLS"),
+        (tokens, [], seen + "tokens are then no longer verified"),
+        (tokens, [staff], None),
+        (jwt("cookie", fromCookies=["token"]), [staff], seen + "tokens are then no longer verified"),
+        (user, [staff], seen + "clients can then forge"),
+        (login, [staff], seen + "its login"),
+        (login, [jwt("renamed", presence="REQUIRED")], seen + "its login"),
+        (login, [jwt("renamed", presence="REQUIRED", audiences=["b"])], None),
     ):
         tree.put("a.yaml", note("kept", "x"), pruned)
         tree.sync("--force")
         tree.put("a.yaml", note("kept", "x"), *left)
         out = tree.sync(code=1 if error else 0)
-        assert error is None or error in out and "opens the service tools.default" in out, out
+        assert error is None or error in out, out
         assert (pruned["metadata"]["name"] in names(n, pruned["kind"])) == bool(error)
+
+    guard = authorization("guard", "ALLOW", "/a", **api)
+    tree.put("a.yaml", guard, entry)
+    tree.sync("--force")
+    tree.put("a.yaml", guard, entry | {"metadata": {"name": "renamed"}})
+    tree.sync()
+    tree.put("a.yaml", guard)
+    assert "opens the service api.test" in tree.sync(code=1)
 
 
 @pytest.mark.parametrize("weights", [{"v1": 100}, {"v1": 90, "v2": 10}])

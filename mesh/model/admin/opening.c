@@ -1,229 +1,355 @@
 /* opening.c - finds the deletions that open a service. With --prune, a file that was moved or
  * forgotten deletes its policy, although nobody has named that policy. A missing route is soon
- * noticed, but a missing DENY makes no request fail. Start reading at opening_check(). */
-#include <gossamer/base/alloc.h>
+ * noticed, but a missing DENY makes no request fail. Start reading at opening_check().
+ *
+ * For an endpoint, we build the ruleset that the proxy would enforce after the change, once with
+ * the deleted objects and once without them. So whatever the files themselves allow is no reason to
+ * refuse the change.
+ *
+ * This node does not see every endpoint: a service may be scaled to zero, and only the node that
+ * has a provider's key knows that provider. So we also make up an endpoint that has only what the
+ * deleted object asks for, such as the labels of its selector. A policy that protects this endpoint
+ * also protects all others that the object could select. */
+#include <gossamer/authn.h>
 #include <gossamer/base/pulse.h>
-#include <gossamer/limits/api.h>
+#include <gossamer/cluster.h>
 
-#include "mesh/model/compile/build.h"
 #include "mesh/model/admin/sets.h"
+#include "mesh/model/compile/build.h"
+#include "mesh/model/compile/compare.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/security.h"
 
-enum protection { PROTECTS_NOTHING, BY_ALLOW, BY_DENY, BY_STRICT, BY_TOKENS };
+/* The made-up endpoints decide, and real ones mainly give the message a service to name. So a few
+ * of them are enough. */
+#define ENDPOINTS_TRIED_MAX 32
 
 struct pruning {
     const struct model *m;
-    const struct policy_object *deleted;
-    enum protection protection;
-    /* The objects that remain after the change, and that might take the place of `deleted`. */
-    GS_VEC(const struct policy_object *) heirs;
+    const struct model_change *change;
+    /* The policy after the change, with and without the deleted objects. NULL: as it is now. */
+    struct model_trial *kept, *pruned;
+    const struct policy_object *deleted; /* the one that is being checked */
+    const char *name;                    /* of that object, as in authz_name.policy */
 };
 
-static bool
-is_mode(const struct pa_mtls *m, const char *mode)
-{
-    return gs_slice_eq(m->mode.text, gs_slice_str(mode));
-}
+/* ---- what a ruleset loses ---- */
 
 static bool
-is_lax(const struct pa_mtls *m)
+allows_all(const struct authz_ruleset *allowing)
 {
-    return is_mode(m, "PERMISSIVE") || is_mode(m, "DISABLE");
-}
+    for (uint32_t i = 0; i < allowing->policy_count; i++) {
+        const struct authz_policy *policy = allowing->policies[i];
 
-static enum protection
-protection_of(const struct policy_object *o)
-{
-    if (o->kind == POLICY_PEER_AUTHENTICATION)
-        return is_mode(&o->peer.mtls, "STRICT") ||
-                       GS_ANY(i, o->peer.ports.count,
-                              is_mode(&o->peer.ports.items[i].value, "STRICT"))
-                   ? BY_STRICT
-                   : PROTECTS_NOTHING;
-    if (o->kind == POLICY_REQUEST_AUTHENTICATION)
-        return o->authn.rules.count > 0 ? BY_TOKENS : PROTECTS_NOTHING;
-    if (o->kind != POLICY_AUTHORIZATION || security_is_dry_run(o) ||
-        gs_slice_eq(o->authz.action.text, GS_SLICE("AUDIT")))
-        return PROTECTS_NOTHING;
-    if (gs_slice_eq(o->authz.action.text, GS_SLICE("DENY")))
-        return o->authz.rules.count > 0 ? BY_DENY : PROTECTS_NOTHING;
-    return BY_ALLOW;
+        GS_EACH(const struct authz_rule, u, policy->rules, policy->rule_count) {
+            if (u->from_count + u->to_count + u->when.count == 0)
+                return true;
+        }
+    }
+    return allowing->policy_count == 0;
 }
 
 static bool
-encode_spec(const struct policy_object *o, struct gs_buf *out)
+is_strict_at(const struct authz_ruleset *g, uint16_t port)
 {
-    struct policy_object bare = *o;
-
-    bare.metadata = (struct policy_metadata){ 0 };
-    return policy_encode(&bare, out) == GS_E_OK;
-}
-
-/* Is `other` the deleted object under a new name? */
-static bool
-is_renamed(const struct policy_object *deleted, const struct policy_object *other)
-{
-    GS_BUF_LOCAL(one, OBJECT_BYTES_MAX);
-    GS_BUF_LOCAL(two, OBJECT_BYTES_MAX);
-
-    return gs_slice_eq(deleted->ns, other->ns) && protection_of(deleted) == protection_of(other) &&
-           encode_spec(deleted, &one) && encode_spec(other, &two) &&
-           gs_slice_eq(gs_buf_slice(&one), gs_buf_slice(&two));
-}
-
-static void
-add_heir(struct pruning *p, const struct policy_object *o)
-{
-    if (o && o->kind == p->deleted->kind &&
-        (p->protection == BY_STRICT || protection_of(o) == p->protection))
-        *GS_VEC_PUSH(&p->heirs) = o;
+    GS_EACH(const struct authz_port_mode, mode, g->modes, g->mode_count) {
+        if (mode->port == port)
+            return mode->strict;
+    }
+    return g->strict;
 }
 
 static bool
-is_changed(const struct model_change *c, const struct object *o)
+loses_strict(const struct authz_ruleset *with, const struct authz_ruleset *without)
 {
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct policy_object *p = c->objects[i];
-
-        if (p->kind == o->kind && gs_slice_eq(p->name, o->name) && gs_slice_eq(p->ns, o->ns))
+    GS_EACH(const struct authz_port_mode, mode, with->modes, with->mode_count) {
+        if (mode->strict && !is_strict_at(without, mode->port))
             return true;
     }
-    GS_EACH(const struct model_key, d, c->deletes, c->delete_count) {
-        if (d->kind == o->kind && gs_slice_eq(d->name, o->name) && gs_slice_eq(d->ns, o->ns))
+    GS_EACH(const struct authz_port_mode, mode, without->modes, without->mode_count) {
+        if (!mode->strict && is_strict_at(with, mode->port))
+            return true;
+    }
+    return with->strict && !without->strict;
+}
+
+static bool
+looks_at(const struct authn_rule *r, const struct authn_location *at)
+{
+    GS_EACH(const struct authn_location, l, r->locations, r->location_count) {
+        if (l->place == at->place && gs_slice_eq(l->name, at->name) &&
+            gs_slice_eq(l->prefix, at->prefix))
             return true;
     }
     return false;
 }
 
-static void
-find_heirs(struct pruning *p, const struct model_change *c)
-{
-    for (size_t i = 0; i < c->object_count; i++)
-        add_heir(p, c->objects[i]);
-    GS_VEC_EACH_POINTER(const struct object, o, &p->m->objects.security) {
-        if (o->kind == p->deleted->kind && o->active && !is_changed(c, o))
-            add_heir(p, o->active->object);
-    }
-}
-
-enum scope { WORKLOAD, NAMESPACE, MESH, SCOPES };
-
-static enum scope
-scope_of(const struct policy_object *o, const struct service *s)
-{
-    return o->peer.selector.labels.count > 0 ? WORKLOAD
-           : gs_slice_eq(o->ns, s->ns)       ? NAMESPACE
-                                             : MESH;
-}
-
-/* Returns true if the endpoint does not need the deleted PeerAuthentication: another one requires
- * mutual TLS, or a narrower one has decided anyway. Of several objects in one scope, all must be
- * strict, because new ones have no age yet that would give them an order. */
 static bool
-stays_strict(const struct pruning *p, const struct service *s, const struct endpoint *e)
+sets_header(const struct authn_rule *r, struct gs_slice header)
 {
-    bool has_strict[SCOPES] = { false }, has_lax[SCOPES] = { false };
-
-    GS_VEC_EACH_POINTER(const struct policy_object, o, &p->heirs) {
-        if (!rulesets_select(p->m, o, s, e))
-            continue;
-        has_strict[scope_of(o, s)] |= is_mode(&o->peer.mtls, "STRICT");
-        has_lax[scope_of(o, s)] |= is_lax(&o->peer.mtls);
-    }
-    for (enum scope i = 0; i < SCOPES; i++) {
-        if (has_strict[i] || has_lax[i])
-            return !has_lax[i] || i < scope_of(p->deleted, s);
-    }
-    return false;
+    return GS_ANY(i, r->output_count, gs_slice_eq(r->outputs[i].header, header));
 }
 
 static bool
-stays_protected(struct pruning *p, const struct service *s, const struct endpoint *e)
+accepts_audience(const struct authn_rule *r, struct gs_slice audience)
 {
-    if (p->protection == BY_STRICT)
-        return stays_strict(p, s, e);
-    /* We cannot tell whether other rules deny all that a DENY has denied. */
-    for (size_t i = 0; i < p->heirs.count && p->protection != BY_DENY; i++) {
-        const struct policy_object *o = p->heirs.items[i];
-
-        if (!rulesets_select(p->m, o, s, e))
-            continue;
-        /* The next endpoint probably has the same heir, so try that one first. */
-        p->heirs.items[i] = p->heirs.items[0];
-        p->heirs.items[0] = o;
-        return true;
-    }
-    return false;
+    return GS_ANY(i, r->audience_count, gs_slice_eq(r->audiences[i], audience));
 }
 
-/* Returns a service that the deletion opens, or NULL. *selects is set if the deleted object applies
- * to any endpoint. */
-static const struct service *
-find_opened(struct pruning *p, bool *selects)
+/* Does `heir` require a token, and accept only those that r accepts? */
+static bool
+requires_as_much(const struct authn_rule *heir, const struct authn_rule *r)
 {
-    const struct snapshot *root = snapshot_current(p->m->o.hub);
+    bool has_no_other_audience =
+        heir->audience_count > 0 &&
+        GS_ALL(i, heir->audience_count, accepts_audience(r, heir->audiences[i]));
 
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        gs_pulse_beat();
-        if (!rulesets_select(p->m, p->deleted, s, e))
-            continue;
-        *selects = true;
-        if (!stays_protected(p, s, e))
-            return s;
+    return heir->is_required && gs_slice_eq(heir->issuer, r->issuer) &&
+           gs_slice_eq(heir->source, r->source) &&
+           (r->audience_count == 0 || has_no_other_audience) &&
+           GS_ALL(i, heir->location_count, looks_at(r, &heir->locations[i]));
+}
+
+/* Returns what the rule r does and no rule of g does, or NULL. */
+static const char *
+find_lost_login(const struct authn_rule *r, const struct authz_ruleset *g)
+{
+    if (r->is_required && !GS_ANY(i, g->jwt_rule_count, requires_as_much(g->jwt_rules[i], r)))
+        return "its login is then no longer required";
+    GS_EACH(const struct authn_location, l, r->locations, r->location_count) {
+        if (!GS_ANY(i, g->jwt_rule_count, looks_at(g->jwt_rules[i], l)))
+            return "tokens are then no longer verified";
+    }
+    GS_EACH(const struct authn_output, o, r->outputs, r->output_count) {
+        if (!GS_ANY(i, g->jwt_rule_count, sets_header(g->jwt_rules[i], o->header)))
+            return "clients can then forge a header that it fills from their tokens";
     }
     return NULL;
 }
 
-static void
-check_deleted(struct pruning *p, bool force, struct gs_problems *problems)
+static bool
+is_enforced_allow(const struct policy_object *o)
 {
-    static const char *const effects[] = {
-        [BY_ALLOW] = "it is the last ALLOW, and without one all callers are allowed",
-        [BY_DENY] = "the requests that it denies may then be allowed",
-        [BY_STRICT] = "mutual TLS is then no longer required",
-        [BY_TOKENS] = "tokens are then no longer verified",
-    };
-    const struct policy_object *o = p->deleted;
-    const struct service *opened;
-    bool selects = false;
+    return o->kind == POLICY_AUTHORIZATION && !security_is_dry_run(o) &&
+           !gs_slice_among(o->authz.action.text, "DENY AUDIT");
+}
 
-    if (GS_ANY(i, p->heirs.count, is_renamed(o, p->heirs.items[i])))
-        return;
-    if ((opened = find_opened(p, &selects))) {
-        GS_PROBLEM(problems, force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_OPENS,
-                   "pruning %s %.*s/%.*s opens the service %.*s.%.*s: %s",
-                   policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
-                   GS_SLICE_FMT(opened->name), GS_SLICE_FMT(opened->ns), effects[p->protection]);
-        if (!force)
-            gs_problem_hint(problems, "put it back into the files, or use --force");
-    } else if (!selects) {
-        /* This is how a retired service loses its policy, so it needs no --force. But the service
-         * may only be scaled to zero. */
-        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_OPENS,
-                   "%s %.*s/%.*s selects no instance now; once it is pruned, it will not protect "
-                   "one that starts later",
-                   policy_kind_name(o->kind), GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+static bool
+is_of_deleted(const struct pruning *p, const struct authz_name *rule)
+{
+    return strcmp(rule->policy, p->name) == 0 &&
+           strcmp(rule->kind, policy_kind_name(p->deleted->kind)) == 0;
+}
+
+static struct authz_ruleset
+ruleset_in(const struct pruning *p, const struct model_trial *t, const struct service *s,
+           const struct endpoint *e, struct gs_arena *a)
+{
+    const struct authz_ruleset *g =
+        t ? model_trial_ruleset(t, s, e, a) : model_ruleset(p->m, s, e, a);
+
+    return g ? *g : (struct authz_ruleset){ .policy_count = 0 };
+}
+
+/* Returns how the endpoint is opened by the loss of the deleted object, or NULL if it is not. We
+ * cannot tell whether other rules deny all that a DENY has denied, so only the same rule counts. */
+static const char *
+find_loss(const struct pruning *p, const struct service *s, const struct endpoint *e)
+{
+    GS_ARENA_LOCAL(a, 4096);
+    struct authz_ruleset with = ruleset_in(p, p->kept, s, e, &a);
+    struct authz_ruleset without = ruleset_in(p, p->pruned, s, e, &a);
+    struct authz_ruleset denials = compare_select(&with, AUTHZ_DENY, &without, &a);
+    struct authz_ruleset allowing = compare_select(&with, AUTHZ_ALLOW, NULL, &a);
+    const char *loss = NULL;
+
+    gs_pulse_beat();
+    if (p->deleted->kind == POLICY_PEER_AUTHENTICATION)
+        return loses_strict(&with, &without) ? "mutual TLS is then no longer required" : NULL;
+    if (is_enforced_allow(p->deleted) && !allows_all(&allowing) &&
+        compare_select(&without, AUTHZ_ALLOW, NULL, &a).policy_count == 0)
+        return "it is the last ALLOW, and without one all callers are allowed";
+    for (uint32_t i = 0; i < denials.policy_count; i++) {
+        if (is_of_deleted(p, &denials.policies[i]->rules[0].name))
+            return "the requests that it denies may then be allowed";
     }
+    for (uint32_t i = 0; i < with.jwt_rule_count && !loss; i++) {
+        if (is_of_deleted(p, &with.jwt_rules[i]->name))
+            loss = find_lost_login(with.jwt_rules[i], &without);
+    }
+    return loss;
+}
+
+/* ---- where it loses that ---- */
+
+/* Returns the loss at an endpoint that this node sees, and sets *opened to its service. */
+static const char *
+find_seen_loss(const struct pruning *p, const struct service **opened)
+{
+    unsigned tried = 0;
+    const char *loss;
+
+    SNAPSHOT_EACH_ENDPOINT(s, e, snapshot_current(p->m->o.hub)) {
+        gs_pulse_beat();
+        if (!rulesets_select(p->m, p->deleted, s, e))
+            continue;
+        if ((loss = find_loss(p, s, e)))
+            *opened = s;
+        if (loss || ++tried == ENDPOINTS_TRIED_MAX)
+            return loss;
+    }
+    return NULL;
+}
+
+/* Makes up an endpoint of this service, with the labels of the deleted object's selector and those
+ * of `more`. Without a name, it stands for all ports of a pod, so that portLevelMtls counts. */
+static const char *
+find_made_up_loss(const struct pruning *p, struct gs_slice service, const struct az_selector *more)
+{
+    static const struct origin of_entry = { .is_target = false };
+    const struct az_selector *own = security_selector(p->deleted);
+    struct service s = { .id = NO_ID, .ns = p->deleted->ns, .port = POD_INBOUND_PORT };
+    struct endpoint e = { .site = model_own_site(p->m) };
+    GS_ARENA_LOCAL(a, 1024);
+    struct label *labels =
+        gs_arena_alloc(&a, (own->labels.count + more->labels.count + 1) * sizeof(*labels));
+
+    s.name = service.len > 0 ? service : GS_SLICE(POD_SERVICE);
+    e.origin = gs_slice_find(service, '.') >= 0 ? &of_entry : NULL;
+    e.labels = labels;
+    GS_VEC_EACH(const struct policy_pair, l, &own->labels)
+        labels[e.label_count++] = (struct label){ l->name, l->value };
+    GS_VEC_EACH(const struct policy_pair, l, &more->labels) {
+        const struct gs_slice *value = label_find(labels, e.label_count, l->name);
+
+        if (value && !gs_slice_eq(*value, l->value))
+            return NULL; /* no endpoint has both */
+        labels[e.label_count++] = (struct label){ l->name, l->value };
+    }
+    return find_loss(p, &s, &e);
+}
+
+/* Of two PeerAuthentications that select an instance by its labels, only the older one counts. So
+ * the deleted one may have kept `other` from allowing plaintext at the instances of both. */
+static const char *
+find_uncovered(const struct pruning *p, const struct policy_object *other)
+{
+    if (p->deleted->kind != POLICY_PEER_AUTHENTICATION || other->kind != p->deleted->kind ||
+        !gs_slice_eq(other->ns, p->deleted->ns) || p->deleted->peer.selector.labels.count == 0)
+        return NULL;
+    return find_made_up_loss(p, GS_SLICE(""), &other->peer.selector);
+}
+
+static const char *
+find_unseen_loss(const struct pruning *p)
+{
+    static const struct az_selector none;
+    size_t count = 0;
+    const struct az_target *targets = p->deleted->kind == POLICY_PEER_AUTHENTICATION
+                                          ? NULL
+                                          : security_targets(&p->deleted->authz, &count);
+    const char *loss = count == 0 ? find_made_up_loss(p, GS_SLICE(""), &none) : NULL;
+
+    for (size_t i = 0; i < count && !loss; i++)
+        loss = find_made_up_loss(p, targets[i].name.text, &none);
+    for (size_t i = 0; i < p->change->object_count && !loss; i++)
+        loss = find_uncovered(p, p->change->objects[i]);
+    GS_VEC_EACH_POINTER(const struct object, o, &p->m->objects.security) {
+        if (!loss && o->active)
+            loss = find_uncovered(p, o->active->object);
+    }
+    return loss;
+}
+
+/* ---- ServiceEntries ---- */
+
+static bool
+has_host(const struct service_entry *entry, struct gs_slice host)
+{
+    return GS_ANY(i, entry->hosts.count, gs_slice_eq(entry->hosts.items[i].text, host));
+}
+
+static bool
+is_renamed_entry(const struct policy_object *deleted, const struct policy_object *o)
+{
+    return o->kind == POLICY_SERVICE_ENTRY && gs_slice_eq(o->ns, deleted->ns) &&
+           GS_ALL(i, deleted->entry.hosts.count,
+                  has_host(&o->entry, deleted->entry.hosts.items[i].text));
+}
+
+/* Policy applies to a host outside the mesh only while a ServiceEntry makes it a service. */
+static const char *
+find_entry_loss(const struct pruning *p, const struct service **opened)
+{
+    if (GS_ANY(i, p->change->object_count, is_renamed_entry(p->deleted, p->change->objects[i])))
+        return NULL;
+    SNAPSHOT_EACH_SERVICE(s, snapshot_current(p->m->o.hub)) {
+        const struct catalog_service *known = p->m->catalog.by_id[s->id];
+        const struct catalog_offer *offer = known ? external_offer(known) : NULL;
+        struct authz_ruleset g, allowing;
+        GS_ARENA_LOCAL(a, 4096);
+
+        if (!offer || !offer->entry || s->endpoint_count == 0 ||
+            offer->entry != objects_named(&p->m->objects, POLICY_SERVICE_ENTRY, p->deleted->ns,
+                                          p->deleted->name))
+            continue;
+        g = ruleset_in(p, p->kept, s, s->endpoints, &a);
+        allowing = compare_select(&g, AUTHZ_ALLOW, NULL, &a);
+        if (g.jwt_rule_count > 0 || !allows_all(&allowing) ||
+            compare_select(&g, AUTHZ_DENY, NULL, &a).policy_count > 0) {
+            *opened = s;
+            return "its policy then no longer applies to calls to that host";
+        }
+    }
+    return NULL;
+}
+
+/* ---- the change ---- */
+
+static void
+check_deleted(const struct pruning *p, struct gs_problems *problems)
+{
+    enum gs_severity severity = p->change->force ? GS_SEV_WARNING : GS_SEV_ERROR;
+    const char *kind = policy_kind_name(p->deleted->kind), *loss;
+    const struct service *opened = NULL;
+
+    if (p->deleted->kind == POLICY_SERVICE_ENTRY)
+        loss = find_entry_loss(p, &opened);
+    else
+        loss = find_seen_loss(p, &opened) ?: find_unseen_loss(p);
+    if (!loss)
+        return;
+    if (opened)
+        GS_PROBLEM(problems, severity, CODE_POLICY_OPENS,
+                   "pruning %s %s opens the service %.*s.%.*s: %s", kind, p->name,
+                   GS_SLICE_FMT(opened->name), GS_SLICE_FMT(opened->ns), loss);
+    else
+        GS_PROBLEM(problems, severity, CODE_POLICY_OPENS,
+                   "pruning %s %s may open a service that this node cannot see, such as another "
+                   "node's provider or one that is scaled to zero: %s",
+                   kind, p->name, loss);
+    if (!p->change->force)
+        gs_problem_hint(problems, "put it back into the files, or use --force");
 }
 
 void
 opening_check(const struct model *m, const struct model_change *c, struct gs_problems *problems)
 {
-    for (size_t i = 0; i < c->delete_count; i++) {
-        const struct model_key *k = &c->deletes[i];
-        struct pruning p = { .m = m };
+    struct pruning p = { m, c };
+    GS_ARENA_LOCAL(a, 1024);
+
+    p.kept = model_trial_new(m, &(struct model_change){ c->objects, c->object_count });
+    p.pruned = model_trial_new(m, c);
+    GS_EACH(const struct model_key, k, c->deletes, c->delete_count) {
         struct model_object stored;
 
-        if (!model_find_object(m, k->kind, k->ns, k->name, &stored))
+        if ((!policy_kind_is_security(k->kind) && k->kind != POLICY_SERVICE_ENTRY) ||
+            !model_find_object(m, k->kind, k->ns, k->name, &stored) || !stored.active)
             continue;
-        p.deleted = stored.active ?: stored.object;
-        p.protection = p.deleted ? protection_of(p.deleted) : PROTECTS_NOTHING;
-        if (p.protection == PROTECTS_NOTHING)
-            continue;
-        gs_pulse_beat();
-        find_heirs(&p, c);
-        check_deleted(&p, c->force, problems);
-        gs_free(p.heirs.items);
+        p.deleted = stored.active;
+        p.name = gs_arena_printf(&a, "%.*s/%.*s", GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));
+        check_deleted(&p, problems);
     }
+    model_trial_free(p.kept);
+    model_trial_free(p.pruned);
 }

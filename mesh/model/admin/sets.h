@@ -26,7 +26,7 @@ void sets_prune(const struct model *m, struct gs_slice set, struct gs_slice ns,
                 const struct manifest *files, struct gs_arena *a, struct model_change *c,
                 struct gs_problems *problems);
 
-/* opening.c. Reports each deletion of c after which a service would accept requests that it now
- * refuses. That is an error, or with c->force a warning. */
+/* opening.c. Reports each deletion of c that lets requests through to a service, or may do so for
+ * one that this node cannot see. That is an error, or with c->force a warning. */
 void opening_check(const struct model *m, const struct model_change *c,
                    struct gs_problems *problems);

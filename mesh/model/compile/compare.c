@@ -3,11 +3,15 @@
 
 #include <gossamer/base/map.h>
 
+/* p->port matters only to a condition on the port. So a rule without one stays the same when it
+ * moves from a policy with a selector to one with targetRefs. */
 static uint64_t
-hash_clauses(const struct authz_clause *clauses, uint32_t count, uint64_t hash)
+hash_clauses(const struct authz_policy *p, const struct authz_clause *clauses, uint32_t count,
+             uint64_t hash)
 {
     GS_EACH(const struct authz_clause, clause, clauses, count) {
         GS_EACH(const struct authz_condition, c, clause->conditions, clause->count) {
+            hash += c->key == AUTHZ_PORT ? p->port : 0;
             hash = gs_hash(c->header.ptr, c->header.len, hash + 2 * c->key + c->negated);
             GS_EACH(const struct authz_value, v, c->values, c->count) {
                 const uint32_t form[] = { v->form, v->own_domain, v->addr.family, v->addr.port,
@@ -25,9 +29,9 @@ hash_clauses(const struct authz_clause *clauses, uint32_t count, uint64_t hash)
 uint64_t
 compare_rule_id(const struct authz_policy *p, const struct authz_rule *u)
 {
-    return hash_clauses(
-        &u->when, 1,
-        hash_clauses(u->to, u->to_count, hash_clauses(u->from, u->from_count, p->port)));
+    uint64_t hash = hash_clauses(p, u->from, u->from_count, 0);
+
+    return hash_clauses(p, &u->when, 1, hash_clauses(p, u->to, u->to_count, hash));
 }
 
 static bool
