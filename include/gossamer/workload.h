@@ -130,6 +130,7 @@ struct workload {
     uint16_t lease_port;   /* that command's own proxy port on 127.0.0.1 */
     /* Containers that have this host name count as this workload. NULL: none. */
     const char *host;
+    uint64_t started_ms; /* of its pod or its command, since 1970; 0: not known */
 };
 
 /* Computes workload.lease from the password that `gossamer exec` gives its command. It is a hash,

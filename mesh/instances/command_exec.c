@@ -91,6 +91,7 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
     json_kstr(&j, "lease", gs_arena_printf(a, "%llu", (unsigned long long)l->id));
     json_ku64(&j, "port", l->port);
     json_kstr(&j, "cgroup", gs_arena_printf(a, "%llu", (unsigned long long)l->cgroup));
+    json_ku64(&j, "started", l->started_ms);
     put_labels(&j, a);
     json_obj_end(&j);
     if (address) {
@@ -469,7 +470,7 @@ prepare(struct wrapper *w)
 {
     char secret[SECRET_BYTES], password[BASE64_TEXT(SECRET_BYTES)], address[GS_ADDR_TEXT];
     struct gs_arena *a = &w->ask->arena;
-    struct lease lease = { 0 };
+    struct lease lease = { .started_ms = gs_clock_wall_ms() };
     const char *node, *proxy;
 
     gs_random_bytes(secret, sizeof(secret));

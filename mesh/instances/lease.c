@@ -21,7 +21,8 @@ read_ids(const struct tree *root, const struct tree *exec, struct lease *l)
     const char *uid = tree_text(tree_find(root, "identity"), "uid");
 
     if (!uid || !gs_slice_to_u64(gs_slice_str(uid), &l->uid) ||
-        !gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "port", "0")), &l->port))
+        !gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "port", "0")), &l->port) ||
+        !gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "started", "0")), &l->started_ms))
         return false;
     return gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "lease", "")), &l->id) && l->id != 0 &&
            gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "cgroup", "")), &l->cgroup);

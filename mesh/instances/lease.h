@@ -27,7 +27,8 @@ struct lease {
     uint64_t id;
     uint64_t cgroup; /* of the command; 0: not known */
     uint64_t uid;
-    uint64_t port; /* of the command's listener; 0: the registration names none */
+    uint64_t port;       /* of the command's listener; 0: the registration names none */
+    uint64_t started_ms; /* of the command, since 1970; 0: not known */
     struct label *labels;
     uint32_t label_count;
 };

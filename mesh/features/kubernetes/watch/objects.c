@@ -46,7 +46,8 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
       "endpoints{addresses,conditions,nodeName,zone,hints{forNodes{name},forZones{name}},"
       "targetRef{kind}},tooLarge" },
     { "pods", "api/v1",
-      "metadata{name,namespace,uid,labels,deletionTimestamp,ownerReferences{kind,name,controller},"
+      "metadata{name,namespace,uid,labels,creationTimestamp,deletionTimestamp,"
+      "ownerReferences{kind,name,controller},"
       "annotations{gossamer.dev/*,traffic.sidecar.istio.io/*,ambient.istio.io/redirection," MIRROR
       "}},"
       "spec{serviceAccountName,hostNetwork,runtimeClassName,containers" CONTAINER
@@ -664,6 +665,7 @@ read_pod(struct kube_object *o, const struct tree *t)
     uint16_t *probes;
 
     p->spec = (struct pod_spec){ copy(o, uid_of(t)), o->ns, o->name, .why_not = why_not_of(t) };
+    p->created_ms = kube_time_ms(t, "metadata.creationTimestamp");
     p->choice = choice_of(t);
     p->account = name_is_subdomain(gs_slice_str(account)) ? copy(o, account) : "default";
     p->workload = workload_of(o, t);

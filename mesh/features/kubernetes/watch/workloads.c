@@ -298,7 +298,8 @@ add_pod(struct building *b, const struct kube_object *o)
                           .labels = p->labels.items,
                           .label_count =
                               p->labels.count < KUBE_LABELS_MAX ? p->labels.count : KUBE_LABELS_MAX,
-                          .uid = GS_UID_NONE };
+                          .uid = GS_UID_NONE,
+                          .started_ms = p->created_ms };
     bool wanted = kube_must_be_captured(b->view, o);
 
     gs_pulse_beat();
