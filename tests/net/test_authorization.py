@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import socket
 import struct
 import subprocess
@@ -161,6 +162,31 @@ def test_a_suggestion_and_its_preview(mesh):
     b.cli("apply", "-f", "-", stdin=enforced)
     assert (b.ask().status, a.ask().status) == (200, 403)
     b.cli("authz", "suggest", "tolos", code=1)
+
+
+def test_a_suggestion_names_the_commands_that_have_run_for_longer(mesh):
+    """The node is restarted without its history, so only `old` has started before the records begin."""
+
+    def call_as(name):
+        script = "while read _; do curl -s -o /dev/null -w '%{http_code}\\n' http://tools/; done"
+        command = [BIN, "exec", "--socket", n.socket, "--as", name, "--", "sh", "-c", script]
+        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment())
+
+    def call(p):
+        print(file=p.stdin, flush=True)
+        assert p.stdout.readline() == "200\n"
+
+    n = mesh.node([{**service("tools", v1=mesh.app("a")), "identity": {"uid": os.getuid() + 1}}], **MESH)
+    with call_as("old") as old:
+        call(old)
+        n.stop()
+        shutil.rmtree(n.state / "history")
+        n.start()
+        with call_as("new") as new:
+            call(old), call(new)
+            notes = n.cli("authz", "suggest")[1].replace("\n#  ", "")
+    assert "longer than the records reach, so restart them during the dry run: default/old." in notes, notes
+    assert "default/new" not in notes
 
 
 def test_a_caller_cannot_hide_its_user(mesh):

@@ -135,6 +135,8 @@ def test_only_unmeshed_pods_get_plaintext(mesh, api):
     wait_for("both records", lambda: caller.states("web") == {plain.address: "healthy", meshed.address: "pending"})
     assert not meshed.requests
     assert "default/a" in findings(owner)["limits"]["message"]
+    # `authz suggest` needs to know when the oldest pod of an account has started.
+    assert {"account": "default/default", "started": 1577836800000} in owner.api("GET", "seen?workloads=true")["seen"]
     owner.take_over()
     mesh.node([service("db", v1=vm_app)])
     assert caller.ask(target="/", host="db").body == b"vm"

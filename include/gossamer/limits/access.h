@@ -46,6 +46,10 @@
  * reported as not tested. */
 #define PREVIEW_MS 200
 #define PREVIEW_DRY_RUN_MS 5000 /* how long a dry run waits for its preview */
+/* How long `authz suggest` works on one service. If it has not finished by then, it leaves the
+ * service open, and names it. */
+#define SUGGEST_SERVICE_MS 500
+#define SUGGEST_MS 5000         /* like SUGGEST_SERVICE_MS, for all services together */
 #define PREVIEW_WARNINGS_MAX 20 /* a preview's warnings about callers; its JSON has the others */
 #define PREVIEW_ROWS_MAX 2048   /* the rows in the JSON of a preview; denied calls come first */
 /* The hosts that a node lists as connected straight to its instances, and those that it lists as

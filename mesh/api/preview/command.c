@@ -79,7 +79,8 @@ const struct command cmd_suggest = {
     .help = "Print one AuthorizationPolicy for each service, which allows only the calls of the\n"
             "last day and those that are open: by caller, port, HTTP method and MCP tool. The\n"
             "policies are dry runs, so applying them denies nothing. Comments name the period,\n"
-            "and the callers that could not be identified.\n\n"
+            "the services that stay open, what each rule allows beyond the calls, and the callers\n"
+            "that could not be identified or that have started before the period.\n\n"
             "Calls that were refused are not allowed, and neither is anything that a present\n"
             "ALLOW policy keeps closed.",
     .operands = { "[SERVICE]", 0, 1 },

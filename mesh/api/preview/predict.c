@@ -7,6 +7,8 @@
  * the change adds or removes may match it. */
 #include "mesh/api/preview/predict.h"
 
+#include <stdio.h>
+
 #include <gossamer/authn.h>
 #include <gossamer/base/pulse.h>
 #include <gossamer/cluster.h>
@@ -17,11 +19,17 @@
 #include "mesh/model/compile/compare.h"
 #include "mesh/model/records/endpoints.h"
 
+/* A server may have several agents, each with a card under its own path. */
+const char *const predict_start_paths[] = { "*/.well-known/agent-card.json",
+                                            "*/.well-known/agent.json", /* A2A before 0.3 */
+                                            "/.well-known/oauth-*", NULL };
+
 /* The rulesets of one endpoint. The last three are made from the rules of the first two. */
 struct place {
     bool is_known; /* its labels are, so its rulesets could be built */
     bool is_pod;   /* it stands for the ports of a pod that no Service has */
     bool is_affected, has_other_tokens;
+    uint64_t admission_id; /* see predict_admission_id() */
     struct authz_ruleset before, after;
     struct authz_ruleset admitting; /* the ALLOW rules of `before` */
     struct authz_ruleset admitting_after;
@@ -98,6 +106,21 @@ read_labels(struct gs_slice rest, struct endpoint *e, struct gs_arena *a)
     }
 }
 
+static uint64_t
+admission_id_of(const struct authz_ruleset *admitting, const struct seen_call *c)
+{
+    const struct gs_slice service = c->texts[SEEN_SERVICE], port = c->texts[SEEN_PORT];
+    uint64_t id = gs_hash(port.ptr, port.len, gs_hash(service.ptr, service.len, 0));
+
+    for (uint32_t i = 0; i < admitting->policy_count; i++) {
+        const struct authz_policy *policy = admitting->policies[i];
+
+        GS_EACH(const struct authz_rule, u, policy->rules, policy->rule_count)
+            id = gs_hash(&id, sizeof(id), compare_rule_id(policy, u));
+    }
+    return admitting->policy_count > 0 ? id | 1 : 0;
+}
+
 /* The instance may be gone by now, so this builds its rulesets from what the record has. */
 static void
 build_place(struct predictor *p, const struct seen_call *c, struct place *at)
@@ -126,8 +149,10 @@ build_place(struct predictor *p, const struct seen_call *c, struct place *at)
     if ((before = model_ruleset(p->model, &s, &e, &p->arena)))
         at->before = *before;
     at->admitting = compare_select(&at->before, AUTHZ_ALLOW, NULL, &p->arena);
-    if (!p->trial)
+    if (!p->trial) {
+        at->admission_id = admission_id_of(&at->admitting, c);
         return;
+    }
     if ((after = model_trial_ruleset(p->trial, &s, &e, &p->arena)))
         at->after = *after;
     compare_rulesets(p, at);
@@ -158,7 +183,23 @@ struct doubt {
     const struct seen_call *call;
     bool has_tokens;      /* a RequestAuthentication applies; otherwise no call has a user */
     const char **lacking; /* gets the fact that a rule has asked for last */
+    enum predict_path path;
 };
+
+static bool
+lists_start_paths(const struct authz_condition *on)
+{
+    for (uint32_t i = 0; i < on->count; i++) {
+        const struct authz_value *v = &on->values[i];
+        char pattern[64];
+
+        (void)snprintf(pattern, sizeof(pattern), "%s%.*s%s", v->form == AUTHZ_SUFFIX ? "*" : "",
+                       GS_SLICE_FMT(v->text), v->form == AUTHZ_PREFIX ? "*" : "");
+        if (!predict_start_paths[i] || strcmp(pattern, predict_start_paths[i]) != 0)
+            return false;
+    }
+    return !predict_start_paths[on->count];
+}
 
 static bool
 lists_only_named_methods(const struct authz_condition *on)
@@ -210,7 +251,7 @@ find_lacking(const struct doubt *d, const struct authz_condition *on)
     case AUTHZ_METHOD:
         return seen_is(c, SEEN_METHOD, STAT_OTHER) ? "unusual methods" : NULL;
     case AUTHZ_PATH:
-        return "paths";
+        return d->path != PREDICT_ANY_PATH && lists_start_paths(on) ? NULL : "paths";
     case AUTHZ_HEADER:
         if (key == MCP_KEYS || key == MCP_MODEL)
             return key == MCP_MODEL ? "models" : "headers";
@@ -264,15 +305,19 @@ struct outcome {
 };
 
 static struct outcome
-decide(const struct predictor *p, const struct authz_ruleset *g, const struct seen_call *c)
+decide_at(const struct predictor *p, const struct authz_ruleset *g, const struct seen_call *c,
+          enum predict_path path)
 {
+    const char *example = path == PREDICT_START_PATH ? "/.well-known/agent-card.json" : "/";
     const struct mcp_call call = mcp_of(c);
     const struct head h = { .method = c->texts[SEEN_METHOD],
-                            .path = GS_SLICE("/"),
+                            .path = gs_slice_str(example),
                             .is_connect = seen_is(c, SEEN_METHOD, SEEN_TCP),
                             .mcp = &call };
     struct outcome out = { NEVER };
-    struct doubt d = { { lacks, .is_against = false }, c, g->jwt_rule_count > 0, &out.lacking };
+    struct doubt d = {
+        { lacks, .is_against = false }, c, g->jwt_rule_count > 0, &out.lacking, path
+    };
     struct authz_source from = source_of(c);
 
     from.doubt = &d.base;
@@ -283,6 +328,12 @@ decide(const struct predictor *p, const struct authz_ruleset *g, const struct se
     out.allowed =
         authz_decide(g, &from, p->domain, &h).enforced.result == AUTHZ_ALLOWED ? ALWAYS : MAYBE;
     return out;
+}
+
+static struct outcome
+decide(const struct predictor *p, const struct authz_ruleset *g, const struct seen_call *c)
+{
+    return decide_at(p, g, c, PREDICT_ANY_PATH);
 }
 
 /* ---- predictions ---- */
@@ -373,31 +424,21 @@ predict_change(struct predictor *p, const struct seen_call *c)
 }
 
 bool
-predict_is_denied(struct predictor *p, const struct seen_call *c)
+predict_is_denied(struct predictor *p, const struct seen_call *c, enum predict_path path)
 {
-    return decide(p, &place_of(p, c)->before, c).allowed == NEVER;
+    return decide_at(p, &place_of(p, c)->before, c, path).allowed == NEVER;
 }
 
 bool
-predict_is_admitted(struct predictor *p, const struct seen_call *c)
+predict_is_admitted(struct predictor *p, const struct seen_call *c, enum predict_path path)
 {
     const struct place *at = place_of(p, c);
 
-    return at->is_known && decide(p, &at->admitting, c).allowed == ALWAYS;
+    return at->is_known && decide_at(p, &at->admitting, c, path).allowed == ALWAYS;
 }
 
 uint64_t
 predict_admission_id(struct predictor *p, const struct seen_call *c)
 {
-    const struct place *at = place_of(p, c);
-    const struct gs_slice service = c->texts[SEEN_SERVICE], port = c->texts[SEEN_PORT];
-    uint64_t id = gs_hash(port.ptr, port.len, gs_hash(service.ptr, service.len, 0));
-
-    for (uint32_t i = 0; i < at->admitting.policy_count; i++) {
-        const struct authz_policy *policy = at->admitting.policies[i];
-
-        GS_EACH(const struct authz_rule, u, policy->rules, policy->rule_count)
-            id = gs_hash(&id, sizeof(id), compare_rule_id(policy, u));
-    }
-    return at->admitting.policy_count > 0 ? id | 1 : 0;
+    return place_of(p, c)->admission_id;
 }

@@ -44,11 +44,19 @@ struct prediction {
 };
 
 struct prediction predict_change(struct predictor *p, const struct seen_call *c);
+
+/* The documents that clients read only when they start: an agent's card, and where to log in. A
+ * suggested policy has exactly this list of patterns. It ends with NULL. */
+extern const char *const predict_start_paths[];
+/* A record has no path, but a question may assume that the call was for one of those documents, or
+ * for none. That settles a condition with exactly that list. */
+enum predict_path { PREDICT_ANY_PATH, PREDICT_START_PATH, PREDICT_OTHER_PATH };
+
 /* Does the present policy certainly deny such a call? */
-bool predict_is_denied(struct predictor *p, const struct seen_call *c);
+bool predict_is_denied(struct predictor *p, const struct seen_call *c, enum predict_path path);
 /* Do the present ALLOW policies certainly admit every such call, or are there none? If not, a new
  * rule for such calls would allow more than they do. */
-bool predict_is_admitted(struct predictor *p, const struct seen_call *c);
+bool predict_is_admitted(struct predictor *p, const struct seen_call *c, enum predict_path path);
 /* Returns a number that is equal for the endpoints of calls at which the same ALLOW rules apply to
- * the same port, or 0 if no ALLOW policy applies there. */
+ * the same port, or 0 if no ALLOW policy applies there. The predictor must have no trial. */
 uint64_t predict_admission_id(struct predictor *p, const struct seen_call *c);

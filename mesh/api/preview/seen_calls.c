@@ -1,7 +1,10 @@
 /* seen_calls.c - asks all nodes for the calls that they have seen, and responds to that question.
  *
- *     GET /api/v1/seen[?namespace=&service=&since=&direct=]
- *         {"seen": [{"since": MS, "left_out": N}, {"key", "allowed", "refused", "open"}, ...]} */
+ *     GET /api/v1/seen[?namespace=&service=&since=&direct=&workloads=]
+ *         {"seen": [{"key", "allowed", "refused", "open"}, ..., {"since": MS, "left_out": N}]}
+ *
+ * With workloads=true, the list also has items {"provider": "NS/NAME"} and {"account": "NS/NAME",
+ * "started": MS}, and the last item has "workloads": true. Older builds ignore that parameter. */
 #include "mesh/api/preview/seen_calls.h"
 
 #include <inttypes.h>
@@ -18,7 +21,9 @@
 #include "mesh/config/json.h"
 #include "mesh/history/recorder.h"
 #include "mesh/identity/identity.h"
+#include "mesh/instances/workloads.h"
 #include "mesh/model/records/endpoints.h"
+#include "mesh/model/records/host.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 #include "mesh/peers/survey.h"
@@ -36,6 +41,13 @@ seen_query_includes(const struct seen_query *q, struct gs_slice ns, struct gs_sl
            (q->service.len == 0 || gs_slice_eq(q->service, service));
 }
 
+static bool
+is_full(const struct seen_calls *s)
+{
+    return s->all.count + s->providers.count + s->accounts.count >= SEEN_GATHERED_MAX ||
+           s->arena.total > SEEN_GATHERED_BYTES_MAX;
+}
+
 static void
 add_call(void *arg, const struct seen_call *c)
 {
@@ -51,7 +63,7 @@ add_call(void *arg, const struct seen_call *c)
     if (!(sum = gs_map_find(&s->by_key, gs_buf_slice(&key)))) {
         struct gs_slice copy;
 
-        if (s->all.count == SEEN_GATHERED_MAX || s->arena.total > SEEN_GATHERED_BYTES_MAX) {
+        if (is_full(s)) {
             s->left_out++;
             return;
         }
@@ -85,6 +97,59 @@ add_since(struct seen_calls *s, struct gs_slice node, uint64_t since_ms)
     s->latest_node = gs_arena_strdup(&s->arena, node);
 }
 
+/* `from` is NULL for this node. Full nodes are read first, so the first report decides. */
+static void
+add_provider(struct seen_calls *s, struct gs_slice text, const struct survey_answer *from)
+{
+    struct gs_slice name = text, ns;
+    struct seen_provider *p;
+
+    if (!gs_slice_cut(&name, '/', &ns) || !name_is_label(ns) || !name_is_subdomain(name) ||
+        !seen_query_includes(&s->query, ns, name) || gs_map_find(&s->by_provider, text))
+        return;
+    if (is_full(s)) {
+        s->left_out++;
+        return;
+    }
+    text = gs_arena_copy(&s->arena, text);
+    *GS_VEC_PUSH(&s->providers) = p = gs_arena_alloc(&s->arena, sizeof(*p));
+    *p = (struct seen_provider){ gs_slice_head(text, ns.len), gs_slice_from(text, ns.len + 1),
+                                 from && from->is_limited };
+    (void)gs_map_put(&s->by_provider, text, p);
+}
+
+static void
+add_account(struct seen_calls *s, struct gs_slice name, uint64_t started_ms)
+{
+    struct seen_account *a = gs_map_find(&s->by_account, name);
+
+    if (a) {
+        a->started_ms = GS_MIN(a->started_ms, started_ms);
+    } else if (!is_full(s)) {
+        *GS_VEC_PUSH(&s->accounts) = a = gs_arena_alloc(&s->arena, sizeof(*a));
+        *a = (struct seen_account){ gs_arena_copy(&s->arena, name), started_ms };
+        (void)gs_map_put(&s->by_account, a->name, a);
+    }
+}
+
+static void
+read_own_workloads(struct seen_calls *s)
+{
+    const struct node *n = s->node;
+    GS_ARENA_LOCAL(a, 4096);
+
+    SNAPSHOT_EACH_SERVICE(v, snapshot_current(n->hub)) {
+        if (v->endpoint_count > 0 && v->endpoints[0].origin && v->endpoints[0].origin->is_target)
+            add_provider(
+                s, GS_ARENA_SLICE(&a, "%.*s/%.*s", GS_SLICE_FMT(v->ns), GS_SLICE_FMT(v->name)),
+                NULL);
+    }
+    GS_VEC_EACH(const struct workload, w, n->workloads->table) {
+        if (w->account)
+            add_account(s, GS_ARENA_SLICE(&a, "%s/%s", w->ns, w->account), w->started_ms);
+    }
+}
+
 /* Returns a table with the calls of this node. */
 static struct seen_calls *
 read_own(struct node *n, const struct seen_query *q)
@@ -96,6 +161,8 @@ read_own(struct node *n, const struct seen_query *q)
     s->query = *q;
     gs_arena_init(&s->arena, NULL, 0, 4096);
     gs_map_init(&s->by_key, gs_rng_next(&n->loop->rng));
+    gs_map_init(&s->by_provider, gs_rng_next(&n->loop->rng));
+    gs_map_init(&s->by_account, gs_rng_next(&n->loop->rng));
     s->query.ns = gs_arena_copy(&s->arena, q->ns);
     s->query.service = gs_arena_copy(&s->arena, q->service);
     s->query.since_ms = GS_MAX(q->since_ms, now_ms > DAY_MS ? now_ms - DAY_MS : 0);
@@ -104,6 +171,8 @@ read_own(struct node *n, const struct seen_query *q)
               recorder_each_seen(n->recorder, s->query.since_ms, add_call, s));
     if (q->with_direct)
         s->left_out += !features_each_direct(n, add_call, s);
+    if (q->with_workloads)
+        read_own_workloads(s);
     return s;
 }
 
@@ -115,51 +184,97 @@ seen_calls_free(struct seen_calls *s)
     survey_free(s->survey);
     gs_free(s->all.items);
     gs_free(s->missing.items);
+    gs_free(s->providers.items);
+    gs_free(s->accounts.items);
     gs_map_fini(&s->by_key);
+    gs_map_fini(&s->by_provider);
+    gs_map_fini(&s->by_account);
     gs_arena_fini(&s->arena);
     gs_free(s);
 }
 
 /* ---- for another node ---- */
 
+struct response {
+    struct seen_calls *of;
+    struct json_out *j;
+};
+
+/* Begins an item, unless the response has no room for one with a text of this length. */
+static bool
+begin_item(struct response *r, size_t len)
+{
+    if (r->j->out->len + len + 2 * ITEM_BYTES > PEER_QUERY_BYTES_MAX) {
+        r->of->left_out++;
+        return false;
+    }
+    json_obj(r->j);
+    return true;
+}
+
+static void
+put_call(void *response, const struct seen_call *c)
+{
+    struct response *r = response;
+    GS_BUF_LOCAL(key, SEEN_KEY_BYTES_MAX);
+
+    seen_put_key(c, &key);
+    if (!begin_item(r, key.len))
+        return;
+    json_kslice(r->j, "key", gs_buf_slice(&key));
+    json_ku64(r->j, "allowed", c->allowed);
+    json_ku64(r->j, "refused", c->refused);
+    json_ku64(r->j, "open", c->open);
+    json_obj_end(r->j);
+}
+
+static void
+put_workloads(struct response *r)
+{
+    GS_VEC_EACH_POINTER(const struct seen_provider, p, &r->of->providers) {
+        struct gs_slice text = gs_slice(p->ns.ptr, p->ns.len + 1 + p->name.len);
+
+        if (!begin_item(r, text.len))
+            continue;
+        json_kslice(r->j, "provider", text);
+        json_obj_end(r->j);
+    }
+    GS_VEC_EACH_POINTER(const struct seen_account, a, &r->of->accounts) {
+        if (!begin_item(r, a->name.len))
+            continue;
+        json_kslice(r->j, "account", a->name);
+        json_ku64(r->j, "started", a->started_ms);
+        json_obj_end(r->j);
+    }
+}
+
 void
 api_seen(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct seen_query q = { .since_ms = 0 };
     struct period p = { 0, UINT64_MAX };
-    struct seen_calls *s;
-    struct json_out *j;
-    size_t bytes = ITEM_BYTES, written = 0;
-    GS_BUF_LOCAL(key, SEEN_KEY_BYTES_MAX);
+    struct response out;
 
-    if (!params_period(c, r, &p) || !params_switch(c, r, "direct", &q.with_direct))
+    if (!params_period(c, r, &p) || !params_switch(c, r, "direct", &q.with_direct) ||
+        !params_switch(c, r, "workloads", &q.with_workloads))
         return;
     (void)admin_query(r, "namespace", &q.ns);
     (void)admin_query(r, "service", &q.service);
     q.since_ms = p.since_ms;
-    s = read_own(n, &q);
-    j = admin_json(c);
-    json_karr(j, "seen");
-    GS_VEC_EACH_POINTER(const struct seen_call, call, &s->all) {
-        gs_buf_clear(&key);
-        seen_put_key(call, &key);
-        if ((bytes += key.len + ITEM_BYTES) > PEER_QUERY_BYTES_MAX)
-            break;
-        json_obj(j);
-        json_kslice(j, "key", gs_buf_slice(&key));
-        json_ku64(j, "allowed", call->allowed);
-        json_ku64(j, "refused", call->refused);
-        json_ku64(j, "open", call->open);
-        json_obj_end(j);
-        written++;
-    }
-    json_obj(j);
-    json_ku64(j, "since", s->since_ms);
-    json_ku64(j, "left_out", s->left_out + s->all.count - written);
-    json_obj_end(j);
-    json_arr_end(j);
+    out = (struct response){ read_own(n, &q), admin_json(c) };
+    json_karr(out.j, "seen");
+    GS_VEC_EACH_POINTER(const struct seen_call, call, &out.of->all)
+        put_call(&out, call);
+    put_workloads(&out);
+    json_obj(out.j);
+    json_ku64(out.j, "since", out.of->since_ms);
+    json_ku64(out.j, "left_out", out.of->left_out);
+    if (q.with_workloads)
+        json_kbool(out.j, "workloads", true);
+    json_obj_end(out.j);
+    json_arr_end(out.j);
     admin_json_send(c);
-    seen_calls_free(s);
+    seen_calls_free(out.of);
 }
 
 /* ---- from other nodes ---- */
@@ -186,27 +301,13 @@ is_credible(const struct seen_calls *s, const struct survey_answer *from, const 
            terms_list(&member->terms, k.ns, k.name);
 }
 
-static enum survey_piece
-read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
+static bool
+read_call(struct seen_calls *s, const struct survey_answer *from, const struct tree *item)
 {
-    struct seen_calls *s = arg;
     struct seen_call c;
-    struct tree *item;
-    GS_ARENA_LOCAL(arena, 4096);
-    gs_err e = tree_next_item(from->body, "seen", at, &arena, &item, cost);
 
-    if (e != GS_E_OK)
-        return e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
-    if (!tree_text(item, "key")) {
-        uint64_t since_ms = number_of(item, "since", gs_clock_wall_ms());
-
-        s->left_out += number_of(item, "left_out", COUNT_MAX);
-        if (!from->is_limited)
-            add_since(s, from->node, GS_MAX(since_ms, s->query.since_ms - HISTORY_COARSE_S * 1000));
-        return SURVEY_PIECE;
-    }
     if (!seen_read_key(gs_slice_str(tree_text(item, "key")), &c))
-        return SURVEY_INVALID;
+        return false;
     c.allowed = number_of(item, "allowed", COUNT_MAX);
     c.refused = number_of(item, "refused", COUNT_MAX);
     c.open = number_of(item, "open", COUNT_MAX);
@@ -214,6 +315,39 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
         add_call(s, &c);
     else
         s->left_out++;
+    return true;
+}
+
+static void
+read_summary(struct seen_calls *s, const struct survey_answer *from, const struct tree *item)
+{
+    uint64_t since_ms = number_of(item, "since", gs_clock_wall_ms());
+
+    s->left_out += number_of(item, "left_out", COUNT_MAX);
+    s->unlisted += !tree_is(item, "workloads", "true");
+    if (!from->is_limited)
+        add_since(s, from->node, GS_MAX(since_ms, s->query.since_ms - HISTORY_COARSE_S * 1000));
+}
+
+static enum survey_piece
+read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
+{
+    struct seen_calls *s = arg;
+    struct tree *item;
+    GS_ARENA_LOCAL(arena, 4096);
+    gs_err e = tree_next_item(from->body, "seen", at, &arena, &item, cost);
+    const char *text;
+
+    if (e != GS_E_OK)
+        return e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
+    if (tree_text(item, "key"))
+        return read_call(s, from, item) ? SURVEY_PIECE : SURVEY_INVALID;
+    if ((text = tree_text(item, "provider")))
+        add_provider(s, gs_slice_str(text), from);
+    else if ((text = tree_text(item, "account")))
+        add_account(s, gs_slice_str(text), number_of(item, "started", UINT64_MAX));
+    else
+        read_summary(s, from, item);
     return SURVEY_PIECE;
 }
 
@@ -276,10 +410,11 @@ struct seen_calls *
 seen_calls_start(struct node *n, const struct seen_query *q)
 {
     struct seen_calls *s = read_own(n, q);
-    const char *path =
-        gs_arena_printf(&s->arena, "/api/v1/seen?since=%s&direct=%s&namespace=%s&service=%s",
-                        gs_time_text(s->query.since_ms, (char[GS_TIME_TEXT]){ 0 }),
-                        q->with_direct ? "true" : "false", s->query.ns.ptr, s->query.service.ptr);
+    const char *path = gs_arena_printf(
+        &s->arena, "/api/v1/seen?since=%s&direct=%s&workloads=%s&namespace=%s&service=%s",
+        gs_time_text(s->query.since_ms, (char[GS_TIME_TEXT]){ 0 }),
+        q->with_direct ? "true" : "false", q->with_workloads ? "true" : "false", s->query.ns.ptr,
+        s->query.service.ptr);
 
     s->domain = read_domain(n, &s->arena);
     s->survey = survey_start(

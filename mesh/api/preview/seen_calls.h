@@ -12,6 +12,7 @@ struct seen_query {
     struct gs_slice ns, service; /* only calls to those; empty: to any. They are copied */
     uint64_t since_ms;           /* since 1970; 0: the last day */
     bool with_direct;            /* also list the hosts that are connected past the mesh */
+    bool with_workloads;         /* also list the providers, and when the callers have started */
     /* A limited node is trusted only about its own services. But it also enforces policy for its
      * calls to servers outside the mesh. Set this if a false report of such a call does no harm. */
     bool trusts_limited;
@@ -26,6 +27,16 @@ struct seen_missing { /* a node whose records are lacking */
     const char *node, *why;
 };
 
+struct seen_provider { /* a service that a node's configuration lists under `external` */
+    struct gs_slice ns, name;
+    bool is_of_limited; /* only limited nodes report it */
+};
+
+struct seen_account {     /* a service account that has a running workload */
+    struct gs_slice name; /* "NS/NAME" */
+    uint64_t started_ms;  /* of its oldest workload, since 1970; 0: not known */
+};
+
 struct seen_calls {                 /* the results are valid once done() is called */
     GS_VEC(struct seen_call *) all; /* sorted by service, then by caller */
     /* The earliest and the latest time from which a node has records, since 1970. */
@@ -34,6 +45,12 @@ struct seen_calls {                 /* the results are valid once done() is call
     uint64_t left_out; /* kinds of calls that a limit has kept out of `all` */
     GS_VEC(struct seen_missing) missing;
     struct gs_slice domain; /* the mesh's trust domain */
+    /* These are set with with_workloads. `unlisted` counts the nodes that have records, but do not
+     * list their workloads. */
+    GS_VEC(struct seen_provider *) providers;
+    GS_VEC(struct seen_account *) accounts;
+    struct gs_map by_provider, by_account; /* the keys are "NS/NAME" */
+    size_t unlisted;
 
     struct node *node;
     struct seen_query query;

@@ -1,11 +1,15 @@
 /* suggest.c - writes the least policy that allows the calls that were seen: one AuthorizationPolicy
- * for each service, as a dry run. Start reading at suggest().
+ * for each service, as a dry run. Start reading at on_gathered().
  *
  *     GET /api/v1/authz/suggest[?service=&namespace=&since=]
  *         {"suggestion": YAML, "notes": [TEXT], "objects": N, "since", "missing"}
  *
  * Each kind of call becomes a *permit*, such as "agent may call the tool search". The permits of
- * one caller and one shape become a rule, and callers with the same rule share it. */
+ * one caller and one shape become a rule, and callers with the same rule share it.
+ *
+ * The work grows with the product of the calls and the policy, and a limited node can choose its
+ * calls. So it is spread over turns of the loop, and has deadlines. A service that misses them gets
+ * no policy, because a part of one would lock out callers. */
 #include <inttypes.h>
 
 #include <gossamer/base/alloc.h>
@@ -17,7 +21,6 @@
 #include <gossamer/limits/api.h>
 #include <gossamer/stats.h>
 
-#include "mesh/api/check/check_lines.h"
 #include "mesh/api/params.h"
 #include "mesh/api/preview/predict.h"
 #include "mesh/api/preview/seen_calls.h"
@@ -32,6 +35,11 @@
 #define RESTRICTED_MAX 32  /* each call is tested against that many sets of rules */
 #define NAME_BYTES_MAX 240 /* leaves room for a number in the 253 bytes of an object's name */
 #define COMPILED_BYTES_MAX (64u << 20) /* of the rulesets that are built for one service */
+#define NOTE_NAMES_BYTES 400           /* a longer list of names goes on in another note */
+#define TURN_MS 20 /* after this time, a turn of the loop begins no further service */
+/* This many decisions are made without a look at the clock, so that a busy machine does not void
+ * the suggestion for a small service. */
+#define STEPS_MIN 256
 
 enum shape {                /* of a rule */
              SHAPE_ALL,     /* connections and all requests */
@@ -39,6 +47,17 @@ enum shape {                /* of a rule */
              SHAPE_SESSION, /* the same, but only for messages of MCP that name nothing */
              SHAPE_NAMED,   /* the value is an MCP method whose names are not recorded */
              SHAPE_TOOLS,   /* the value is a tool */
+             SHAPE_START,   /* GET of the documents that a client reads when it starts */
+};
+
+/* The comment above a rule, which states what that rule allows beyond the calls that were seen. */
+static const char *const excesses[] = {
+    [SHAPE_ALL] = "any connection or request, because the records do not show what was sent",
+    [SHAPE_METHODS] = "any path and body, such as that of another model or tool",
+    [SHAPE_SESSION] = "all that a session of MCP needs, and other such requests at any path",
+    [SHAPE_NAMED] = "any prompt or resource, because their names are not recorded",
+    [SHAPE_TOOLS] = "these tools with any arguments, at any path",
+    [SHAPE_START] = "an agent's card and how to log in, which clients read only when they start",
 };
 
 struct permit {
@@ -53,6 +72,12 @@ struct rule {             /* for one caller */
     struct gs_slice text; /* the YAML of `to` and `when` */
     bool is_address;
     struct gs_slice caller;
+    enum shape shape;
+};
+
+struct names { /* for a note; the texts are in the suggestion's arena */
+    const char **items;
+    size_t count, cap;
 };
 
 struct callee { /* a service with all its ports */
@@ -66,7 +91,16 @@ struct suggestion {
     struct admin_call *call;
     struct seen_calls *seen;
     struct predictor predictor;
-    GS_VEC(struct callee) callees; /* sorted */
+    GS_VEC(struct callee *) callees;
+    struct gs_map by_name; /* the same, by "NS/NAME" */
+    size_t next;           /* the first of them that is not done yet */
+    struct gs_timer turn;
+    uint64_t until_ns, service_until_ns; /* the deadlines for all services, and the current one */
+    uint64_t steps;                      /* for the current service */
+    struct names closed;                 /* the services that get a policy without a call */
+    struct names unfinished;             /* the services that have missed a deadline */
+    struct gs_map callers;               /* those in the next two lists, by their names */
+    struct names old_callers, undated_callers;
     GS_VEC(struct permit) permits; /* of the current service */
     /* One of its endpoints for each set of ALLOW rules that apply to some of them. */
     GS_VEC(struct restricted {
@@ -106,6 +140,37 @@ note_call(struct suggestion *s, const char *before, const struct seen_call *c, c
          GS_SLICE_FMT(c->texts[SEEN_SERVICE]), after);
 }
 
+/* Names all of them, in as many notes as that takes, and empties the list. */
+static void
+note_names(struct suggestion *s, const char *before, struct names *all)
+{
+    GS_BUF_LOCAL(text, 4096);
+
+    for (size_t i = 0; i < all->count; i++) {
+        (void)gs_buf_printf(&text, "%s%s", text.len > 0 ? ", " : "", all->items[i]);
+        if (text.len > NOTE_NAMES_BYTES || i + 1 == all->count) {
+            note(s, "%s: %s.", before, gs_buf_cstr(&text));
+            gs_buf_clear(&text);
+        }
+    }
+    gs_free(all->items);
+    *all = (struct names){ NULL };
+}
+
+static const char *
+service_text(struct suggestion *s, struct gs_slice ns, struct gs_slice name)
+{
+    return gs_arena_printf(&s->arena, "%.*s/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(name));
+}
+
+/* Has the current service used up its time or its memory? Once that is so, it stays so. */
+static bool
+is_exhausted(struct suggestion *s)
+{
+    return (++s->steps > STEPS_MIN && gs_clock_ns() > s->service_until_ns) ||
+           s->predictor.arena.total > COMPILED_BYTES_MAX;
+}
+
 /* ---- permits ---- */
 
 /* Does a policy read this name as itself? With a "*", it would be a pattern. */
@@ -118,10 +183,9 @@ is_literal(struct gs_slice name)
 static void
 add_restricted(struct suggestion *s, const struct seen_call *at)
 {
-    uint64_t id =
-        s->restricted.count <= RESTRICTED_MAX && s->predictor.arena.total <= COMPILED_BYTES_MAX
-            ? predict_admission_id(&s->predictor, at)
-            : 0;
+    uint64_t id = s->restricted.count <= RESTRICTED_MAX && !is_exhausted(s)
+                      ? predict_admission_id(&s->predictor, at)
+                      : 0;
 
     if (id != 0 && !GS_ANY(i, s->restricted.count, s->restricted.items[i].id == id))
         *GS_VEC_PUSH(&s->restricted) = (struct restricted){ id, *at };
@@ -154,7 +218,7 @@ find_restricted(struct suggestion *s, const struct callee *to)
 /* The suggested policy applies to all instances of the service. But a policy with a selector may
  * keep the caller from some of them, such as a canary that only testers may call. */
 static bool
-is_admitted_everywhere(struct suggestion *s, struct seen_call c)
+is_admitted_everywhere(struct suggestion *s, struct seen_call c, enum predict_path path)
 {
     if (s->restricted.count > RESTRICTED_MAX)
         return false;
@@ -164,7 +228,7 @@ is_admitted_everywhere(struct suggestion *s, struct seen_call c)
         c.texts[SEEN_PLACE] = r->at.texts[SEEN_PLACE];
         c.texts[SEEN_PORT] = r->at.texts[SEEN_PORT];
         c.texts[SEEN_LABELS] = r->at.texts[SEEN_LABELS];
-        if (!predict_is_admitted(&s->predictor, &c))
+        if (is_exhausted(s) || !predict_is_admitted(&s->predictor, &c, path))
             return false;
     }
     return true;
@@ -176,19 +240,20 @@ static bool
 add_permit(struct suggestion *s, const struct seen_call *c, enum shape shape, struct gs_slice value)
 {
     bool is_address = !seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED);
+    enum predict_path path = shape == SHAPE_START ? PREDICT_START_PATH : PREDICT_ANY_PATH;
     struct seen_call widest = *c;
     struct endpoints_key service;
 
-    if (shape == SHAPE_ALL || shape == SHAPE_METHODS)
+    if (shape == SHAPE_ALL || shape == SHAPE_METHODS || shape == SHAPE_START)
         widest.texts[SEEN_BODY] = GS_SLICE(SEEN_MCP_UNREAD);
-    if (shape == SHAPE_SESSION) {
-        widest.texts[SEEN_METHOD] = value;
+    if (shape == SHAPE_SESSION)
         widest.texts[SEEN_BODY] = GS_SLICE(SEEN_MCP_NAMELESS);
-    }
-    if (!predict_is_admitted(&s->predictor, &widest) ||
+    if (shape == SHAPE_SESSION || shape == SHAPE_START)
+        widest.texts[SEEN_METHOD] = value;
+    if (!predict_is_admitted(&s->predictor, &widest, path) ||
         endpoints_key_parse(c->texts[SEEN_SERVICE], &service, NULL) != GS_E_OK)
         return false;
-    if (!is_admitted_everywhere(s, widest)) {
+    if (!is_admitted_everywhere(s, widest, path)) {
         s->is_restricted_elsewhere = true;
         return false;
     }
@@ -198,14 +263,36 @@ add_permit(struct suggestion *s, const struct seen_call *c, enum shape shape, st
     return true;
 }
 
+static void
+note_narrow_start(struct suggestion *s, const struct seen_call *c)
+{
+    note_call(s, "Left to the present ALLOW policies, which may deny it: the next start of", c,
+              ", where it reads an agent's card or opens a session");
+}
+
 /* A session that is still open has not sent its DELETE yet, and the calls that began it may be
  * older than the history. So whoever uses MCP gets all that a session needs. */
 static void
 add_session(struct suggestion *s, const struct seen_call *c)
 {
-    (void)add_permit(s, c, SHAPE_SESSION, GS_SLICE("GET"));
-    (void)add_permit(s, c, SHAPE_SESSION, GS_SLICE("POST"));
-    (void)add_permit(s, c, SHAPE_SESSION, GS_SLICE("DELETE"));
+    static const char *const methods[] = { "GET", "POST", "DELETE" };
+
+    for (size_t i = 0; i < GS_COUNT(methods); i++) {
+        if (!add_permit(s, c, SHAPE_SESSION, gs_slice_str(methods[i])))
+            note_narrow_start(s, c);
+    }
+}
+
+/* A client of A2A reads the agent's card only when it starts, which may be long ago. In a record,
+ * its tasks look like any other POST, so every caller that posts may read the card. */
+static bool
+add_method(struct suggestion *s, const struct seen_call *c)
+{
+    if (!add_permit(s, c, SHAPE_METHODS, c->texts[SEEN_METHOD]))
+        return false;
+    if (seen_is(c, SEEN_METHOD, "POST") && !add_permit(s, c, SHAPE_START, GS_SLICE("GET")))
+        note_narrow_start(s, c);
+    return true;
 }
 
 /* Returns false if the present ALLOW policies do not let it add a permit for the call. */
@@ -218,8 +305,11 @@ add_permits(struct suggestion *s, const struct callee *to, const struct seen_cal
 
     if (!gs_slice_among(method, "GET POST PUT HEAD DELETE PATCH OPTIONS") && !is_any)
         return true;
+    /* If an earlier suggestion is enforced, it may show that the call was for such a document. */
+    if (seen_is(c, SEEN_METHOD, "GET") && predict_is_denied(&s->predictor, c, PREDICT_OTHER_PATH))
+        return add_permit(s, c, SHAPE_START, method);
     if (is_any || is_unread || !to->has_tools) {
-        if (!add_permit(s, c, is_any ? SHAPE_ALL : SHAPE_METHODS, is_any ? GS_SLICE("") : method))
+        if (is_any ? !add_permit(s, c, SHAPE_ALL, GS_SLICE("")) : !add_method(s, c))
             return false;
         if (to->has_tools)
             note_call(s, "Not limited to certain tools: the calls of", c,
@@ -240,11 +330,29 @@ add_permits(struct suggestion *s, const struct callee *to, const struct seen_cal
     return true;
 }
 
+/* A program may make some calls only when it starts. So unless it has started while the nodes were
+ * recording, the policy may deny its next start. */
+static void
+check_age(struct suggestion *s, const struct seen_call *c)
+{
+    GS_ARENA_LOCAL(a, 512);
+    struct gs_slice name = gs_slice_str(seen_calls_caller(s->seen, c, &a));
+    const struct seen_account *account = gs_map_find(&s->seen->by_account, name);
+    uint64_t started_ms = account ? account->started_ms : 0;
+
+    if (started_ms >= s->seen->since_ms || gs_map_find(&s->callers, name))
+        return;
+    name = gs_arena_copy(&s->arena, name);
+    (void)gs_map_put(&s->callers, name, s);
+    *GS_VEC_PUSH(started_ms > 0 ? &s->old_callers : &s->undated_callers) = name.ptr;
+}
+
 static void
 add_call(struct suggestion *s, const struct callee *to, const struct seen_call *c)
 {
     struct gs_slice caller = c->texts[SEEN_CALLER];
     bool is_plaintext = seen_is(c, SEEN_SOURCE, SEEN_FROM_PLAINTEXT);
+    size_t permits = s->permits.count;
     struct gs_addr ip;
 
     s->is_restricted_elsewhere = false;
@@ -252,7 +360,7 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
         return;
     if (seen_is_direct(c))
         note_call(s, "Past the mesh, where no policy applies: the connections of", c, "");
-    else if (predict_is_denied(&s->predictor, c))
+    else if (predict_is_denied(&s->predictor, c, PREDICT_ANY_PATH))
         return;
     else if (is_plaintext ? !gs_addr_parse_ip(&ip, caller)
                           : !seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED) ||
@@ -270,6 +378,8 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
         note_call(s, "Allowed by its address, because it has no principal: the calls of", c, "");
     else if (gs_slice_contains(caller, "/node/") && !gs_slice_contains(caller, "/sa/"))
         note_call(s, "Allowed for every unnamed process on that node: the calls of", c, "");
+    if (s->permits.count > permits)
+        check_age(s, c);
 }
 
 /* ---- rules ---- */
@@ -330,6 +440,11 @@ put_conditions(struct gs_buf *out, const struct permit *p, size_t count)
         put_values(out, p, count, "", ", ");
         (void)gs_buf_put_str(out, "]\n");
     }
+    if (p->shape == SHAPE_START) {
+        (void)gs_buf_put_str(out, "        methods: [GET]\n        paths:\n");
+        for (const char *const *path = predict_start_paths; *path; path++)
+            (void)gs_buf_printf(out, "        - \"%s\"\n", *path);
+    }
     if (p->shape == SHAPE_SESSION)
         (void)gs_buf_printf(out, "%snotValues: [%s, %s, %s]\n", when, SEEN_MCP_TOOL,
                             SEEN_MCP_PROMPT, SEEN_MCP_RESOURCE);
@@ -347,10 +462,24 @@ put_conditions(struct gs_buf *out, const struct permit *p, size_t count)
     }
 }
 
+/* Does another permit of the same caller make the one at this index needless? The permits are
+ * sorted, so such a one comes first. */
+static bool
+is_covered(const struct permit *all, size_t at)
+{
+    for (size_t i = at; i-- > 0 && compare_holders(&all[i], &all[at]) == 0;) {
+        bool may_get = all[i].shape <= SHAPE_SESSION && gs_slice_eq(all[i].value, GS_SLICE("GET"));
+
+        if (all[i].shape == SHAPE_ALL || (may_get && all[at].shape == SHAPE_START))
+            return true;
+    }
+    return false;
+}
+
 static void
 put_rules(struct suggestion *s)
 {
-    const struct permit *all = s->permits.items, *unlimited = NULL;
+    const struct permit *all = s->permits.items;
     GS_VEC(struct rule) rules = { NULL };
     GS_BUF_LOCAL(text, YAML_BYTES_MAX);
     GS_ARENA_LOCAL(a, 4096);
@@ -360,13 +489,12 @@ put_rules(struct suggestion *s)
         for (end = i; end < s->permits.count && compare_holders(&all[i], &all[end]) == 0 &&
                       all[i].shape == all[end].shape;)
             end++;
-        if (unlimited && compare_holders(unlimited, &all[i]) == 0)
+        if (is_covered(all, i))
             continue;
-        unlimited = all[i].shape == SHAPE_ALL ? &all[i] : NULL;
         gs_buf_clear(&text);
         put_conditions(&text, &all[i], end - i);
         *GS_VEC_PUSH(&rules) = (struct rule){ gs_arena_copy(&a, gs_buf_slice(&text)),
-                                              all[i].is_address, all[i].caller };
+                                              all[i].is_address, all[i].caller, all[i].shape };
     }
     GS_VEC_SORT(&rules, compare_rules);
     (void)gs_buf_put_str(&s->yaml, rules.count > 0 ? "  rules:\n" : "");
@@ -374,7 +502,8 @@ put_rules(struct suggestion *s)
         bool is_first = r == rules.items || !gs_slice_eq(r->text, r[-1].text);
 
         if (is_first)
-            (void)gs_buf_put_str(&s->yaml, "  - from:\n");
+            (void)gs_buf_printf(&s->yaml, "  # More than was seen: %s.\n  - from:\n",
+                                excesses[r->shape]);
         if (is_first || r->is_address != r[-1].is_address)
             (void)gs_buf_printf(&s->yaml, "    - source:\n        %s:\n",
                                 r->is_address ? "ipBlocks" : "principals");
@@ -409,6 +538,23 @@ choose_name(struct suggestion *s, const struct callee *to)
     return name;
 }
 
+/* Finds the permits of a service. Returns false if that takes too much time or memory. */
+static bool
+find_permits(struct suggestion *s, const struct callee *to)
+{
+    bool is_done;
+
+    s->permits.count = s->steps = 0;
+    s->service_until_ns = gs_clock_ns() + SUGGEST_SERVICE_MS * UINT64_C(1000000);
+    predict_init(&s->predictor, s->node->model, NULL, s->seen->domain);
+    find_restricted(s, to);
+    for (size_t i = 0; i < to->calls.count && !is_exhausted(s); i++)
+        add_call(s, to, to->calls.items[i]);
+    is_done = !is_exhausted(s);
+    predict_fini(&s->predictor);
+    return is_done;
+}
+
 static void
 suggest_for(struct suggestion *s, const struct callee *to)
 {
@@ -425,16 +571,10 @@ suggest_for(struct suggestion *s, const struct callee *to)
              GS_SLICE_FMT(to->ns), GS_SLICE_FMT(to->name));
         return;
     }
-    s->permits.count = 0;
-    predict_init(&s->predictor, s->node->model, NULL, s->seen->domain);
-    find_restricted(s, to);
-    GS_VEC_EACH_POINTER(const struct seen_call, c, &to->calls) {
-        if (s->predictor.arena.total > COMPILED_BYTES_MAX)
-            s->seen->left_out++;
-        else
-            add_call(s, to, c);
+    if (gs_clock_ns() > s->until_ns || !find_permits(s, to)) {
+        *GS_VEC_PUSH(&s->unfinished) = service_text(s, to->ns, to->name);
+        return;
     }
-    predict_fini(&s->predictor);
     (void)gs_buf_printf(
         &s->yaml,
         "---\n%sapiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n"
@@ -447,45 +587,73 @@ suggest_for(struct suggestion *s, const struct callee *to)
     s->objects++;
 }
 
+/* The result has its own copy of the name, because the snapshot may change between two turns. */
 static struct callee *
 get_callee(struct suggestion *s, struct gs_slice ns, struct gs_slice name)
 {
-    size_t at = GS_VEC_LOWER_BOUND(&s->callees, c,
-                                   (compare_texts(c->ns, ns) ?: compare_texts(c->name, name)) < 0);
+    GS_ARENA_LOCAL(a, 512);
+    struct gs_slice key = GS_ARENA_SLICE(&a, "%.*s/%.*s", GS_SLICE_FMT(ns), GS_SLICE_FMT(name));
+    struct callee *to = gs_map_find(&s->by_name, key);
 
-    if (at == s->callees.count || !gs_slice_eq(s->callees.items[at].ns, ns) ||
-        !gs_slice_eq(s->callees.items[at].name, name))
-        *GS_VEC_INSERT(&s->callees, at) = (struct callee){ ns, name };
-    return &s->callees.items[at];
+    if (!to) {
+        key = gs_arena_copy(&s->arena, key);
+        to = gs_arena_alloc(&s->arena, sizeof(*to));
+        *to = (struct callee){ gs_slice_head(key, ns.len), gs_slice_from(key, ns.len + 1) };
+        (void)gs_map_put(&s->by_name, key, to);
+    }
+    return to;
+}
+
+/* Adds a service that is not known yet to the list of a note. With s->closed, it gets a policy. */
+static void
+add_uncalled(struct suggestion *s, struct gs_slice ns, struct gs_slice name, struct names *list)
+{
+    size_t known = s->by_name.count;
+    struct callee *to = get_callee(s, ns, name);
+
+    if (s->by_name.count == known)
+        return;
+    *GS_VEC_PUSH(list) = service_text(s, ns, name);
+    if (list == &s->closed)
+        *GS_VEC_PUSH(&s->callees) = to;
+}
+
+static bool
+is_asked_for(const struct suggestion *s, const struct service *v)
+{
+    return seen_query_includes(&s->seen->query, v->ns, v->name) &&
+           !cluster_is_pod_service(v->name, v->port);
 }
 
 /* The least policy closes a service that nobody has called. But if records are missing, they may be
- * just the ones of that service. */
+ * just the ones of that service. And a limited node could make up a provider with any name. */
 static void
-add_uncalled(struct suggestion *s)
+find_uncalled(struct suggestion *s)
 {
-    const struct snapshot *root = snapshot_current(s->node->hub);
-    const struct seen_query *q = &s->seen->query;
     bool is_complete = s->seen->missing.count + s->seen->left_out == 0;
-    struct check_names names = { .count = 0 };
+    struct names open = { NULL }, idle = { NULL }, *usual = is_complete ? &s->closed : &open;
+    const struct snapshot *root = snapshot_current(s->node->hub);
 
     SNAPSHOT_EACH_SERVICE(v, root) {
-        size_t count = s->callees.count;
-        struct callee *to;
-
-        if (!seen_query_includes(q, v->ns, v->name) || cluster_is_pod_service(v->name, v->port) ||
-            GS_ALL(i, v->endpoint_count, v->endpoints[i].origin || v->endpoints[i].is_far))
-            continue;
-        to = get_callee(s, v->ns, v->name);
-        if (s->callees.count == count)
-            continue;
-        check_names_add(&names, "%.*s/%.*s", GS_SLICE_FMT(v->ns), GS_SLICE_FMT(v->name));
-        if (!is_complete)
-            GS_VEC_REMOVE(&s->callees, (size_t)(to - s->callees.items));
+        if (is_asked_for(s, v) && !GS_ALL(i, v->endpoint_count, v->endpoints[i].is_far))
+            add_uncalled(s, v->ns, v->name, name_is_subdomain(v->name) ? usual : &open);
     }
-    if (names.count > 0)
-        note(s, "%s, because no call was seen: %s.", is_complete ? "Closed" : "Left open",
-             check_names_text(&names));
+    GS_VEC_EACH_POINTER(const struct seen_provider, p, &s->seen->providers)
+        add_uncalled(s, p->ns, p->name, p->is_of_limited ? &open : usual);
+    /* A workload that only calls others is a service without instances, too. */
+    SNAPSHOT_EACH_SERVICE(v, root) {
+        if (is_asked_for(s, v) && v->endpoint_count == 0 &&
+            !gs_map_find(&s->seen->by_account, gs_slice_str(service_text(s, v->ns, v->name))))
+            add_uncalled(s, v->ns, v->name, &idle);
+    }
+    note_names(s, "Left open, because they have no instance now", &idle);
+    note_names(s, "Left open, because no call was seen", &open);
+    note_names(s, "Closed, because no call was seen", &s->closed);
+    if (s->seen->unlisted > 0)
+        note(s,
+             "Left open: any provider that nobody has called on %zu node%s, because a node "
+             "that is stopped or has an older build cannot list its providers.",
+             s->seen->unlisted, s->seen->unlisted == 1 ? "" : "s");
 }
 
 /* Could the policy be meant for instances that do not run now? A selector with only a version
@@ -508,15 +676,18 @@ static void
 note_unused_selectors(struct suggestion *s)
 {
     struct gs_slice root_ns = gs_slice_str(s->node->config->root_namespace);
+    uint64_t until_ns = gs_clock_ns() + SUGGEST_SERVICE_MS * UINT64_C(1000000);
     struct model_object o;
+    GS_MAP_LOCAL(namespaces, gs_rng_next(&s->node->loop->rng));
 
+    GS_VEC_EACH_POINTER(const struct callee, to, &s->callees)
+        (void)gs_map_put(&namespaces, to->ns, s);
     for (size_t at = 0; model_next_object(s->node->model, &at, &o);) {
         if (!effect_allows_by_selector(&o))
             continue;
-        if (!gs_slice_eq(o.ns, root_ns) &&
-            !GS_ANY(i, s->callees.count, gs_slice_eq(s->callees.items[i].ns, o.ns)))
+        if (!gs_slice_eq(o.ns, root_ns) && !gs_map_find(&namespaces, o.ns))
             continue;
-        if (may_await_instances(s->node->model, &o))
+        if (gs_clock_ns() > until_ns || may_await_instances(s->node->model, &o))
             note(s,
                  "%.*s/%.*s may protect a version that does not run now. If so, give that "
                  "service's policy below a selector, or it will open that version.",
@@ -539,10 +710,17 @@ note_period(struct suggestion *s)
         note(s, "Missing: the calls to instances on node %s, because it %s.", m->node, m->why);
 }
 
-static void
-suggest(struct suggestion *s)
+static int
+compare_callees(const void *x, const void *y)
 {
-    note_period(s);
+    const struct callee *a = *(struct callee *const *)x, *b = *(struct callee *const *)y;
+
+    return compare_texts(a->ns, b->ns) ?: compare_texts(a->name, b->name);
+}
+
+static void
+find_callees(struct suggestion *s)
+{
     GS_VEC_EACH_POINTER(const struct seen_call, c, &s->seen->all) {
         struct endpoints_key k;
         struct callee *to;
@@ -550,15 +728,13 @@ suggest(struct suggestion *s)
         if (endpoints_key_parse(c->texts[SEEN_SERVICE], &k, NULL) != GS_E_OK)
             continue;
         to = get_callee(s, k.ns, k.name);
+        if (to->calls.count == 0)
+            *GS_VEC_PUSH(&s->callees) = to;
         to->has_tools |= gs_slice_among(c->texts[SEEN_BODY], SEEN_MCP_NAMED);
         *GS_VEC_PUSH(&to->calls) = c;
     }
-    add_uncalled(s);
-    note_unused_selectors(s);
-    GS_VEC_EACH(const struct callee, to, &s->callees) {
-        suggest_for(s, to);
-        gs_free(to->calls.items);
-    }
+    find_uncalled(s);
+    GS_VEC_SORT(&s->callees, compare_callees);
 }
 
 /* ---- the request ---- */
@@ -589,12 +765,20 @@ put_notes(struct suggestion *s, struct json_out *j)
 }
 
 static void
-on_gathered(void *arg)
+finish(struct suggestion *s)
 {
-    struct suggestion *s = arg;
     struct json_out *j;
 
-    suggest(s);
+    note_names(s, "Left open, because their calls and policies took too long to test",
+               &s->unfinished);
+    note_names(s,
+               "These callers have run for longer than the records reach, so restart them "
+               "during the dry run",
+               &s->old_callers);
+    note_names(s,
+               "These callers may have started before the records begin, so restart them "
+               "during the dry run",
+               &s->undated_callers);
     if (s->yaml.failed) {
         admin_error(s->call, 422, "GS0400", "ask for one namespace, or for one service",
                     "the suggested policy would be larger than %u MiB", YAML_BYTES_MAX >> 20);
@@ -608,6 +792,8 @@ on_gathered(void *arg)
     }
     seen_calls_free(s->seen);
     gs_free(s->callees.items);
+    gs_map_fini(&s->by_name);
+    gs_map_fini(&s->callers);
     gs_free(s->permits.items);
     gs_free(s->restricted.items);
     gs_free(s->notes.items);
@@ -617,11 +803,44 @@ on_gathered(void *arg)
     gs_free(s);
 }
 
+static void
+on_turn(struct gs_timer *t)
+{
+    struct suggestion *s = GS_CONTAINER(t, struct suggestion, turn);
+    uint64_t until_ns = gs_clock_ns() + TURN_MS * UINT64_C(1000000);
+
+    while (s->next < s->callees.count) {
+        struct callee *to = s->callees.items[s->next++];
+
+        suggest_for(s, to);
+        gs_free(to->calls.items);
+        if (gs_clock_ns() > until_ns) {
+            gs_loop_arm(s->node->loop, t, 1);
+            return;
+        }
+    }
+    finish(s);
+}
+
+static void
+on_gathered(void *arg)
+{
+    struct suggestion *s = arg;
+
+    note_period(s);
+    find_callees(s);
+    note_unused_selectors(s);
+    s->until_ns = gs_clock_ns() + SUGGEST_MS * UINT64_C(1000000);
+    gs_timer_init(&s->turn, on_turn);
+    gs_loop_arm(s->node->loop, &s->turn, 0);
+}
+
 void
 api_authz_suggest(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     static const char *const names[] = { "namespace", "service", "since" };
     struct seen_query q = { .with_direct = true,
+                            .with_workloads = true,
                             .limit_ms = PREVIEW_DRY_RUN_MS,
                             .done = on_gathered };
     struct period p = { 0, UINT64_MAX };
@@ -639,6 +858,8 @@ api_authz_suggest(struct node *n, struct admin_call *c, const struct admin_reque
     q.since_ms = p.since_ms;
     s->node = n;
     s->call = c;
+    gs_map_init(&s->by_name, gs_rng_next(&n->loop->rng));
+    gs_map_init(&s->callers, gs_rng_next(&n->loop->rng));
     gs_buf_init(&s->yaml, YAML_BYTES_MAX);
     gs_arena_init(&s->arena, NULL, 0, 4096);
     s->seen = seen_calls_start(n, &q);

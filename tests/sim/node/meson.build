@@ -71,7 +71,7 @@ node_dep = declare_dependency(
         '-Wl,--wrap=gossip_put,--wrap=gossip_check_room', # see gossip_sim_refused_kind
         '-Wl,--wrap=api_confirm,--wrap=api_rollout_counts', # see process_respond_with()
         '-Wl,--wrap=api_decisions,--wrap=api_requests,--wrap=api_seen,--wrap=api_traffic',
-        '-Wl,--wrap=direct_each', # previews.c
+        '-Wl,--wrap=direct_each,--wrap=gs_clock_ns,--wrap=predict_is_admitted', # previews.c
         '-Wl,--wrap=model_next_endpoints_record', # see process_offer_walks
         '-Wl,--wrap=proxy_new,--wrap=proxy_start,--wrap=pthread_join', # process.c
         '-Wl,--wrap=mux_bid,--wrap=hold_report', # bids.c

@@ -1,9 +1,11 @@
 /* previews.c - the preview of security policy, and `gossamer authz suggest`. Node 0 has the callers
  * ann and bob and the instance v1. Node 1 has v2. */
+#include <gossamer/base/clock.h>
 #include <gossamer/limits/access.h>
 #include <gossamer/limits/services.h>
 #include <gossamer/seen.h>
 
+#include "mesh/api/preview/predict.h"
 #include "mesh/config/json.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
@@ -30,6 +32,25 @@ bool
 __wrap_direct_each(const void *capture GS_UNUSED, seen_call_cb each GS_UNUSED, void *arg GS_UNUSED)
 {
     return true;
+}
+
+/* Simulated work takes no time. So a scenario can make each decision of a suggestion advance the
+ * clock that deadlines read. */
+static uint64_t decision_ns, worked_ns;
+__typeof__(gs_clock_ns) __real_gs_clock_ns, __wrap_gs_clock_ns;
+__typeof__(predict_is_admitted) __real_predict_is_admitted, __wrap_predict_is_admitted;
+
+uint64_t
+__wrap_gs_clock_ns(void)
+{
+    return __real_gs_clock_ns() + worked_ns;
+}
+
+bool
+__wrap_predict_is_admitted(struct predictor *p, const struct seen_call *c, enum predict_path path)
+{
+    worked_ns += decision_ns;
+    return __real_predict_is_admitted(p, c, path);
 }
 
 static bool
@@ -274,7 +295,7 @@ a_suggestion_allows_only_what_was_seen(struct mesh *m)
                        "values: [drop] }] }]"));
     expect(m, send_as(m, BOB, CALL("drop")) == 403 && send_as(m, BOB, CALL("fe*")) == 200);
     post(m, "/api/v1/delete", POLICY("d", ""));
-    expect(m, !strchr(suggestion(m, false), '*') &&
+    expect(m, !strstr(suggestion(m, false), "*\"") &&
                   says("Not allowed: some tool calls of default/bob"));
     put(m, suggestion(m, false));
     use_tools(m);
@@ -349,6 +370,92 @@ a_suggestion_names_the_policy_of_an_absent_version(struct mesh *m)
     expect(m, suggestion(m, true) && says("default/shared may protect a version"));
 }
 
+/* Ann has read the card before the records begin. The second suggestion has to keep it readable,
+ * although it finds a GET that the first one allows only for some paths. */
+static void
+a_suggestion_lets_a_client_read_the_card(struct mesh *m)
+{
+    set_up(m, 1);
+    expect(m, send_as(m, ANN, "{\"id\":1,\"method\":\"SendMessage\"}") == 200);
+    for (int round = 0; round < 2; round++) {
+        const char *yaml = suggestion(m, true);
+
+        expect(m, says("# More than was seen: an agent's card") && !says("Left to the present"));
+        expect(m,
+               says("before the records begin, so restart them during the dry run: default/ann"));
+        put(m, yaml);
+        if (round == 1)
+            post(m, "/api/v1/delete", POLICY("allow-tools", ""));
+        expect(m, call(m, ANN, "GET", "/.well-known/agent-card.json", NULL) == 200);
+        expect(m, call(m, ANN, "GET", "/a2a/planner/.well-known/agent.json", NULL) == 200);
+        expect(m, get_as(m, ANN) == 403);
+        expect(m, call(m, BOB, "GET", "/.well-known/agent-card.json", NULL) == 403);
+    }
+}
+
+/* Node 1 reports the accounts ann, bob and eve, whose oldest workloads have started in 2001, at an
+ * unknown time, and in 2096. */
+static void
+a_suggestion_names_old_callers(struct mesh *m)
+{
+#define GET_BY(name)                                                                               \
+    "{\"allowed\":1,\"key\":\"default/tools:80 instance 80  verified GET empty  "                  \
+    "spiffe://cluster.local/ns/default/sa/" name "\"},"
+    converge_within(m, 10 * SECOND);
+    process_respond_with(
+        m->nodes[1].process,
+        "{\"seen\":[" GET_BY("ann") GET_BY("bob") GET_BY(
+            "eve") "{\"account\":\"default/ann\",\"started\":4000000000000},"
+                   "{\"account\":\"default/ann\",\"started\":1000000000000},"
+                   "{\"account\":\"default/eve\",\"started\":4000000000000},{\"since\":0}]}");
+    expect(m,
+           suggestion(m, false) && says("reach, so restart them during the dry run: default/ann."));
+    expect(m, says("begin, so restart them during the dry run: default/bob."));
+    expect(m, says("any provider that nobody has called on 1 node"));
+    process_respond_with(m->nodes[1].process, NULL);
+}
+
+/* Only node 1 has the provider. If that node is limited, it could have made up the name. */
+static void
+a_suggestion_covers_uncalled_providers(struct mesh *m)
+{
+    set_up(m, 0);
+    m->more_config = "external: [{ name: spare, targets: ['http://10.0.0.1:9'] }]\n";
+    node_publish(&m->nodes[1]);
+    mesh_run(m, SECOND);
+    put(m, suggestion(m, true));
+    (void)suggestion(m, false);
+    m->nodes[1].raw_requests++;
+    if (m->setup.limited)
+        expect(m, says("Left open, because no call was seen: default/spare."));
+    else
+        expect(m, says("Closed, because") && operator_call(&m->nodes[1], "spare") == 403);
+}
+
+/* Each decision takes 1 ms, and the service "big" needs 2,000 of them. */
+static void
+a_suggestion_has_a_deadline(struct mesh *m)
+{
+    GS_BUF_LOCAL(json, 1 << 20);
+
+    set_up(m, 0);
+    expect(m, get_as(m, ANN) == 200);
+    gs_buf_put_str(&json, "{\"seen\":[");
+    for (int i = 0; i < 2000; i++)
+        gs_buf_printf(&json,
+                      "{\"allowed\":1,\"key\":\"default/big:80 instance 80  verified GET empty  "
+                      "spiffe://example.org/ns/default/sa/c%d\"},",
+                      i);
+    gs_buf_put_str(&json, "{}]}");
+    process_respond_with(m->nodes[1].process, gs_buf_cstr(&json));
+    decision_ns = MS;
+    expect(m, !strstr(suggestion(m, false), "allow-big") && says("allow-tools"));
+    expect(m, says("took too long to test: default/big."));
+    expect(m, worked_ns < (SUGGEST_SERVICE_MS + 10) * MS);
+    decision_ns = worked_ns = 0;
+    process_respond_with(m->nodes[1].process, NULL);
+}
+
 static void
 invented_tools_are_bounded(struct mesh *m)
 {
@@ -404,6 +511,12 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_suggestion_opens_nothing, .instances = 2),
     SCENARIO(a_suggestion_opens_no_other_version, .instances = 2),
     SCENARIO(a_suggestion_names_the_policy_of_an_absent_version, .instances = 2),
+    SCENARIO(a_suggestion_lets_a_client_read_the_card, .instances = 2),
+    SCENARIO(a_suggestion_names_old_callers, .instances = 2),
+    SCENARIO(a_suggestion_covers_uncalled_providers, .instances = 2),
+    { "preview.a_limited_nodes_provider_is_only_named", a_suggestion_covers_uncalled_providers,
+      .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 1, .limited = 1 } },
+    SCENARIO(a_suggestion_has_a_deadline, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
     { NULL },
