@@ -31,7 +31,7 @@ LAYERS = {
 }
 # The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
 # What is not named here (main.c, cli/, demo/) starts or uses them.
-FEATURES = ("capture", "rollout", "budgets", "cost", "issuers", "kubernetes")  # in mesh/features/
+FEATURES = ("capture", "rollout", "budgets", "cost", "departures", "issuers", "kubernetes")  # in mesh/features/
 MESH_LAYERS = ("fetch", "host", "history", "peers", "identity", "node", "api") + FEATURES
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[: i + 1]) for i, name in enumerate(MESH_LAYERS)])
 LAYERS["core"] = LAYERS["api"] + ("core",)

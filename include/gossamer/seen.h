@@ -55,6 +55,8 @@ struct seen_call { /* the texts are borrowed, and no NUL follows them */
     /* How many calls authorization has allowed and refused. An allowed call is counted when it
      * ends, and is in `open` until then. A retry counts as another call. */
     uint64_t allowed, refused, open;
+    /* Only for calls from the history: when the step with the last of them begins, since 1970. */
+    uint64_t last_s;
 };
 typedef void (*seen_call_cb)(void *arg, const struct seen_call *c);
 

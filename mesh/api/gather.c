@@ -13,6 +13,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"
+#include "mesh/history/departure.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
 
@@ -209,6 +210,12 @@ write_part(struct gs_timer *t)
 }
 
 static void
+put_departure(void *j, const struct departure *d)
+{
+    survey_put_missing(j, d->name, departure_why(d));
+}
+
+static void
 on_answers(void *arg)
 {
     struct gathering *g = arg;
@@ -218,6 +225,8 @@ on_answers(void *arg)
     if (g->is_local_cut)
         survey_put_missing(j, gs_slice_str(g->node->config->node), "has too many items");
     survey_put_failed(g->survey, j);
+    if (g->o.since_ms > 0 && !terms_are_limited(&g->node->config->invite))
+        features_each_departure(g->node, g->o.since_ms, put_departure, j);
     json_arr_end(j);
     if (survey_unasked(g->survey) > 0)
         json_ku64(j, "unasked", survey_unasked(g->survey));

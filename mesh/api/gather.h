@@ -36,6 +36,9 @@ struct gather {
     /* If this is set, a list that is too long keeps its oldest items instead of the newest, and
      * first loses those that have this key. */
     const char *minor_key;
+    /* If the list covers a period, when that begins, since 1970. "missing" then also has the nodes
+     * that have stopped or left since, because their items are gone. 0: it covers none. */
+    uint64_t since_ms;
     size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
     bool only_own_site; /* for questions about policy and budgets (site.h) */
     bool is_post;       /* the request changes the other nodes, so it must not be a GET */

@@ -492,6 +492,7 @@ reply(struct node *n, struct admin_call *c, const struct admin_request *r, unsig
                                        .finish = finish,
                                        .arg = count(n, &q),
                                        .node_key = "node",
+                                       .since_ms = q.period.since_ms,
                                        .merge_limited = merge_limited,
                                        .write_some = write_some });
     else

@@ -4,6 +4,7 @@
 
 #include "mesh/features/budgets/budgets.h"
 #include "mesh/features/cost/ledger.h"
+#include "mesh/features/departures/departures.h"
 #include "mesh/features/kubernetes/watch/kube.h"
 #include "mesh/features/capture/capture.h"
 #include "mesh/node/header_files.h"
@@ -13,6 +14,15 @@
 #include "mesh/features/issuers/issuers.h"
 
 const struct feature *const all_features[] = {
-    &refusals_feature, &capture_feature, &rollout_feature, &pods_feature,         &kube_feature,
-    &budgets_feature,  &issuers_feature, &cost_feature,    &header_files_feature, NULL,
+    &refusals_feature,
+    &capture_feature,
+    &rollout_feature,
+    &pods_feature,
+    &kube_feature,
+    &budgets_feature,
+    &issuers_feature,
+    &cost_feature,
+    &departures_feature,
+    &header_files_feature,
+    NULL,
 };

@@ -46,6 +46,7 @@ seen_history_read(const struct history_key *key, const struct tally *t, struct s
 struct sum {
     const struct history_key *key; /* its address identifies the series */
     struct tally tally;
+    uint64_t last_s;
 };
 
 struct summing {
@@ -70,6 +71,7 @@ add_entry(void *arg, const struct history_entry *e)
         (void)gs_map_put(&all->by_series, gs_slice(&s->key, sizeof(void *)), s);
     }
     tally_add(&s->tally, &all->part);
+    s->last_s = e->time_s;
 }
 
 uint64_t
@@ -80,6 +82,7 @@ seen_history_each(const struct history *h, uint64_t since_s, seen_call_cb each, 
 
     history_each(h, since_s, UINT64_MAX, add_entry, &all);
     GS_VEC_EACH_POINTER(struct sum, s, &all.sums) {
+        c.last_s = s->last_s;
         if (seen_history_read(s->key, &s->tally, &c))
             each(arg, &c);
         gs_free(s->tally.items);

@@ -250,6 +250,13 @@ features_check_name(const struct node *n, const char *name, struct gs_problems *
 }
 
 void
+features_each_departure(const struct node *n, uint64_t since_ms, departure_cb each, void *arg)
+{
+    EACH_WITH(n, each_departure, i)
+        n->features.list[i]->each_departure(n->features.states[i], since_ms, each, arg);
+}
+
+void
 features_put_findings(struct check_lines *l, const struct node *n)
 {
     for (const struct feature *const *f = n->features.list; *f; f++) {

@@ -11,11 +11,14 @@
 
 struct check_lines;
 struct config;
+struct departure;
 struct gossip_event;
 struct gs_problems;
 struct model_flush_result;
 struct node;
 struct node_commit;
+
+typedef void (*departure_cb)(void *arg, const struct departure *d);
 
 /* The points during a node's start at which a feature can be created. */
 enum feature_stage {
@@ -85,6 +88,8 @@ struct feature {
     /* Reports the hosts that are connected straight to an instance of this node, past the proxy.
      * Returns false if the list is incomplete. */
     bool (*each_direct)(const void *self, seen_call_cb each, void *arg);
+    /* Reports the nodes that have stopped or left since that time, and have not returned. */
+    void (*each_departure)(void *self, uint64_t since_ms, departure_cb each, void *arg);
     /* Set by a feature that gets policy from outside gossip, and otherwise 0. If it is set, a node
      * that creates a mesh uses this id instead of a random one. So nodes that start at the same
      * time all create the same mesh. */
@@ -131,6 +136,7 @@ void features_save(void *node, bool is_whole, struct gs_buf *frames);
 void features_load(void *node, struct gs_slice name, struct gs_slice bytes, bool is_saved);
 void features_check_name(const struct node *n, const char *name, struct gs_problems *problems);
 bool features_each_direct(const struct node *n, seen_call_cb each, void *arg);
+void features_each_departure(const struct node *n, uint64_t since_ms, departure_cb each, void *arg);
 void features_put_findings(struct check_lines *l, const struct node *n);
 void features_put_metrics(const struct node *n, struct gs_buf *out);
 void features_analyze(const struct node *n, struct gs_problems *problems);

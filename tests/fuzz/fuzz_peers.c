@@ -3,6 +3,7 @@
  * the mesh has a budget, a rollout and an authorization policy. The steps (steps.h) are:
  *
  *   q_ PATH\nBODY   the second node asks the first; with a body, the request is a POST
+ *   Q_ PATH\nBODY   the same, but the body follows the header of a report to a keeper
  *   rN PATH\nBODY   from now on, it gives this response for all paths that start with PATH; N
  *                   selects the status, and with 15 it never responds
  *   oN, ON          an operator runs a command on the first node, which asks the second
@@ -136,6 +137,23 @@ ask_first_node(struct mesh *m, struct gs_slice body)
     (void)process_post(m->nodes[1].process, m->nodes[0].process, path, body, NULL);
 }
 
+/* The header has the sender's id, which the fuzzer could not guess. */
+static void
+report_to_first_node(struct mesh *m, struct gs_slice body)
+{
+    struct gs_id id = process_id(m->nodes[1].process);
+    struct gs_slice path;
+    GS_BUF_LOCAL(step, 2 * CALL_BODY_MAX);
+
+    if (!gs_slice_cut(&body, '\n', &path))
+        return;
+    (void)gs_buf_printf(&step, "%.*s\n", GS_SLICE_FMT(path));
+    (void)gs_buf_put(&step, &id, sizeof(id));
+    (void)gs_buf_put(&step, (char[16]){ 0 }, 16);
+    (void)gs_buf_put_slice(&step, body);
+    ask_first_node(m, gs_buf_slice(&step));
+}
+
 static void
 run_command(struct mesh *m, const struct command *c)
 {
@@ -158,6 +176,8 @@ take_step(struct mesh *m, struct step s, uint64_t until_ns)
 {
     if (s.kind == 'q')
         ask_first_node(m, s.bytes);
+    else if (s.kind == 'Q')
+        report_to_first_node(m, s.bytes);
     else if (s.kind == 'r')
         lies[lie_count++] = s;
     else if (s.kind == 'o' || s.kind == 'O')

@@ -189,6 +189,19 @@ def test_a_suggestion_names_the_commands_that_have_run_for_longer(mesh):
     assert "default/new" not in notes
 
 
+def test_a_preview_has_the_calls_of_a_node_that_has_left(mesh):
+    a = mesh.node([{**service("tools", v1=mesh.app("a")), "identity": {"uid": os.getuid() + 1}}], **MESH)
+    b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
+    mesh.wait_endpoints("tools", a.states("tools"))
+    assert b.ask().status == 200
+    a.cli("leave")
+    a.wait()
+    wait_for("edges to name the node", lambda: f"node {a.name} has left" in b.cli("edges")[1])
+    closed = json.dumps(manifest("AuthorizationPolicy", "closed", {}))
+    preview = b.json("apply", "--dry-run", "-f", "-", stdin=closed)["preview"]
+    assert (preview["result"], preview["denied"]["calls"], preview["missing"]) == ("denied", 1, [])
+
+
 def test_a_caller_cannot_hide_its_user(mesh):
     b = mesh.node([service("agent", v1=mesh.app("b"))], **MESH)
     mesh.apply(

@@ -28,6 +28,7 @@ NOTES = {
     "GET /api/v1/cost-days": "The response is binary.",
     "POST /api/v1/cost-copy": "The response is 200, without a body.",
     "POST /api/v1/cost-report": "The request and the response are binary.",
+    "POST /api/v1/departure-report": "The request and the response are binary.",
     "POST /api/v1/user-report": "The request and the response are binary.",
     "GET /api/v1/user-sums": "The response is binary.",
 }

@@ -113,6 +113,7 @@ unit_tests = {
     'lag': gossip_dep,
     'liars': gossip_dep,
     'http_route': [config_dep, model_dep, proxy_dep],
+    'departure_table': mesh_dep,
     'history': mesh_dep,
     'invite_table': mesh_dep,
     'journal': mesh_dep,

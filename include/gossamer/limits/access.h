@@ -42,6 +42,16 @@
  * has left out. */
 #define SEEN_GATHERED_MAX 32768
 #define SEEN_GATHERED_BYTES_MAX (16u << 20) /* the bytes of those kinds of calls */
+/* The nodes that have stopped or left in the last day, and that a node can name. Limited nodes may
+ * use only the first half. */
+#define DEPARTURES_MAX 2048
+#define DEPARTURES_INVITE_MAX 256 /* the part of DEPARTURES_MAX for one invite */
+/* The bytes of the calls that those nodes have handed over, with their keys written out. Limited
+ * nodes may use only the first half. A node whose calls do not fit is named as missing. */
+#define DEPARTURES_BYTES_MAX (16u << 20)
+#define DEPARTURES_INVITE_BYTES_MAX (1u << 20) /* the part of those bytes for one invite */
+/* The calls of one such node as they are sent, which are about 2,000 kinds. */
+#define DEPARTURE_CALLS_BYTES_MAX (112 * 1024)
 /* How long a real change waits for its preview. The nodes and the calls that are left by then are
  * reported as not tested. */
 #define PREVIEW_MS 200

@@ -1,10 +1,12 @@
 /* seen_calls.c - asks all nodes for the calls that they have seen, and responds to that question.
  *
- *     GET /api/v1/seen[?namespace=&service=&since=&direct=&workloads=]
+ *     GET /api/v1/seen[?namespace=&service=&since=&direct=&workloads=&departed=]
  *         {"seen": [{"key", "allowed", "refused", "open"}, ..., {"since": MS, "left_out": N}]}
  *
  * With workloads=true, the list also has items {"provider": "NS/NAME"} and {"account": "NS/NAME",
- * "started": MS}, and the last item has "workloads": true. Older builds ignore that parameter. */
+ * "started": MS}, and the last item has "workloads": true. With departed=true, the calls of
+ * each node that has handed them over follow an item {"departed": ID, "boot", "since", "limited"}.
+ * Older builds ignore both parameters. */
 #include "mesh/api/preview/seen_calls.h"
 
 #include <inttypes.h>
@@ -19,6 +21,7 @@
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"
+#include "mesh/history/departure.h"
 #include "mesh/history/recorder.h"
 #include "mesh/identity/identity.h"
 #include "mesh/instances/workloads.h"
@@ -48,16 +51,23 @@ is_full(const struct seen_calls *s)
            s->arena.total > SEEN_GATHERED_BYTES_MAX;
 }
 
+static bool
+is_asked_for(const struct seen_calls *s, const struct seen_call *c)
+{
+    struct endpoints_key service;
+
+    return endpoints_key_parse(c->texts[SEEN_SERVICE], &service, NULL) == GS_E_OK &&
+           seen_query_includes(&s->query, service.ns, service.name);
+}
+
 static void
 add_call(void *arg, const struct seen_call *c)
 {
     struct seen_calls *s = arg;
-    struct endpoints_key service;
     struct seen_call *sum;
     GS_BUF_LOCAL(key, SEEN_KEY_BYTES_MAX);
 
-    if (endpoints_key_parse(c->texts[SEEN_SERVICE], &service, NULL) != GS_E_OK ||
-        !seen_query_includes(&s->query, service.ns, service.name))
+    if (!is_asked_for(s, c))
         return;
     seen_put_key(c, &key);
     if (!(sum = gs_map_find(&s->by_key, gs_buf_slice(&key)))) {
@@ -150,6 +160,67 @@ read_own_workloads(struct seen_calls *s)
     }
 }
 
+/* ---- the calls of nodes that have stopped or left ---- */
+
+static void
+each_kept_call(struct seen_calls *s, const struct departure *d, seen_call_cb each, void *arg)
+{
+    struct seen_call c = { .open = 0 };
+
+    for (struct gs_slice rest = d->calls; departure_next_call(&rest, &c);) {
+        if ((c.last_s + HISTORY_COARSE_S) * 1000 > s->query.since_ms && is_asked_for(s, &c))
+            each(arg, &c);
+    }
+}
+
+/* Prepares add_kept_call() for the calls of d. Several keepers have them, so only the first copy
+ * counts. And a node that has returned reports its calls itself. */
+static void
+begin_kept_calls(struct seen_calls *s, const struct departure *d)
+{
+    const struct roster_node *member = roster_find(s->node->peers.members, &d->id);
+    struct gs_slice id = gs_slice(&d->id, sizeof(d->id));
+    uint64_t *boot;
+
+    s->reading = SEEN_OF_KNOWN;
+    if (gs_id_eq(&d->id, &s->node->id) || (member && gossip_is_live(member->state)) ||
+        gs_map_find(&s->handed_over, id) || is_full(s))
+        return;
+    boot = gs_arena_alloc(&s->arena, sizeof(*boot));
+    *boot = d->boot;
+    (void)gs_map_put(&s->handed_over, gs_arena_copy(&s->arena, id), boot);
+    s->reading = d->invite != 0 ? SEEN_OF_LIMITED : SEEN_OF_FULL;
+    s->unlisted += member && member->state == GOSSIP_DEAD;
+    if (d->invite == 0)
+        s->since_ms = GS_MIN(s->since_ms, GS_MAX(d->since_ms, s->query.since_ms));
+}
+
+/* The keeper has checked that the instances of a limited node were its own. */
+static void
+add_kept_call(void *calls, const struct seen_call *c)
+{
+    struct seen_calls *s = calls;
+
+    if (s->reading == SEEN_OF_KNOWN)
+        return;
+    if (s->reading == SEEN_OF_FULL || s->query.trusts_limited ||
+        seen_is(c, SEEN_PLACE, SEEN_AT_INSTANCE))
+        add_call(s, c);
+    else
+        s->left_out++;
+}
+
+static void
+add_departure(void *calls, const struct departure *d)
+{
+    if (!d->has_calls)
+        return;
+    begin_kept_calls(calls, d);
+    each_kept_call(calls, d, add_kept_call, calls);
+}
+
+/* ---- this node ---- */
+
 /* Returns a table with the calls of this node. */
 static struct seen_calls *
 read_own(struct node *n, const struct seen_query *q)
@@ -161,6 +232,7 @@ read_own(struct node *n, const struct seen_query *q)
     s->query = *q;
     gs_arena_init(&s->arena, NULL, 0, 4096);
     gs_map_init(&s->by_key, gs_rng_next(&n->loop->rng));
+    gs_map_init(&s->handed_over, gs_rng_next(&n->loop->rng));
     gs_map_init(&s->by_provider, gs_rng_next(&n->loop->rng));
     gs_map_init(&s->by_account, gs_rng_next(&n->loop->rng));
     s->query.ns = gs_arena_copy(&s->arena, q->ns);
@@ -187,6 +259,7 @@ seen_calls_free(struct seen_calls *s)
     gs_free(s->providers.items);
     gs_free(s->accounts.items);
     gs_map_fini(&s->by_key);
+    gs_map_fini(&s->handed_over);
     gs_map_fini(&s->by_provider);
     gs_map_fini(&s->by_account);
     gs_arena_fini(&s->arena);
@@ -248,15 +321,32 @@ put_workloads(struct response *r)
     }
 }
 
+static void
+put_departure(void *response, const struct departure *d)
+{
+    struct response *r = response;
+
+    if (!d->has_calls || !begin_item(r, ITEM_BYTES))
+        return;
+    json_kstr(r->j, "departed", GS_ID_TEXT_OF(&d->id));
+    json_kstr(r->j, "boot", gs_arena_printf(&r->of->arena, "%" PRIu64, d->boot));
+    json_ku64(r->j, "since", d->since_ms);
+    json_kbool(r->j, "limited", d->invite != 0);
+    json_obj_end(r->j);
+    each_kept_call(r->of, d, put_call, r);
+}
+
 void
 api_seen(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct seen_query q = { .since_ms = 0 };
     struct period p = { 0, UINT64_MAX };
+    bool with_departed = false;
     struct response out;
 
     if (!params_period(c, r, &p) || !params_switch(c, r, "direct", &q.with_direct) ||
-        !params_switch(c, r, "workloads", &q.with_workloads))
+        !params_switch(c, r, "workloads", &q.with_workloads) ||
+        !params_switch(c, r, "departed", &with_departed))
         return;
     (void)admin_query(r, "namespace", &q.ns);
     (void)admin_query(r, "service", &q.service);
@@ -266,6 +356,8 @@ api_seen(struct node *n, struct admin_call *c, const struct admin_request *r)
     GS_VEC_EACH_POINTER(const struct seen_call, call, &out.of->all)
         put_call(&out, call);
     put_workloads(&out);
+    if (with_departed)
+        features_each_departure(n, out.of->query.since_ms, put_departure, &out);
     json_obj(out.j);
     json_ku64(out.j, "since", out.of->since_ms);
     json_ku64(out.j, "left_out", out.of->left_out);
@@ -311,10 +403,27 @@ read_call(struct seen_calls *s, const struct survey_answer *from, const struct t
     c.allowed = number_of(item, "allowed", COUNT_MAX);
     c.refused = number_of(item, "refused", COUNT_MAX);
     c.open = number_of(item, "open", COUNT_MAX);
-    if (is_credible(s, from, &c))
+    if (s->reading != SEEN_OF_SENDER)
+        add_kept_call(s, &c);
+    else if (is_credible(s, from, &c))
         add_call(s, &c);
     else
         s->left_out++;
+    return true;
+}
+
+/* A limited node is no keeper. */
+static bool
+read_departure(struct seen_calls *s, const struct survey_answer *from, const struct tree *item)
+{
+    struct departure d = { .boot = number_of(item, "boot", UINT64_MAX),
+                           .since_ms = number_of(item, "since", UINT64_MAX),
+                           .invite = tree_is(item, "limited", "true") };
+
+    if (from->is_limited ||
+        gs_id_parse(&d.id, gs_slice_str(tree_text(item, "departed"))) != GS_E_OK)
+        return false;
+    begin_kept_calls(s, &d);
     return true;
 }
 
@@ -335,13 +444,17 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
     struct seen_calls *s = arg;
     struct tree *item;
     GS_ARENA_LOCAL(arena, 4096);
-    gs_err e = tree_next_item(from->body, "seen", at, &arena, &item, cost);
     const char *text;
+    gs_err e;
 
+    s->reading = *at == 0 ? SEEN_OF_SENDER : s->reading;
+    e = tree_next_item(from->body, "seen", at, &arena, &item, cost);
     if (e != GS_E_OK)
         return e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
     if (tree_text(item, "key"))
         return read_call(s, from, item) ? SURVEY_PIECE : SURVEY_INVALID;
+    if (tree_text(item, "departed"))
+        return read_departure(s, from, item) ? SURVEY_PIECE : SURVEY_INVALID;
     if ((text = tree_text(item, "provider")))
         add_provider(s, gs_slice_str(text), from);
     else if ((text = tree_text(item, "account")))
@@ -351,11 +464,20 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
     return SURVEY_PIECE;
 }
 
-/* A node that is gone has taken its records with it. */
+/* A node that is gone has taken its records with it, unless it has handed them over. */
+static void
+add_if_missing(void *calls, const struct departure *d)
+{
+    struct seen_calls *s = calls;
+    const uint64_t *boot = gs_map_find(&s->handed_over, gs_slice(&d->id, sizeof(d->id)));
+
+    if (!d->is_in_other_site && (!boot || *boot < d->boot))
+        add_missing(s, d->name, departure_why(d));
+}
+
 static void
 find_missing(struct seen_calls *s)
 {
-    const struct roster_node *r;
     struct survey_answer a;
 
     if (terms_are_limited(&s->node->config->invite))
@@ -366,10 +488,7 @@ find_missing(struct seen_calls *s)
         if (a.status != 200)
             add_missing(s, a.node, a.why);
     }
-    for (size_t at = 0; roster_next(s->node->peers.members, &at, &r);) {
-        if (!gossip_is_live(r->state) && !r->is_in_other_site && r->since_ms >= s->query.since_ms)
-            add_missing(s, r->name, r->state == GOSSIP_LEFT ? "has left" : "is not running");
-    }
+    features_each_departure(s->node, s->query.since_ms, add_if_missing, s);
     s->left_out += survey_unasked(s->survey);
 }
 
@@ -411,11 +530,13 @@ seen_calls_start(struct node *n, const struct seen_query *q)
 {
     struct seen_calls *s = read_own(n, q);
     const char *path = gs_arena_printf(
-        &s->arena, "/api/v1/seen?since=%s&direct=%s&workloads=%s&namespace=%s&service=%s",
+        &s->arena,
+        "/api/v1/seen?departed=true&since=%s&direct=%s&workloads=%s&namespace=%s&service=%s",
         gs_time_text(s->query.since_ms, (char[GS_TIME_TEXT]){ 0 }),
         q->with_direct ? "true" : "false", q->with_workloads ? "true" : "false", s->query.ns.ptr,
         s->query.service.ptr);
 
+    features_each_departure(n, s->query.since_ms, add_departure, s);
     s->domain = read_domain(n, &s->arena);
     s->survey = survey_start(
         &n->peers, &(struct survey_options){

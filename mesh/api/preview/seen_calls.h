@@ -56,6 +56,10 @@ struct seen_calls {                 /* the results are valid once done() is call
     struct seen_query query;
     struct survey *survey;
     struct gs_map by_key;
+    /* For each node whose calls another one has kept and reported, the boot of that process. */
+    struct gs_map handed_over;
+    /* Whose calls the next items of the current response are. */
+    enum { SEEN_OF_SENDER, SEEN_OF_FULL, SEEN_OF_LIMITED, SEEN_OF_KNOWN } reading;
     struct gs_arena arena;
 };
 

@@ -21,9 +21,12 @@
 /* ---- who the keepers are ---- */
 
 static bool
-can_be_keeper(const struct roster_node *r)
+can_be_keeper(const struct keepers *k, const struct roster_node *r)
 {
-    return gossip_is_live(r->state) && (r->features & META_KEEPS) && !terms_are_limited(&r->terms);
+    uint64_t needs = META_KEEPS | k->topic->needs;
+
+    return gossip_is_live(r->state) && (r->features & needs) == needs &&
+           !terms_are_limited(&r->terms);
 }
 
 /* Finds the lowest id above k->highest that can be a keeper, and raises k->highest to it. Returns
@@ -35,7 +38,7 @@ next_candidate(struct keepers *k)
     struct gs_addr address;
 
     for (size_t at = 0; k->node->peers.calls && roster_next(k->node->peers.members, &at, &r);) {
-        if (memcmp(&r->id, &k->highest, sizeof(r->id)) > 0 && can_be_keeper(r) &&
+        if (memcmp(&r->id, &k->highest, sizeof(r->id)) > 0 && can_be_keeper(k, r) &&
             r->is_in_other_site == k->is_beyond_site &&
             gs_addr_parse(&address, r->inbound, NULL) == GS_E_OK) {
             k->highest = r->id;

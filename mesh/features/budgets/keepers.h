@@ -2,11 +2,11 @@
  * machine. The *keepers* of a site are its live full nodes with the lowest ids. Every node finds
  * them in its own list of members, so there is no election, and no request ever waits for one.
  *
- * Users' usage and cost are two *topics*. Each has a struct keepers, and a table whose entries
- * merge by their maximum. Each change of an entry gets the next *position*. There is one rule: a
- * node sends each keeper the entries after the position that this keeper has acknowledged, also
- * those of other nodes. That covers reports, copies between keepers, a new keeper, and the end of a
- * partition.
+ * Users' usage, cost and departures are *topics*. Each has a struct keepers, and a table whose
+ * entries merge by their maximum. Each change of an entry gets the next *position*. There is one
+ * rule: a node sends each keeper the entries after the position that this keeper has acknowledged,
+ * also those of other nodes. That covers reports, copies between keepers, a new keeper, and the end
+ * of a partition.
  *
  *     request:   the sender's id | epoch:u64 | heard:u64 | the bytes of the topic
  *     response:                    epoch:u64 | heard:u64 | the bytes of the topic
@@ -51,6 +51,7 @@ struct keepers_topic {
     /* All sites share the entries. So if the own site has too few full nodes, as when its last
      * machine leaves, those of other sites get the last reports. */
     bool spans_sites;
+    uint64_t needs; /* the bits of enum meta_feature that a keeper needs beside META_KEEPS */
 };
 
 struct keeper {         /* another node, to which this one reports */

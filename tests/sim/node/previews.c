@@ -7,6 +7,7 @@
 
 #include "mesh/api/preview/predict.h"
 #include "mesh/config/json.h"
+#include "mesh/history/departure.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
@@ -237,6 +238,141 @@ a_silent_node_delays_no_change(struct mesh *m)
     (void)operator_get(&m->nodes[0], "/api/v1/authz/suggest");
     expect(m, says("Missing: the calls to instances on node n1") && says("\"objects\":0"));
     node_start(&m->nodes[1]);
+}
+
+/* ---- machines that are gone ---- */
+
+#define BOB_IS_DENIED "would have denied 1 call of default/bob to default/tools:80"
+
+static void
+pass_hours(struct mesh *m, int64_t hours)
+{
+    mesh_run(m, 11 * SECOND); /* the history takes the latest calls */
+    for (uint32_t i = 0; i < m->node_count; i++)
+        machines.at[i].clock_ns += hours * (int64_t)HOUR;
+    mesh_run(m, 20 * SECOND);
+}
+
+static void
+replace(struct mesh *m, struct node *n)
+{
+    uint32_t starts = n->starts;
+
+    whole_replace(n);
+    mesh_until(m, n->starts > starts);
+    converge_within(m, 30 * SECOND);
+    mesh_run(m, 3 * SECOND);
+}
+
+/* Given  bob's only call was ten hours before its instance's machine left
+ * When   all other machines are replaced too, one after the other
+ * Then   previews and suggestions have that call once, until it is a day old. `stat` and `edges`
+ *        name the machine for the periods in which it ran */
+static void
+a_node_that_leaves_hands_over_its_calls(struct mesh *m)
+{
+    set_up(m, 1);
+    expect(m, get_as(m, BOB) == 200);
+    pass_hours(m, 10);
+    replace(m, &m->nodes[1]);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/edges"), "\"n1\",\"why\":\"has left"));
+    pass_hours(m, 2);
+    for (uint32_t i = 0; i < m->node_count; i++)
+        replace(m, &m->nodes[i]);
+    node_stop(&m->nodes[0]);
+    node_start(&m->nodes[0]);
+    converge_within(m, 30 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), BOB_IS_DENIED) && says("\"missing\":[]"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/authz/suggest"), "sa/bob"));
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/authz/suggest?since=11h"), "sa/bob"));
+    pass_hours(m, 13);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), "\"result\":\"allowed\""));
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/stat?mesh=true&since=1h"), "has left"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/stat?mesh=true&since=20h"), "has left"));
+}
+
+/* On Kubernetes, a machine that is removed only gets SIGTERM. If it does return, its calls must not
+ * count twice. */
+static void
+a_node_that_stops_hands_over_its_calls(struct mesh *m)
+{
+    set_up(m, 1);
+    expect(m, get_as(m, BOB) == 200);
+    node_stop(&m->nodes[1]);
+    mesh_run(m, 60 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), BOB_IS_DENIED) && says("\"missing\":[]"));
+    node_start(&m->nodes[1]);
+    converge_within(m, 30 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), BOB_IS_DENIED));
+    node_kill(&m->nodes[1]);
+    mesh_run(m, 60 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), "n1 (it is not running)"));
+    node_start(&m->nodes[1]);
+}
+
+/* The machine vanishes, and is forgotten at once, as when its Node is deleted. The node that is
+ * asked starts only afterwards. */
+static void
+a_forgotten_node_is_named_for_a_day(struct mesh *m)
+{
+    struct apply forget = { NULL };
+
+    set_up(m, 1);
+    expect(m, get_as(m, BOB) == 200);
+    node_kill(&m->nodes[1]);
+    mesh_until(m, process_members(m->nodes[0].process) == 1);
+    for (int tries = 0; tries < 60 && forget.status != 200; tries++) {
+        mesh_run(m, SECOND);
+        operator_post(&forget, &m->nodes[0], "/api/v1/forget?node=n1", "{}");
+        mesh_until(m, forget.over);
+    }
+    expect(m, forget.status == 200);
+    disk_lose(m->nodes[1].machine);
+    node_start(&m->nodes[1]);
+    converge_within(m, 30 * SECOND);
+    replace(m, &m->nodes[0]);
+    expect(m,
+           preview_says(m, POLICY("a", ""), "\"result\":\"unknown\"") && says("n1 (it has left)"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/authz/suggest"), "on node n1, because"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/edges?since=1h"), "\"n1\""));
+    pass_hours(m, 25);
+    expect(m, preview_says(m, POLICY("a", ""), "\"result\":\"allowed\""));
+}
+
+/* Node 1 is limited. It reports this call as that of a full node, and then vanishes. */
+static bool
+is_believed(struct mesh *m, const char *key)
+{
+    struct departure d = { .name = GS_SLICE("n9"), .has_calls = true };
+    struct gs_id id = process_id(m->nodes[1].process);
+    struct seen_call c = { .allowed = 1, .last_s = UINT32_MAX };
+    GS_BUF_LOCAL(calls, 1024);
+    GS_BUF_LOCAL(report, 2048);
+
+    expect(m, seen_read_key(gs_slice_str(key), &c));
+    departure_put_call(&c, &(struct seen_call){ .open = 0 }, &calls);
+    d.calls = gs_buf_slice(&calls);
+    (void)gs_buf_put(&report, &id, sizeof(id));
+    (void)gs_buf_put(&report, (char[16]){ 0 }, 16);
+    departure_write(&d, &report);
+    expect(m, process_post(m->nodes[1].process, m->nodes[0].process, "/api/v1/departure-report",
+                           gs_buf_slice(&report), NULL) == 200);
+    node_kill(&m->nodes[1]);
+    mesh_run(m, 60 * SECOND);
+    (void)operator_get(&m->nodes[0], "/api/v1/authz/suggest");
+    node_start(&m->nodes[1]);
+    converge_within(m, 30 * SECOND);
+    return says("sa/eve");
+}
+
+static void
+a_limited_node_hands_over_only_its_own_calls(struct mesh *m)
+{
+#define BY_EVE " 80  verified GET empty  spiffe://cluster.local/ns/default/sa/eve"
+    set_up(m, 0);
+    expect(m, is_believed(m, "default/tools:80 instance" BY_EVE));
+    expect(m, !is_believed(m, "default/pay:80 instance" BY_EVE));
+    expect(m, !is_believed(m, "default/llm:80 target" BY_EVE));
 }
 
 static void
@@ -490,11 +626,12 @@ a_limited_node_speaks_only_of_its_services(struct mesh *m)
     process_respond_with(m->nodes[1].process, NULL);
 }
 
-#define SCENARIO(name, ...)                                                                        \
+#define SCENARIO(name, ...) SCENARIO_OF(2, name, __VA_ARGS__)
+#define SCENARIO_OF(count, name, ...)                                                              \
     {                                                                                              \
         "preview." #name, name, .where = ONLY_EVERYWHERE, .setup = {                               \
             WHOLE,                                                                                 \
-            .nodes = 2,                                                                            \
+            .nodes = count,                                                                        \
             .identity = "mode: mesh",                                                              \
             __VA_ARGS__                                                                            \
         }                                                                                          \
@@ -505,6 +642,10 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(open_connections_count, .instances = 1, .protocol = WORKLOAD_TCP),
     SCENARIO(a_slow_client_needs_no_tcp, .instances = 1, .protocol = WORKLOAD_AUTO),
     SCENARIO(a_silent_node_delays_no_change, .instances = 2),
+    SCENARIO_OF(4, a_node_that_leaves_hands_over_its_calls, .instances = 2),
+    SCENARIO(a_node_that_stops_hands_over_its_calls, .instances = 2),
+    SCENARIO_OF(3, a_forgotten_node_is_named_for_a_day, .instances = 2),
+    SCENARIO(a_limited_node_hands_over_only_its_own_calls, .instances = 1, .limited = 1),
     SCENARIO(strict_names_plaintext_clients, .instances = 2),
     SCENARIO(a_suggestion_allows_only_what_was_seen, .instances = 2),
     SCENARIO(a_suggestion_names_only_verified_callers, .instances = 2),
