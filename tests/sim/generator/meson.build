@@ -76,3 +76,28 @@ if cmocka_dep.found()
         suite: ['sim', 'oracles'],
         timeout: 600)
 endif
+
+# A month of a team's work on its security policy.
+month_security_lib = static_library('month_security',
+    files('month_security.c', 'month_security_world.c'),
+    dependencies: node_dep)
+test('sim_month_security',
+    executable('sim_month_security', 'sim_month_security.c',
+        link_with: month_security_lib,
+        dependencies: node_dep),
+    args: ['--seeds', '5'],
+    suite: 'sim',
+    timeout: 600)
+
+if cmocka_dep.found()
+    test('sim_month_security_bites',
+        executable('sim_month_security_bites', 'sim_month_security_bites.c',
+            link_with: month_security_lib,
+            dependencies: [node_dep, cmocka_dep],
+            link_args: [
+                '-Wl,--wrap=opening_check,--wrap=features_each_departure',
+                '-Wl,--wrap=json_str,--wrap=predict_start_paths',
+            ]),
+        suite: ['sim', 'oracles'],
+        timeout: 600)
+endif
