@@ -16,6 +16,7 @@ enum judgement judgement_of(const struct trackers *t, const struct subset *s, ui
 
 struct judgement_shares { /* of an endpoint's recent calls from this node, from 0 to 1 */
     float failing, late;
+    float refused; /* with 429, while the endpoint had other calls */
 };
 
 struct judgement_shares judgement_shares(const struct judgement_record *r, uint64_t now_ms);

@@ -67,7 +67,7 @@ struct pace_record {
  * proxy/upstream/judgement.h. Initially all zero. */
 struct judgement_record {
     _Atomic uint64_t at_ms; /* of the last sample; judgement_shares() lets them fade from then on */
-    _Atomic float failing, late;
+    _Atomic float failing, late, refused;
     _Atomic uint64_t strained_ms; /* when the endpoint last seemed to lack room; 0: never */
     /* When a caller last gave up while the endpoint was late and answered nobody, and after how
      * long. */

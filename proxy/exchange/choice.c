@@ -29,8 +29,11 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
     e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
                    : balance_pick(x->worker, s, tried, &x->attempt.trial);
     if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s) && trouble_is_judged(x) &&
-        (in_turn = pick_in_turn(x->worker, s, e, tried, &x->attempt.trial)))
+        (in_turn = pick_in_turn(x->worker, s, e, tried, &x->attempt.trial))) {
+        x->attempt.has_turn =
+            worker_endpoint(x->worker, in_turn)->evidence->judgement.failing >= JUDGEMENT_BAD;
         return in_turn;
+    }
     return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
 }
 
@@ -63,6 +66,7 @@ attempt_pick(struct exchange *x)
     if (x->user)
         request_set_claims(x, NULL);
     agents_before_pick(x);
+    x->attempt.has_turn = false;
     if (!e)
         e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
                                        : choose_endpoint(x, exchange_tried(x, &room));

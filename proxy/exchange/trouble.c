@@ -169,8 +169,8 @@ trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, bool h
 void
 trouble_on_refusal(struct exchange *x, struct tracker_evidence *endpoint)
 {
-    if (x->attempt.is_judged)
-        judgement_add_refusal(&endpoint->judgement, x->attempt.load, x->worker->loop->now_ms);
+    if (x->attempt.is_judged && x->attempt.load > 1)
+        judgement_add_admission(&endpoint->judgement, true, x->worker->loop->now_ms);
 }
 
 void
@@ -180,6 +180,8 @@ trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint)
     bool was_late = exceeds(x, endpoint, JUDGEMENT_LATE_RATIO);
 
     add_time(x, endpoint, was_late);
+    if (endpoint->judgement.refused > 0)
+        judgement_add_admission(&endpoint->judgement, false, now_ms);
     if (!was_late && x->attempt.load > endpoint->judgement.proven_load)
         endpoint->judgement.proven_load = x->attempt.load;
     if (now_ms < endpoint->pace.at_ms + SAMPLE_EVERY_MS && waited_ms(x) <= JUDGEMENT_LATE_MIN_MS)
@@ -255,9 +257,10 @@ are_retries_futile(const struct exchange *x)
 }
 
 /* The retry budget of retry.h does not serve here, because its floor of ten retries a second
- * exceeds all the traffic of a service that agents call. */
-bool
-trouble_take_repeat(struct exchange *x)
+ * exceeds all the traffic of a service that agents call. While the service is fine, only a costly
+ * repeat must be paid for. */
+static bool
+take_repeat(struct exchange *x, bool is_costly)
 {
     struct worker *w = x->worker;
     _Atomic int32_t *debt = &worker_usage(w, x->route.subset)->repeat_debt;
@@ -265,7 +268,7 @@ trouble_take_repeat(struct exchange *x)
 
     if (state == JUDGED_FINE && are_retries_futile(x))
         state = JUDGED_FAILING;
-    if (state == JUDGED_FINE || !trouble_is_judged(x))
+    if ((state == JUDGED_FINE && !is_costly) || !trouble_is_judged(x))
         return true;
     if (atomic_fetch_add(debt, TROUBLE_CALLS_PER_RETRY) <=
         (TROUBLE_RETRIES_SAVED - 1) * TROUBLE_CALLS_PER_RETRY) {
@@ -314,7 +317,27 @@ trouble_may_cut(struct exchange *x)
     if (!trouble_is_judged(x) || !judgement_covers(x->attempt.endpoint))
         return true;
     add_time(x, worker_endpoint(x->worker, x->attempt.endpoint)->evidence, true);
-    return !may_only_be_slow(x) && !has_no_better_place(x) && trouble_take_repeat(x);
+    return !may_only_be_slow(x) && !has_no_better_place(x) && take_repeat(x, false);
+}
+
+/* If the good instances have no room, even one retry in ten calls can keep their queues from
+ * draining. An error that comes late is usually the server's own timeout, while the work goes on.
+ * So its retry is always paid for, and needs peers that have had no such call lately. */
+bool
+trouble_take_repeat(struct exchange *x, bool has_response)
+{
+    const struct trackers *all = x->worker->root->trackers;
+    const struct endpoint *e = x->attempt.endpoint;
+    uint64_t now_ms = x->worker->loop->now_ms;
+    bool is_slow;
+
+    if (!has_response || !trouble_is_judged(x) || !judgement_covers(e))
+        return take_repeat(x, false);
+    is_slow = exceeds(x, worker_endpoint(x->worker, e)->evidence, SLOW_ERROR_RATIO);
+    if (judgement_lacks_room(all, x->route.subset, now_ms) ||
+        (is_slow && judgement_peers_reach(all, x->route.subset, e, PEERS_WERE_LATE, now_ms)))
+        return false;
+    return take_repeat(x, is_slow);
 }
 
 /* Suppose that a server fails the first attempt of each call, for example while it loads what the

@@ -21,8 +21,8 @@ void trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint);
 void trouble_on_retry_failed(struct exchange *x, const struct subset *s);
 /* May the request repeat work that an instance has been given already? It always may while some
  * instance does well. Otherwise this takes one repeat from the subset's small budget, and returns
- * false if that is empty. */
-bool trouble_take_repeat(struct exchange *x);
+ * false if that is empty. `has_response`: the attempt has ended with an error status. */
+bool trouble_take_repeat(struct exchange *x, bool has_response);
 /* Call it at perTryTimeout. Returns true if the attempt should be cut and retried, and false if it
  * should run on. */
 bool trouble_may_cut(struct exchange *x);

@@ -27,7 +27,7 @@ judgement_shares(const struct judgement_record *r, uint64_t now_ms)
     uint64_t at_ms = r->at_ms;
     float kept = now_ms < at_ms + 1000 ? 1 : exp2f(-(float)(now_ms - at_ms) / HALF_LIFE_MS);
 
-    return (struct judgement_shares){ r->failing * kept, r->late * kept };
+    return (struct judgement_shares){ r->failing * kept, r->late * kept, r->refused * kept };
 }
 
 static float
@@ -42,6 +42,7 @@ judgement_set(struct judgement_record *r, struct judgement_shares shares, uint64
 {
     r->failing = shares.failing;
     r->late = shares.late;
+    r->refused = shares.refused;
     r->at_ms = now_ms;
 }
 
@@ -89,11 +90,16 @@ judgement_add_call(struct tracker_evidence *endpoint, uint32_t others, uint64_t 
 }
 
 /* A 429 is no fault, because it may be meant for one caller. But it is also how many servers report
- * that they are full, and then the next zone should help. */
+ * that they are full. Then the next zone should help, and so should a peer that fails some
+ * calls. */
 void
-judgement_add_refusal(struct judgement_record *r, uint32_t in_flight, uint64_t now_ms)
+judgement_add_admission(struct judgement_record *r, bool is_refused, uint64_t now_ms)
 {
-    if (in_flight > 1)
+    struct judgement_shares shares = judgement_shares(r, now_ms);
+
+    shares.refused = next_share(shares.refused, is_refused, SAMPLES);
+    judgement_set(r, shares, now_ms);
+    if (is_refused)
         r->strained_ms = now_ms;
 }
 
@@ -259,7 +265,7 @@ judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t 
     float worst = sample.lacks_some ? 1 : 0;
 
     GS_EACH(struct peer, p, sample.items, sample.count) {
-        p->shares.late = p->is_full ? 1 : p->shares.late;
+        p->shares.late = p->is_full ? 1 : fmaxf(p->shares.late, p->shares.refused);
         worst = fmaxf(worst, p->shares.failing);
     }
     return judge(&sample, worst < JUDGEMENT_OFTEN

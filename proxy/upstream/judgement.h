@@ -39,8 +39,8 @@ void judgement_add_result(struct judgement_record *r, bool has_failed, uint32_t 
 void judgement_add_time(struct judgement_record *r, bool is_late, uint64_t now_ms);
 /* Call it when a call begins. `others` is the number of further calls in flight at the endpoint. */
 void judgement_add_call(struct tracker_evidence *endpoint, uint32_t others, uint64_t now_ms);
-/* Records that the endpoint has refused a call with 429, while it had `in_flight` calls. */
-void judgement_add_refusal(struct judgement_record *r, uint32_t in_flight, uint64_t now_ms);
+/* Records that the endpoint has answered a call, or refused it with 429 while it had others. */
+void judgement_add_admission(struct judgement_record *r, bool is_refused, uint64_t now_ms);
 /* Records that a call has ended without its answer after waited_ms. `pace` is that of its kind. */
 void judgement_add_loss(struct judgement_record *r, const struct pace_record *pace,
                         uint64_t waited_ms, uint64_t now_ms);
@@ -63,7 +63,7 @@ static inline bool
 judgement_is_doubtful(const struct judgement_record *r, uint64_t now_ms)
 {
     return r->failing >= JUDGEMENT_OFTEN || r->late >= JUDGEMENT_OFTEN ||
-           (r->collapsed_ms != 0 && judgement_is_full(r, now_ms));
+           r->refused >= JUDGEMENT_OFTEN || (r->collapsed_ms != 0 && judgement_is_full(r, now_ms));
 }
 
 /* Does the endpoint, with this load, seem to have no room for more calls? */
@@ -79,6 +79,7 @@ bool judgement_peers_reach(const struct trackers *t, const struct subset *s,
                            uint64_t now_ms);
 #define PEERS_FAIL ((struct judgement_shares){ .failing = JUDGEMENT_OFTEN, .late = 2 })
 #define PEERS_ARE_LATE ((struct judgement_shares){ .failing = 2, .late = 0.25f })
+#define PEERS_WERE_LATE ((struct judgement_shares){ .failing = 2, .late = 0.05f })
 #define PEERS_STRUGGLE ((struct judgement_shares){ .failing = JUDGEMENT_OFTEN, .late = 0.25f })
 /* Do the good peers of `e` often fail, and is `e` not much worse? It is then no outlier, and should
  * not be ejected. */

@@ -464,7 +464,8 @@ is_decided(const struct exchange *x)
     bool ignores_load = s->balance && (s->balance->kind == BALANCE_ROUND_ROBIN ||
                                        s->balance->kind == BALANCE_RANDOM);
 
-    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || ignores_load)
+    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || x->attempt.has_turn ||
+        ignores_load)
         return true;
     return x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
 }

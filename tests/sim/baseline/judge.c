@@ -15,6 +15,8 @@
 #define SPEED_NS (60 * SECOND)       /* a node believes for so long that a server is quicker */
 #define SHORT_PATIENCE 5             /* times the work of a call */
 #define LEARNING_PATIENCES 5
+#define RETURN_NS (60 * SECOND) /* until an ejected instance has its full share again */
+#define NEARLY_FULL 0.9
 #define AFTER_CALLS_MIN 100 /* in each workload; fewer show only their luck */
 
 /* ---- known limits ---- */
@@ -104,6 +106,13 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
     return is_early && has_outage(&p->shape);
 }
 
+/* Is the call lost as soon as its server is full? */
+static bool
+cannot_wait(const struct plan *p, uint32_t call)
+{
+    return shape_has_no_queue(&p->shape) || patience_of(p, call) <= SHORT_PATIENCE * p->mean_work_ns;
+}
+
 /* Returns the limit that a call has met, or LIMITS. A queue or a crowd counts only if the control
  * has it too. Otherwise a mesh that causes a collapse would be excused by that collapse. */
 static enum limit
@@ -135,8 +144,14 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
         return LIMIT_OUTAGE;
     if (with->has_queued_in_chain && concentrates_calls(s))
         return LIMIT_CHAIN;
+    if (rule == RULE_RETRIES && s->when_full == TIMES_OUT && peak_load(s) > NEARLY_FULL)
+        return LIMIT_NO_RESERVE;
+    if (s->places == 1 && s->servers > 1 && patience_of(mesh->plan, call) < 2 * mesh->plan->mean_work_ns)
+        return LIMIT_COLLISION;
     if (is_lost_while_learning(mesh, call))
         return LIMIT_FIRST_CALLS;
+    if (has_outage(s) && follows_trouble(mesh, with, RETURN_NS) && cannot_wait(mesh->plan, call))
+        return LIMIT_RETURN;
     if (s->trouble == CRASHING && (s->uses_get || rule == RULE_RETRIES) &&
         mesh->most_crashes <= pow(2 * s->tries, s->services))
         return LIMIT_POISON;
