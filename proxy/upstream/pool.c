@@ -708,6 +708,15 @@ pool_cancel(struct pool *p, struct pool_waiter *waiter)
     release_request(p, waiter);
 }
 
+/* An HTTP/2 connection keeps its place, because it carries other requests too. */
+void
+pool_exempt(struct pool *p, struct pool_waiter *waiter, struct upstream *c)
+{
+    release_request(p, waiter);
+    if (c->streams_max == 1)
+        set_usage(p, c, NULL);
+}
+
 /* Gives a connection to a pending request that has been granted its place. */
 static void
 serve_granted(struct pool *p, struct pool_waiter *w)

@@ -50,6 +50,8 @@ enum reason pool_acquire(struct pool *p, const struct endpoint *e, uint32_t call
                          enum pool_want want, struct pool_waiter *waiter, struct upstream **out);
 /* The request does not need a connection any more: it has ended, or is sent again. */
 void pool_cancel(struct pool *p, struct pool_waiter *waiter);
+/* The request goes on, but no longer counts for the limits of its subset. `u` is its connection. */
+void pool_exempt(struct pool *p, struct pool_waiter *waiter, struct upstream *u);
 /* Serves the pending requests for which any worker has freed a place. */
 void pool_on_wake(struct pool *p);
 /* The connection gets no more requests, and closes as soon as its streams have ended. */

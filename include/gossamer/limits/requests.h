@@ -181,6 +181,9 @@
 /* Requests per worker that wait for a connection. For requests to hosts outside the mesh, the limit
  * is half as high. */
 #define POOL_WAITERS_MAX 4096
+/* So many streams to one endpoint that only listen are exempt from a node's connectionPool. Further
+ * ones keep their places, so that the limits still protect the endpoint from a flood of streams. */
+#define POOL_LISTENERS_MAX 1024
 #define POOL_CONNECTS_MAX 1024 /* pending connects per endpoint and worker */
 
 /* ---- examples of slow requests, for `gossamer why` ---- */

@@ -53,6 +53,9 @@ set_listening(struct exchange *x, bool listens)
     x->attempt.only_listens = listens;
     evidence_of(x)->listeners += change;
     x->worker->proxy->listening_streams += change;
+    if (listens && x->attempt.waiter.active && x->attempt.upstream &&
+        evidence_of(x)->listeners <= POOL_LISTENERS_MAX)
+        pool_exempt(x->worker->upstream.pool, &x->attempt.waiter, x->attempt.connection);
 }
 
 void

@@ -1,6 +1,7 @@
 /* work.c - what counts as the load of an instance: running tasks do, streams that only listen do
  * not, and the work at a slow instance counts more. Node 0 calls. */
 #include <gossamer/limits/agents.h>
+#include <gossamer/limits/requests.h>
 
 #include "tests/sim/node/slots.h"
 #include "tests/sim/path/agents.h"
@@ -103,6 +104,23 @@ the_stream_of_an_answer_is_load(struct mesh *m)
     set_listed(m, 0, true);
     start_many(m, &(struct ask){ POST, .how = "late:2000" }, 10);
     expect(m, m->instances[0].asked == 10);
+    mesh_until(m, m->calls_open == 0);
+}
+
+static void
+listeners_leave_the_pool_to_calls(struct mesh *m)
+{
+    const struct ask listen = { .how = "open_events", .leaves_ms = 40000, .fields = MCP_FIELDS };
+
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 10 }, "
+                        "http: { http2MaxRequests: 10 } }");
+    start_many(m, &listen, LISTENERS);
+    expect(m, m->instances[0].asked == LISTENERS);
+    start_many(m, &(struct ask){ POST, .how = "late:2000" }, 15);
+    expect(m, m->instances[0].asked == 10);
+    mesh_until(m, m->calls_open == 0);
+    start_many(m, &listen, POOL_LISTENERS_MAX + 15);
+    expect(m, m->instances[0].asked == POOL_LISTENERS_MAX + 10);
     mesh_until(m, m->calls_open == 0);
 }
 
@@ -223,6 +241,7 @@ const struct scenario_of_path work_scenarios[] = {
     SCENARIO(a_subscription_is_no_load, .instances = 3),
     SCENARIO(a_websocket_is_no_load, .instances = 3),
     SCENARIO(the_stream_of_an_answer_is_load, .instances = 3),
+    SCENARIO(listeners_leave_the_pool_to_calls, .instances = 1),
     SCENARIO(a_task_counts_once_while_it_runs, .instances = 2),
     SCENARIO(new_tasks_avoid_running_ones, .instances = 2),
     SCENARIO(tasks_do_not_follow_the_round_trip, .instances = 3),
