@@ -316,6 +316,21 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
     return 0;
 }
 
+/* Another node tests this one with PINGs. On a slow link, those wait behind that node's uploads,
+ * and a stream's window is so large that we may have nothing to send for seconds. So we credit the
+ * connection's window early. Unlike an acknowledgement of TCP, that shows that we still run. */
+static void
+confirm_upload(struct h2 *m)
+{
+    int32_t bytes = nghttp2_session_get_effective_recv_data_length(m->session);
+
+    if (bytes < H2_FRAME_BYTES)
+        return;
+    m->confirmed_ms = m->loop->now_ms;
+    (void)nghttp2_submit_window_update(m->session, NGHTTP2_FLAG_NONE, 0, bytes);
+    h2_flush_later(m);
+}
+
 static int
 on_chunk(nghttp2_session *session, uint8_t flags GS_UNUSED, int32_t id, const uint8_t *data,
          size_t len, void *arg)
@@ -324,6 +339,8 @@ on_chunk(nghttp2_session *session, uint8_t flags GS_UNUSED, int32_t id, const ui
     struct h2_stream *hs = find_stream(m, id);
 
     (void)nghttp2_session_consume_connection(session, len);
+    if (m->role == H2_SERVER && m->shared && m->loop->now_ms >= m->confirmed_ms + REACH_CONFIRM_MS)
+        confirm_upload(m);
     if (hs)
         h2_stream_data(hs, gs_slice(data, len));
     /* While the worker has to free memory, DATA frames also count as work, so that add_work()

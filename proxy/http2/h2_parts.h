@@ -153,6 +153,7 @@ struct h2 {
     uint64_t last_head_ms; /* when the last headers began */
     bool is_suspect;       /* see h2_suspect() */
     uint64_t heard_ms;     /* when the peer last sent something; 0: never */
+    uint64_t confirmed_ms; /* see confirm_upload() */
     uint64_t blocked_ms;   /* since when output waits for the peer; 0: none does */
     uint64_t stalled_ms;   /* since when the peer has accepted none of the waiting output */
     uint64_t stalled_sent; /* below->sent at that time */

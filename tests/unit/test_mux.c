@@ -149,6 +149,40 @@ test_streams_take_turns(void **state)
     }
 }
 
+/* Lets 10 ms pass on a link of 13 Mbit/s, over which `count` streams upload as much as they can. */
+static void
+upload_slowly(struct pair *p, struct tap *t, int count)
+{
+    static const char block[16384];
+
+    p->client.end->window = sizeof(block);
+    for (int i = 0; i < count; i++) {
+        while (stream_room(t[i].s) > 0)
+            stream_write_slice(t[i].s, gs_slice(block, sizeof(block)));
+    }
+    pair_run(p);
+    mem_loop_advance(&p->loop, 10);
+}
+
+/* The client's PING would wait behind its upload, so the server must not wait for one. */
+static void
+test_an_upload_is_confirmed(void **state)
+{
+    struct pair *p = pair_new(NULL);
+    struct tap t;
+
+    (void)state;
+    pair_open(p, &t);
+    pair_run(p);
+    for (int step = 0; step < 500; step++) {
+        upload_slowly(p, &t, 1);
+        assert_in_range(p->loop.now_ms - h2_heard_ms(p->client.mux), 0, 2 * REACH_CONFIRM_MS);
+    }
+    p->client.end->window = SIZE_MAX;
+    tap_end(p, &t);
+    pair_free(p);
+}
+
 /* Given  a stream whose reader consumes nothing
  * When   a megabyte is written to it, and other streams are used
  * Then   at most its window is sent, the others are not affected, and the rest arrives once it is
@@ -744,6 +778,7 @@ main(void)
         cmocka_unit_test(test_no_route_is_no_refusal),
         cmocka_unit_test(test_one_write_per_turn),
         cmocka_unit_test(test_streams_take_turns),
+        cmocka_unit_test(test_an_upload_is_confirmed),
         cmocka_unit_test(test_stalled),
         cmocka_unit_test(test_window_grows),
         cmocka_unit_test(test_window_follows_the_round_trip),

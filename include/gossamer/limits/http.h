@@ -130,6 +130,9 @@
 #define REACH_QUIET_MS 50
 /* While no further request is sent to that node, the pause between PINGs doubles up to this. */
 #define REACH_WATCH_MS 250
+/* A node that receives an upload confirms that at this interval, because the sender's PING may wait
+ * behind the upload. */
+#define REACH_CONFIRM_MS 100
 /* A node suspects another one that requests wait for if that machine has acknowledged nothing
  * for this long, plus two round trips. Linux delays an acknowledgement by 40 ms. */
 #define REACH_ACK_MS 100
