@@ -254,15 +254,20 @@ on_dial_failed(struct dial_owner *o, enum reason why, const char *details)
     upstream_failed(GS_CONTAINER(o, struct upstream, dial_owner), why, details);
 }
 
-/* A connect timeout is meant for one round trip, but a stream to another node may take several.
- * Returns true if this has extended the timeout for that reason. */
+/* A connect timeout is meant for one round trip, but a stream to another node may take several. Its
+ * request or the response may also wait behind other streams, so it does not time out while its
+ * link delivers bytes. Returns true if this has extended the timeout. */
 static bool
 wait_for_slow_link(struct upstream *u)
 {
     struct worker *w = u->worker;
     uint64_t until_ms =
         u->idle_since_ms + mesh_out_patience_ms(w->upstream.mesh_out, &u->queue->at->owner);
+    uint64_t heard_ms =
+        u->waits_for_link && !u->started ? h2_heard_ms(h2_session_of(u->stream)) : 0;
 
+    if (heard_ms > u->idle_since_ms && heard_ms < u->idle_since_ms + STREAM_DEAD_MS)
+        until_ms = GS_MAX(until_ms, heard_ms + REACH_SILENT_MS);
     if (until_ms <= w->loop->now_ms)
         return false;
     gs_loop_arm(w->loop, &u->timer, until_ms - w->loop->now_ms);
@@ -337,6 +342,8 @@ upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_optio
     u->queue = q;
     u->mesh = q->at->remote;
     u->is_tunnel = o->tunnel_key != 0;
+    /* For a TCP connection, a policy's connectTimeout also limits the connect to the instance. */
+    u->waits_for_link = u->mesh && !(u->is_tunnel && policy->connect_ms > 0);
     u->usage = o->usage;
     u->idle_since_ms = w->loop->now_ms;
     u->idle_ms = policy->idle_ms;

@@ -125,7 +125,8 @@ struct upstream {
     struct gs_defer deferred_free;
     struct keep_alive probing; /* the settings for TCP keep-alive, if `probes` is set */
     bool probes;
-    bool started; /* protocol->start() was called */
+    bool waits_for_link; /* see wait_for_slow_link() */
+    bool started;        /* protocol->start() was called */
 };
 
 enum upstream_state { UPSTREAM_CONNECTING, UPSTREAM_OPEN, UPSTREAM_CLOSING, UPSTREAM_STATES };

@@ -813,6 +813,26 @@ a_working_link_is_not_lost(struct mesh *m)
     expect(m, get(m)->status == 200);
 }
 
+/* The request for a new stream takes 2 s, as it does behind large transfers on a slow link. */
+static void
+a_new_stream_waits_while_its_link_delivers(struct mesh *m)
+{
+    struct call *c;
+
+    converge_within(m, 20 * SECOND);
+    (void)ask_start(m, &(struct ask){ .how = "open_events", .leaves_ms = 5000 });
+    mesh_run(m, SECOND);
+    machines_cut(&machines.at[0], &machines.at[1], true);
+    c = ask_start(m, &(struct ask){ .method = "POST" });
+    for (int i = 0; i < 400; i++) {
+        instance_say(&m->instances[0], "3\r\n:\n\n\r\n");
+        mesh_run(m, 5 * MS);
+    }
+    machines_cut(&machines.at[0], &machines.at[1], false);
+    mesh_until(m, m->calls_open == 0);
+    expect(m, c->status == 200 && node_counters(&m->nodes[0]).upstream_connect_failures == 0);
+}
+
 /* clang-format off */
 #define SCENARIO(run, ...)                                                                         \
     { "gray." #run, run, .where = ONLY_THERE, .seeds = 4, .setup = { WHOLE, __VA_ARGS__ } }
@@ -820,6 +840,7 @@ a_working_link_is_not_lost(struct mesh *m)
 
 const struct scenario_of_path gray_scenarios[] = {
     SCENARIO(a_vanished_machine_is_noticed, .instances = 3),
+    SCENARIO(a_new_stream_waits_while_its_link_delivers, .instances = 1),
     SCENARIO(it_vanishes_with_the_request, .instances = 2),
     SCENARIO(a_new_tcp_connection_moves, .instances = 2, .protocol = WORKLOAD_TCP),
     SCENARIO(an_old_process_notices_it, .instances = 2),
