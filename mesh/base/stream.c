@@ -193,11 +193,21 @@ stream_ack(struct stream *s, enum stream_ack when)
         s->ops->ack(s, when);
 }
 
+void
+stream_set_rate(struct stream *s, uint64_t bytes_per_ms)
+{
+    if (s->ops->lower)
+        s = s->ops->lower(s);
+    s->is_slow = bytes_per_ms * STREAM_SLOW_MS < STREAM_HIGH_BYTES;
+    if (!s->closing && s->ops->set_rate)
+        s->ops->set_rate(s, bytes_per_ms);
+}
+
 size_t
 stream_room(const struct stream *s)
 {
     bool tight = s->loop->blocks.pressure != GS_PRESSURE_NONE;
-    size_t high = tight ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
+    size_t high = tight || s->is_slow ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
 
     _Static_assert(STREAM_TIGHT_BYTES > STREAM_LOW_BYTES, "without room, drained() must follow");
     if (s->queue.bytes == 0 && !tight && !s->loop->blocks.frugal)

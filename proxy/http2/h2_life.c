@@ -314,6 +314,7 @@ h2_life_init(struct h2 *m, const struct h2_options *o)
     m->peer_head_bytes = UINT32_MAX;
     m->internal = o->internal;
     m->idle_frames = H2_IDLE_FRAMES_BURST;
+    m->turn_bytes = H2_OUT_HIGH_BYTES;
     m->started_ms = m->idle_ms = m->idle_frames_ms = m->stalled_ms = o->loop->now_ms;
     gs_list_init(&m->streams);
     gs_list_init(&m->turns);

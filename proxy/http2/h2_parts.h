@@ -158,6 +158,11 @@ struct h2 {
     uint64_t stalled_ms;   /* since when the peer has accepted none of the waiting output */
     uint64_t stalled_sent; /* below->sent at that time */
     uint64_t finished_ms;  /* when the last frame and FIN were sent; 0: not yet */
+    /* The most bytes of one DATA frame, and of the queue below; see adapt_turn(). */
+    size_t turn_bytes;
+    /* When the rate's last measurement began, or 0 if it is forgotten, and below->sent then. */
+    uint64_t rate_ms, rate_sent;
+    bool is_backed_up; /* the last flush has left output in the queue below */
     /* The number of output bytes that were collected in the loop's scratch buffer, and are not
      * written yet. */
     size_t output_bytes;

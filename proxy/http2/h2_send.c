@@ -88,7 +88,7 @@ write_output(struct h2 *m)
 static bool
 below_full(const struct h2 *m)
 {
-    return m->below->queue.bytes >= H2_OUT_HIGH_BYTES;
+    return m->below->queue.bytes >= m->turn_bytes;
 }
 
 static void
@@ -161,6 +161,7 @@ on_read(nghttp2_session *session, int32_t id, uint8_t *buf GS_UNUSED, size_t len
 }
 
 #define FRAME_HEAD_BYTES 9
+_Static_assert(H2_OUT_HIGH_BYTES <= H2_LARGE_FRAME_BYTES, "a turn must fit into a frame");
 
 /* Returns the largest size of the next DATA frame. nghttp2 lowers that to the windows and to the
  * peer's settings. */
@@ -172,7 +173,7 @@ on_read_length(nghttp2_session *session, uint8_t type GS_UNUSED, int32_t id,
     const struct h2_stream *hs = nghttp2_session_get_stream_user_data(session, id);
 
     return hs && hs->base.queue.bytes > H2_FRAME_BYTES && h2_has_large_frames(hs->h2)
-               ? H2_LARGE_FRAME_BYTES
+               ? (ssize_t)hs->h2->turn_bytes
                : H2_FRAME_BYTES;
 }
 
@@ -211,7 +212,7 @@ on_send_data(nghttp2_session *session GS_UNUSED, nghttp2_frame *frame, const uin
         write_large_frame(m, hs, length);
         return 0;
     }
-    if (m->output_bytes + FRAME_HEAD_BYTES + length > LOOP_SCRATCH_BYTES) {
+    if (m->output_bytes + FRAME_HEAD_BYTES + length > m->turn_bytes) {
         write_output(m);
         if (below_full(m))
             return NGHTTP2_ERR_WOULDBLOCK;
@@ -228,6 +229,37 @@ on_send_data(nghttp2_session *session GS_UNUSED, nghttp2_frame *frame, const uin
         left -= n;
     }
     return 0;
+}
+
+static void
+set_rate(struct h2 *m, uint64_t bytes_per_ms)
+{
+    uint64_t bytes = GS_MAX(bytes_per_ms * H2_TURN_MS, (uint64_t)H2_FRAME_BYTES);
+
+    m->turn_bytes = (size_t)GS_MIN(bytes, (uint64_t)H2_OUT_HIGH_BYTES);
+    stream_set_rate(m->below, bytes_per_ms);
+}
+
+/* A small call waits for the queues below, and for one frame of each other stream. Large frames and
+ * long queues save CPU on a fast link, but at 20 Mbit/s, each 256 KiB take 100 ms. So they follow
+ * the rate of the link, which we can measure while output waits for it. */
+static void
+adapt_turn(struct h2 *m)
+{
+    uint64_t passed_ms = m->loop->now_ms - m->rate_ms;
+    bool was_backed_up = m->is_backed_up;
+
+    m->is_backed_up = m->below->queue.bytes > STREAM_LOW_BYTES;
+    if (!m->is_backed_up && passed_ms >= H2_RATE_KEPT_MS && m->rate_ms != 0) {
+        set_rate(m, UINT32_MAX);
+        m->rate_ms = 0;
+    }
+    if (!m->is_backed_up || (was_backed_up && passed_ms < H2_RATE_MS))
+        return;
+    if (was_backed_up)
+        set_rate(m, (m->below->sent - m->rate_sent) / passed_ms);
+    m->rate_ms = m->loop->now_ms;
+    m->rate_sent = m->below->sent;
 }
 
 /* Records in m->blocked_ms since when output has been blocked. Output also counts as blocked if the
@@ -272,6 +304,8 @@ h2_wire_flush(struct gs_defer *t)
         return;
     }
     note_blocking(m);
+    if (m->large_frames && (m->rate_ms != 0 || m->below->queue.bytes > 0))
+        adapt_turn(m);
     if (m->forwards && m->role == H2_CLIENT && had_room &&
         nghttp2_session_get_next_stream_id(m->session) > (uint32_t)m->sent_id + 2)
         h2_wire_withdraw(m);

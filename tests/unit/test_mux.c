@@ -183,6 +183,32 @@ test_an_upload_is_confirmed(void **state)
     pair_free(p);
 }
 
+static void
+test_a_slow_link_has_a_short_queue(void **state)
+{
+    struct pair *p = pair_new(NULL);
+    struct tap t[3];
+    int steps = 0;
+
+    (void)state;
+    GS_EACH(struct tap, tap, t, GS_COUNT(t))
+        pair_open(p, tap);
+    pair_run(p);
+    for (int step = 0; step < 200; step++) {
+        upload_slowly(p, t, 2);
+        if (step >= 100)
+            assert_in_range(p->client.end->base.queue.bytes, 0, STREAM_HIGH_BYTES);
+    }
+    tap_write(&t[2], "small");
+    for (; p->taps[2].got.len == 0; steps++)
+        upload_slowly(p, t, 2);
+    assert_in_range(steps, 1, 6);
+    p->client.end->window = SIZE_MAX;
+    GS_EACH(struct tap, tap, t, GS_COUNT(t))
+        tap_end(p, tap);
+    pair_free(p);
+}
+
 /* Given  a stream whose reader consumes nothing
  * When   a megabyte is written to it, and other streams are used
  * Then   at most its window is sent, the others are not affected, and the rest arrives once it is
@@ -779,6 +805,7 @@ main(void)
         cmocka_unit_test(test_one_write_per_turn),
         cmocka_unit_test(test_streams_take_turns),
         cmocka_unit_test(test_an_upload_is_confirmed),
+        cmocka_unit_test(test_a_slow_link_has_a_short_queue),
         cmocka_unit_test(test_stalled),
         cmocka_unit_test(test_window_grows),
         cmocka_unit_test(test_window_follows_the_round_trip),

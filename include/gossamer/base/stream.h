@@ -87,6 +87,8 @@ struct stream_ops {
     /* Reads input that arrived before a reset into loop->scratch, for stream_read_rest(); NULL:
      * there is none. */
     size_t (*rest)(struct stream *s);
+    /* Implements stream_set_rate(); may be NULL. */
+    void (*set_rate)(struct stream *s, uint64_t bytes_per_ms);
 };
 
 struct stream {
@@ -110,6 +112,7 @@ struct stream {
     /* With STREAM_REFUSED: the host has not refused, but the network could not find it. A paused
      * machine looks like that after a few seconds, because it responds to no ARP request. */
     uint8_t no_route;
+    uint8_t is_slow; /* see stream_set_rate() */
 };
 
 /* The socket of a closed stream, which is kept open until its peer has taken the last output. */
@@ -185,6 +188,9 @@ struct gs_owner stream_peer_owner(const struct stream *s);
  * back the rest of its message until it gets the acknowledgement. The kernel ends
  * STREAM_ACK_DELAYED by itself, once an acknowledgement has waited 40 ms. */
 void stream_ack(struct stream *s, enum stream_ack when);
+/* Reports how fast the peer takes the output. On a slow link, the stream and the kernel then hold
+ * fewer unsent bytes, so that a small message waits less. A rate of UINT32_MAX undoes that. */
+void stream_set_rate(struct stream *s, uint64_t bytes_per_ms);
 /* Set the receiver of events. */
 static inline void
 stream_attach(struct stream *s, const struct stream_sink_ops *ops, void *sink)

@@ -47,8 +47,13 @@
 #define H2_CONNECTION_WINDOW (64u << 20)
 /* Once this many bytes are queued for a peer, the session produces no more frames. */
 #define H2_OUT_HIGH_BYTES (256 * 1024)
-#define H2_CONGESTED_MS 100 /* after congestion for this long, open a second connection */
-#define H2_STALLED_MS 30000 /* a peer that reads nothing for this long is considered dead */
+/* On a slow link between nodes, H2_OUT_HIGH_BYTES and the size of a frame shrink to what the link
+ * carries in this time. So they are at their largest from 1 Gbit/s on. */
+#define H2_TURN_MS 2
+#define H2_RATE_MS 100       /* the time over which the rate of a link is measured */
+#define H2_RATE_KEPT_MS 1000 /* a link's rate is forgotten if no output has waited for so long */
+#define H2_CONGESTED_MS 100  /* after congestion for this long, open a second connection */
+#define H2_STALLED_MS 30000  /* a peer that reads nothing for this long is considered dead */
 /* How long a client waits for the server's first SETTINGS frame. A server on a JVM that is just
  * starting needs seconds. */
 #define H2_SETTINGS_MS 10000

@@ -23,6 +23,8 @@
 #define STREAM_TIGHT_BYTES (14 * 1024)
 /* Once the queued output has fallen to this size, the proxy continues to read from the source. */
 #define STREAM_LOW_BYTES (12 * 1024)
+/* If a link needs longer than this for STREAM_HIGH_BYTES, STREAM_TIGHT_BYTES applies instead. */
+#define STREAM_SLOW_MS 10
 #define STREAM_JOIN_BYTES 4096 /* smaller writes are joined until the end of the event */
 /* After a smaller read of an incomplete message, we may acknowledge it at once, because the sender
  * may be waiting for the ACK. After a larger read, the sender is not waiting. */

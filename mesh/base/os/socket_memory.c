@@ -50,6 +50,9 @@ queued_bytes(int fd, unsigned long which)
  * microsecond of the round-trip time. A lower value would slow the start of a download to a distant
  * peer. */
 #define UNSENT_BYTES_PER_US 50
+/* If a link's rate is known, the unsent output need only last for the sum of these two times. */
+#define UNSENT_MS 10
+#define UNSENT_ROUND_TRIPS 4
 
 static uint32_t
 round_trip_us(int fd)
@@ -86,6 +89,19 @@ set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_by
     wanted = (wanted > receive_bytes ? wanted : receive_bytes) / 2;
     if (!m->is_always_read && rtt_us < SOCKET_NEAR_US)
         (void)setsockopt(m->fd, SOL_SOCKET, SO_RCVBUF, &wanted, sizeof(wanted));
+}
+
+/* The unsent output lasts for some round trips, because TCP may double its rate in each. */
+void
+socket_memory_set_rate(struct socket_memory *m, uint64_t bytes_per_ms)
+{
+    uint64_t rtt_us = round_trip_us(m->fd);
+    uint64_t usual = GS_MAX(rtt_us * UNSENT_BYTES_PER_US, (uint64_t)SOCKET_UNSENT_BYTES);
+    uint64_t needed = bytes_per_ms * (UNSENT_MS + UNSENT_ROUND_TRIPS * rtt_us / 1000);
+    uint32_t unsent = (uint32_t)GS_MIN(GS_MAX(needed, (uint64_t)STREAM_TIGHT_BYTES), usual);
+
+    if (m->limits == BUFFERS_USUAL && usual < INT32_MAX)
+        (void)setsockopt(m->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
 }
 
 /* ---- sockets that are closed, but still have output ---- */

@@ -37,6 +37,8 @@ socket_memory_moved(struct gs_loop *l, struct socket_memory *m, size_t bytes)
         socket_memory_watch(l, m);
 }
 
+/* Implements stream_set_rate(). */
+void socket_memory_set_rate(struct socket_memory *m, uint64_t bytes_per_ms);
 /* Stops measuring the socket and removes its charge. The socket stays open. */
 void socket_memory_forget(struct gs_loop *l, struct socket_memory *m);
 /* Closes the socket with a FIN. If the kernel still has output to send, we keep the descriptor in

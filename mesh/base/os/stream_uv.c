@@ -464,6 +464,12 @@ tcp_held(const struct stream *s)
     return tcp_of(s)->memory.charged;
 }
 
+static void
+tcp_set_rate(struct stream *s, uint64_t bytes_per_ms)
+{
+    socket_memory_set_rate(&tcp_of(s)->memory, bytes_per_ms);
+}
+
 static const struct stream_ops tcp_ops = {
     .write = tcp_write,
     .flush = tcp_flush,
@@ -481,6 +487,7 @@ static const struct stream_ops tcp_ops = {
     .on_exit = tcp_on_exit,
     .owner = tcp_owner,
     .ack = tcp_ack,
+    .set_rate = tcp_set_rate,
     .peer = tcp_peer,
     .held = tcp_held,
     .rest = tcp_rest,
