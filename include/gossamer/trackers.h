@@ -52,6 +52,7 @@ struct latency_record {
     _Atomic float weight;               /* about how many samples the averages cover */
     _Atomic float age_ms;               /* the mean age of those samples, at at_ms */
     _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
+    _Atomic float mean_wait; /* like `mean`, but a stream counts only until its first content */
 };
 
 /* How long whole calls take at an endpoint; see proxy/upstream/pace.h. Initially all zero. */

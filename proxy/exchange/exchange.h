@@ -155,6 +155,7 @@ struct exchange_time { /* The timers and timestamps of an exchange, which exchan
     /* The time up to which the latency is measured, or 0 if it has not come yet. It equals
      * responded_ns, unless the answer comes later in the body, as in a stream of A2A. */
     uint64_t answered_ns;
+    uint64_t content_ns; /* see result_on_content(); 0: not yet */
     /* Time spent waiting for a client that does not read fast enough: the start of the current wait
      * (0 if there is none), and the sum of the earlier waits. */
     uint64_t blocked_since_ms, blocked_ms;
@@ -500,6 +501,8 @@ bool result_forgive_stale(struct exchange *x);
  * yet, is less than RESULT_FIRST_EVENT_BYTES. An id or a comment may precede the event's name. */
 void result_first_event(struct exchange *x, struct gs_slice bytes);
 #define RESULT_FIRST_EVENT_BYTES 512
+/* The stream that answers a POST has had content. Only the first call has an effect. */
+void result_on_content(struct exchange *x);
 void result_abandoned(struct exchange *x); /* the caller has left */
 /* Call it when the response to a trial, a request that tests an ejected endpoint, has been good for
  * long enough. The trial can then end. */

@@ -169,7 +169,7 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
     struct tracker_evidence *evidence = evidence_of(x, e);
     uint64_t now_ms = x->worker->loop->now_ms, waited_ms = waited_ns / 1000000;
     uint64_t began_ms = now_ms - waited_ms;
-    double usual_ns = latency_usual_ns(&evidence->latency);
+    double usual_ns = latency_usual_wait_ns(&evidence->latency);
     bool is_extreme = usual_ns > 0 && (double)waited_ns > EXTREME_RATIO * usual_ns;
 
     if (waited_ms < SILENCE_MIN_MS && !is_extreme)

@@ -748,16 +748,11 @@ static inline void
 record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t took_ns)
 {
     uint64_t now_ms = x->worker->loop->now_ms;
-    bool is_good = is_good_answer(x) && x->result.reason == REASON_NONE;
 
     /* All workers share the evidence, so they write to it at most once in a millisecond. */
     if (evidence->answered_ms < now_ms)
         evidence->answered_ms = now_ms;
-    if (!exchange_is_balanced(x))
-        return;
-    if (is_good && evidence->latency.at_ms < now_ms && agents_latency_ns(x, took_ns) == took_ns)
-        latency_add(&evidence->latency, took_ns, now_ms);
-    if (hang_is_possible(evidence, now_ms) && !x->failover)
+    if (exchange_is_balanced(x) && hang_is_possible(evidence, now_ms) && !x->failover)
         silence_on_content(&x->worker->proxy->silences, hang_key(x, evidence), took_ns / 1000000,
                            now_ms);
 }
@@ -778,12 +773,21 @@ look_for_mcp(struct exchange_result *r, struct gs_slice bytes)
 }
 
 void
+result_on_content(struct exchange *x)
+{
+    if (x->time.content_ns != 0 || !x->attempt.undecided || agents_is_work(x))
+        return;
+    x->time.content_ns = x->worker->loop->now_ns;
+    record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->time.content_ns));
+}
+
+void
 result_first_event(struct exchange *x, struct gs_slice bytes)
 {
     if (x->head.idempotent)
         look_for_mcp(&x->result, bytes);
-    else if (x->result.sent == 0 && x->attempt.undecided && !agents_is_work(x))
-        record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->worker->loop->now_ns));
+    else
+        result_on_content(x);
 }
 
 /* Has the caller got all that it wanted? A stream that only listens has no such end. */
@@ -794,6 +798,23 @@ is_complete(const struct exchange *x, enum reason r)
         return false;
     return r == REASON_NONE ||
            (r == REASON_CLIENT_LEFT && x->result.is_event_stream && !has_given_up(x));
+}
+
+/* Records the endpoint's speed. A stream counts with its whole time, because a model that generates
+ * slowly may still send its first token at once. */
+static inline void
+record_speed(struct exchange *x, struct latency_record *latency)
+{
+    const struct gs_loop *loop = x->worker->loop;
+    bool is_stream = x->time.content_ns != 0;
+    uint64_t took_ns;
+
+    if (latency->at_ms >= loop->now_ms || (is_stream && caller_was_slow(x)))
+        return;
+    took_ns = is_stream ? waited_ns(x, loop->now_ns) : latency_ns(x);
+    if (agents_latency_ns(x, took_ns) == took_ns)
+        latency_add(latency, took_ns, is_stream ? waited_ns(x, x->time.content_ns) : took_ns,
+                    loop->now_ms);
 }
 
 /* Decides between success and fault when a response with good headers has ended. A broken upgraded
@@ -828,10 +849,12 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         record_outcome(x, at, result);
     if (awaits_answer(x))
         return;
-    if (!x->result.is_event_stream || agents_is_work(x)) /* otherwise see result_first_event() */
+    if (!x->result.is_event_stream || agents_is_work(x)) /* otherwise see result_on_content() */
         record_answer(x, at->evidence, latency_ns(x));
-    if (exchange_is_balanced(x) && grpc == 0 && is_good_answer(x) && is_complete(x, r))
+    if (exchange_is_balanced(x) && grpc == 0 && is_good_answer(x) && is_complete(x, r)) {
+        record_speed(x, &at->evidence->latency);
         trouble_on_answer(x, at->evidence);
+    }
     if (!exchange_is_balanced(x) || !decide_by_verdict(x, at, r))
         return;
     if (x->result.status < 400 && grpc == 0) {

@@ -40,14 +40,16 @@ is_stale(const struct latency_record *r, uint64_t now_ms)
 }
 
 void
-latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms)
+latency_add(struct latency_record *r, uint64_t took_ns, uint64_t waited_ns, uint64_t now_ms)
 {
     double weight = fmin(weight_of(r, now_ms) + 1, SAMPLES_MAX);
     double sample = log((double)took_ns + OFFSET_NS), mean = r->mean;
+    double wait = waited_ns == took_ns ? sample : log((double)waited_ns + OFFSET_NS);
     double step = (sample - mean) / weight;
 
     r->variance = (float)((1 - 1 / weight) * (r->variance + step * (sample - mean)));
     r->mean = (float)(mean + step);
+    r->mean_wait = (float)(r->mean_wait + (wait - r->mean_wait) / weight);
     r->last = (float)sample;
     r->weight = (float)weight;
     r->age_ms = (float)((1 - 1 / weight) * (r->age_ms + quiet_ms(r, now_ms)));
@@ -58,6 +60,12 @@ double
 latency_usual_ns(const struct latency_record *r)
 {
     return r->weight > 0 ? exp(r->mean) : 0;
+}
+
+double
+latency_usual_wait_ns(const struct latency_record *r)
+{
+    return r->weight > 0 ? exp(r->mean_wait) : 0;
 }
 
 /* Returns the square of the standard error of the mean. */

@@ -9,10 +9,12 @@
 
 #include <gossamer/trackers.h>
 
-/* Records the time until a successful answer. Any thread may call this. */
-void latency_add(struct latency_record *r, uint64_t took_ns, uint64_t now_ms);
+/* Records the time until the end of a successful answer, and the wait for its first content. The
+ * two differ only for a stream. Any thread may call this. */
+void latency_add(struct latency_record *r, uint64_t took_ns, uint64_t waited_ns, uint64_t now_ms);
 /* Returns the geometric mean of the recent latencies, or 0 if there were none. */
 double latency_usual_ns(const struct latency_record *r);
+double latency_usual_wait_ns(const struct latency_record *r); /* the same for the waits */
 /* Returns how many times slower `a` at least is than `b`. The result is below 1 if `a` is the
  * faster one, and exactly 1 if the samples prove neither. */
 double latency_ratio(const struct latency_record *a, const struct latency_record *b,

@@ -231,6 +231,18 @@ a_short_wait_beats_a_slow_instance(struct mesh *m)
     expect(m, m->instances[0].asked > 0);
 }
 
+/* Both instances send their first token at once. */
+static void
+a_stream_counts_with_its_whole_time(struct mesh *m)
+{
+    for (uint32_t slots = 0; slots <= 4; slots += 4) {
+        use_slots(m, slots);
+        instance_mood(&m->instances[0], "generates:20000");
+        instance_mood(&m->instances[1], "generates:2000");
+        expect(m, share_of_first(m, 100) <= 25);
+    }
+}
+
 /* clang-format off */
 #define SCENARIO(run, ...)                                                                         \
     { "work." #run, run, .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 3, __VA_ARGS__ } }
@@ -247,5 +259,6 @@ const struct scenario_of_path work_scenarios[] = {
     SCENARIO(tasks_do_not_follow_the_round_trip, .instances = 3),
     SCENARIO(a_slow_instance_loses_auctions_until_it_recovers, .instances = 2),
     SCENARIO(a_short_wait_beats_a_slow_instance, .instances = 2),
+    SCENARIO(a_stream_counts_with_its_whole_time, .instances = 2),
     { NULL },
 };

@@ -408,6 +408,17 @@ do_model_event(struct visit *v)
     visit_later(v, v->deed.number);
 }
 
+/* A token at once, and the end of the stream after so many ms. */
+static void
+do_generate(struct visit *v)
+{
+    v->arrival->is_text = true;
+    v->arrival->length = 0;
+    write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
+    write_piece(v, "data: {\"text\":\"a\"}\n\n");
+    visit_later(v, v->deed.number);
+}
+
 /* The same error as a document in three chunks. So many bytes of a message precede its code. */
 static void
 do_model_pieces(struct visit *v)
@@ -688,6 +699,7 @@ static const struct deed_kind kinds[] = {
     { "chunked", do_chunked, false, true },
     { "error_event", do_error_event, false, true },
     { "model_event", do_model_event, false, true, true },
+    { "generates", do_generate, false, true, true },
     { "model_pieces", do_model_pieces, false, true },
     { "split_error", do_split_error, false, true },
     { "cut_stream", do_cut_stream, false, true }, /* these two have an error about one model */
@@ -768,6 +780,10 @@ deed_on_timer(struct gs_timer *t)
     }
     if (v->deed.kind->run == do_impatient) {
         give_up(v);
+        return;
+    }
+    if (v->deed.kind->run == do_generate) {
+        end_pieces(v);
         return;
     }
     if (v->deed.kind->run == do_model_event) {
