@@ -68,6 +68,12 @@ latency_usual_wait_ns(const struct latency_record *r)
     return r->weight > 0 ? exp(r->mean_wait) : 0;
 }
 
+bool
+latency_is_known(const struct latency_record *r, uint64_t now_ms)
+{
+    return weight_of(r, now_ms) >= SAMPLES_MIN && !is_stale(r, now_ms);
+}
+
 /* Returns the square of the standard error of the mean. */
 static double
 squared_error(const struct latency_record *r, double weight)

@@ -15,6 +15,8 @@ void latency_add(struct latency_record *r, uint64_t took_ns, uint64_t waited_ns,
 /* Returns the geometric mean of the recent latencies, or 0 if there were none. */
 double latency_usual_ns(const struct latency_record *r);
 double latency_usual_wait_ns(const struct latency_record *r); /* the same for the waits */
+/* Are there enough recent samples to compare the endpoint with another? */
+bool latency_is_known(const struct latency_record *r, uint64_t now_ms);
 /* Returns how many times slower `a` at least is than `b`. The result is below 1 if `a` is the
  * faster one, and exactly 1 if the samples prove neither. */
 double latency_ratio(const struct latency_record *a, const struct latency_record *b,

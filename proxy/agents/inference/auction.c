@@ -42,8 +42,9 @@ struct auction { /* in the arena of the exchange, whose pinned snapshot keeps th
     struct exchange *exchange;
     uint32_t room, count, open; /* bidders: allocated, in use, and still awaited */
     bool has_remote_bid;
-    uint32_t seen_blocks;            /* of the prompt, by the winner */
-    uint32_t rivals;                 /* of the winner */
+    enum { TURN_UNREAD, TURN_FIRST, TURN_LATER } turn; /* see is_first_turn() */
+    uint32_t seen_blocks;                              /* of the prompt, by the winner */
+    uint32_t rivals;                                   /* of the winner */
     struct tracker_evidence *winner; /* NULL: there is none, or its result has been recorded */
     struct gs_timer recheck;         /* armed while the request waits for a slot */
     struct bidder bidders[];         /* the first is the balancer's choice */
@@ -194,6 +195,45 @@ surcharge(struct exchange *x, const struct bidder *b, const struct bidder *quick
            (1 + worker_tasks(x->worker, b->evidence) + hang_load(x, b->endpoint));
 }
 
+/* Does the prompt have messages, but none that a model has written? A wrong guess costs at most a
+ * hit in a cache. A very long prompt is not searched, because that would hold up other requests. */
+static bool
+is_first_turn(struct auction *a)
+{
+    struct gs_slice body = gs_buf_slice(&a->exchange->body.kept);
+
+    if (a->turn == TURN_UNREAD) {
+        bool is_first = body.len <= TURN_HELD_BYTES && !gs_slice_contains(body, "\"assistant\"") &&
+                        !gs_slice_contains(body, "\"function_call\"") &&
+                        gs_slice_contains(body, "\"role\"");
+
+        a->turn = is_first ? TURN_FIRST : TURN_LATER;
+    }
+    return a->turn == TURN_FIRST;
+}
+
+/* Suppose that all calls share a long system prompt. The first instance that has read it would win
+ * every auction, however slow it is, and the others would never be measured. So for the first turn
+ * of a conversation, which has no cache of its own to lose, a bidder counts as equally warm if its
+ * speed is unknown, or if it is proven to be quicker. Returns the bid with that correction. */
+static struct bid
+corrected_bid(struct auction *a, const struct bidder *b)
+{
+    struct exchange *x = a->exchange;
+    const struct bidder *warmest = b;
+    struct bid bid = b->bid;
+
+    GS_EACH(const struct bidder, other, a->bidders, a->count)
+        warmest = other->bid.seen > warmest->bid.seen ? other : warmest;
+    if (warmest == b || hang_load(x, b->endpoint) > 0)
+        return bid;
+    if (latency_is_known(&b->evidence->latency, x->worker->loop->now_ms) &&
+        balance_slowness(x->worker, warmest->evidence, b->evidence) == 1)
+        return bid;
+    bid.seen = is_first_turn(a) ? warmest->bid.seen : bid.seen;
+    return bid;
+}
+
 /* Returns NULL if there is no bid. */
 static const struct bidder *
 cheapest(struct auction *a)
@@ -207,6 +247,7 @@ cheapest(struct auction *a)
     GS_EACH(struct bidder, b, a->bidders, a->count) {
         double cost, chance = pick_chance(x->worker, x->route.subset, b->endpoint);
         bool wins_at_any_cost;
+        struct bid bid;
 
         /* The errors of other calls must not take a conversation away from its cache. But a bid
          * may be false, so the error rate still counts if the instance keeps refusing. */
@@ -216,7 +257,8 @@ cheapest(struct auction *a)
         }
         if (!b->has_bid || (best && b->sits_out && !best->sits_out))
             continue;
-        cost = bid_cost(&b->bid, x->placement->claim.prefix.count, slots) * surcharge(x, b, quick) /
+        bid = corrected_bid(a, b);
+        cost = bid_cost(&bid, x->placement->claim.prefix.count, slots) * surcharge(x, b, quick) /
                (b->endpoint->weight * chance);
         wins_at_any_cost = !best || (best->sits_out && !b->sits_out);
         if (wins_at_any_cost || cost < best_cost ||

@@ -211,6 +211,36 @@ a_slow_instance_loses_auctions_until_it_recovers(struct mesh *m)
     expect(m, share_of_first(m, 100) >= 40);
 }
 
+/* Sends a long system prompt and a message of this role. Returns how many went to i. */
+static uint32_t
+share_of_chats(struct mesh *m, const struct instance *i, const char *role, uint32_t calls)
+{
+    static char text[8200];
+
+    (void)snprintf(
+        text, sizeof(text),
+        "{\"messages\":[{\"role\":\"system\",\"content\":\"%8000s\"},{\"role\":\"%s\"}]}", "",
+        role);
+    forget_shares(m);
+    for (uint32_t k = 0; k < calls; k++)
+        expect(m, ask(m, &(struct ask){ "POST", "/v1/chat/completions", .text = text })->status ==
+                      200);
+    return i->asked;
+}
+
+static void
+a_shared_prompt_keeps_no_slow_instance_busy(struct mesh *m)
+{
+    struct instance *warm;
+
+    use_slots(m, 4);
+    warm = &m->instances[share_of_chats(m, &m->instances[1], "user", 1)];
+    instance_mood(warm, "late:20000");
+    instance_mood(&m->instances[1 - warm->index], "late:2000");
+    expect(m, share_of_chats(m, warm, "assistant", 10) == 10);
+    expect(m, share_of_chats(m, warm, "user", 60) <= 15);
+}
+
 /* The second call of a pair is done sooner if it waits for the first. But a long queue needs both
  * instances. */
 static void
@@ -258,6 +288,7 @@ const struct scenario_of_path work_scenarios[] = {
     SCENARIO(new_tasks_avoid_running_ones, .instances = 2),
     SCENARIO(tasks_do_not_follow_the_round_trip, .instances = 3),
     SCENARIO(a_slow_instance_loses_auctions_until_it_recovers, .instances = 2),
+    SCENARIO(a_shared_prompt_keeps_no_slow_instance_busy, .instances = 2),
     SCENARIO(a_short_wait_beats_a_slow_instance, .instances = 2),
     SCENARIO(a_stream_counts_with_its_whole_time, .instances = 2),
     { NULL },
