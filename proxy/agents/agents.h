@@ -603,6 +603,13 @@ agents_model_is_busy(const struct exchange *x)
     return x->llm && llm_is_unfinished(x);
 }
 
+/* Is the response a model's, in which only content counts as progress? */
+static inline bool
+agents_read_content(const struct exchange *x)
+{
+    return x->llm && llm_reads_content(x);
+}
+
 /* Might the request have to try other instances, to find the one that has its task? */
 static inline bool
 agents_may_search(const struct exchange *x)

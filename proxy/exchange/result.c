@@ -246,7 +246,9 @@ awaits_answer(const struct exchange *x)
 {
     if (!x->result.is_event_stream || x->head.idempotent || x->response_ended)
         return false;
-    return agents_is_work(x) ? x->time.answered_ns == 0 : x->result.sent == 0;
+    if (agents_is_work(x))
+        return x->time.answered_ns == 0;
+    return x->result.sent == 0 || (x->time.content_ns == 0 && agents_model_is_busy(x));
 }
 
 /* A trial is a request that tests an ejected endpoint. Returns how long its response must go on
@@ -786,7 +788,7 @@ result_first_event(struct exchange *x, struct gs_slice bytes)
 {
     if (x->head.idempotent)
         look_for_mcp(&x->result, bytes);
-    else
+    else if (!agents_read_content(x))
         result_on_content(x);
 }
 

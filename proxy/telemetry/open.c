@@ -12,6 +12,7 @@
 #include <gossamer/limits/services.h>
 
 #include "proxy/agents/calls/call.h"
+#include "proxy/agents/models/llm.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/telemetry/overdue.h"
@@ -88,8 +89,9 @@ wait_of(const struct exchange *x)
 static uint64_t
 waited_us(const struct exchange *x)
 {
+    uint64_t moved_ns = llm_reads_content(x) ? llm_content_ns(x) : x->time.moved_ms * 1000000;
     const uint64_t events_ns[] = { x->attempt.connected_ns, x->attempt.resent_ns,
-                                   x->time.responded_ns, x->time.moved_ms * 1000000 };
+                                   x->time.responded_ns, moved_ns };
     uint64_t since_ns = x->time.wait_began_ns ?: x->time.started_ns;
 
     for (size_t i = 0; x->wait == WAIT_NONE && i < GS_COUNT(events_ns); i++)

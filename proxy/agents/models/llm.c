@@ -590,6 +590,8 @@ on_read(struct exchange *x, struct gs_slice bytes, size_t events)
     uint64_t now_ns = x->worker->loop->now_ns;
     struct llm_watch *l = x->llm;
 
+    if (events > 0 && l->text_events == 0 && x->result.is_event_stream && !x->head.idempotent)
+        result_on_content(x);
     for (; events > 0; events--) {
         if (l->model) {
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
@@ -902,6 +904,20 @@ bool
 llm_is_answered(const struct exchange *x)
 {
     return x->llm->tokens.is_answered;
+}
+
+bool
+llm_reads_content(const struct exchange *x)
+{
+    return is_watching(x) && x->llm->is_model && !x->llm->is_unreadable && x->result.status == 200;
+}
+
+uint64_t
+llm_content_ns(const struct exchange *x)
+{
+    if (is_stream(x->llm))
+        return x->llm->token_ns;
+    return x->llm->tokens.doc.depth > 0 ? x->time.moved_ms * 1000000 : 0;
 }
 
 bool

@@ -32,6 +32,11 @@ bool llm_is_answered(const struct exchange *x);
 /* Needs x->llm. Is this a model's answer, of which neither an end nor a finish reason has
  * passed? */
 bool llm_is_unfinished(const struct exchange *x);
+/* A provider that hangs may still send comments, pings or blank lines. Returns true if this is a
+ * model's response in which the node can tell those from content. llm_content_ns() then returns
+ * when content last arrived, or 0. */
+bool llm_reads_content(const struct exchange *x);
+uint64_t llm_content_ns(const struct exchange *x);
 void llm_end(struct exchange *x); /* needs x->llm; counts the call, and sets x->usage */
 /* Charges the exchange's cost to its budgets. It needs x->route.charge, and must come before
  * llm_end(). If a response is not recognized as a model's and reports no token usage, its cost is

@@ -118,6 +118,38 @@ a_call_that_hangs_is_overdue(struct mesh *m)
 }
 
 static void
+only_content_is_progress_of_a_model(struct mesh *m)
+{
+    static const struct {
+        const char *how, *first, *each;
+        bool is_overdue;
+    } rows[] = {
+        { "open_events", ":\n\n", ": wait\n\n", true },
+        { "open_events", "data: {\"model\":\"m\"}\n\n", "data: {\"type\":\"ping\"}\n\n", true },
+        { "open_events", "data: {\"model\":\"m\"}\n\n", "data: {\"text\":\"a\"}\n\n", false },
+        { "open_json", "\n", "\n", true },
+        { "open_json", "{\"text\":\"", "a", false },
+    };
+
+    converge_within(m, 5 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        ask_start(m, &(struct ask){ "POST", "/v1/chat/completions", rows[i].how,
+                                    .text = "{\"model\":\"m\",\"messages\":[]}",
+                                    .leaves_ms = 140000 });
+        for (int k = 0; k < 27; k++) {
+            const char *text = k == 0 ? rows[i].first : rows[i].each;
+            char chunk[64];
+
+            (void)snprintf(chunk, sizeof(chunk), "%zx\r\n%s\r\n", strlen(text), text);
+            mesh_run(m, 5 * SECOND);
+            instance_say(&m->instances[0], chunk);
+        }
+        expect(m, is_overdue(m) == rows[i].is_overdue);
+        mesh_until(m, m->calls_open == 0);
+    }
+}
+
+static void
 a_long_poll_is_not_overdue(struct mesh *m)
 {
     static const struct {
@@ -518,6 +550,7 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(a_quiet_outage),
     CASE(timeouts_that_recur),
     CASE(a_call_that_hangs_is_overdue),
+    CASE(only_content_is_progress_of_a_model),
     CASE(a_long_poll_is_not_overdue),
     CASE(an_overload_is_named_while_it_lasts),
     CASE(idle_workers_are_no_overload),

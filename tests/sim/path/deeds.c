@@ -350,6 +350,14 @@ do_open_events(struct visit *v)
 }
 
 static void
+do_open_json(struct visit *v)
+{
+    v->arrival->is_text = true;
+    write_head(v, 200, "content-type: application/json\r\ntransfer-encoding: chunked");
+    do_hold(v);
+}
+
+static void
 do_no_token(struct visit *v)
 {
     v->arrival->is_text = true;
@@ -708,6 +716,7 @@ static const struct deed_kind kinds[] = {
     { "error_then_blank", do_error_then_blank, false, true },
     { "token_and_error", do_token_and_error, false, true },
     { "open_events", do_open_events, false, true, true }, /* instance_say() sends them */
+    { "open_json", do_open_json, false, true, true },
     { "open_text", do_open_text, false, true, true },
     { "open_document", do_open_document, false, true, true },
     { "tool_result", do_tool_result, false, true }, /* these four are responses of MCP */
