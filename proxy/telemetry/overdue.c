@@ -142,6 +142,9 @@ is_overdue(const struct exchange *x, uint64_t waited_ms)
     if (!placement_is_model_call(&x->head) && (answers_others || overdue_seems_to_poll(&x->head)))
         return false;
     known_ms = longest_ms(x->worker, overdue_kind(x));
+    /* Nothing in a gRPC call shows that it opens a stream, which may be quiet for hours. */
+    if (known_ms == 0 && x->head.is_grpc && x->time.deadline_ns == 0)
+        return false;
     if ((known_ms == 0 || answers_others) && waited_ms < OVERDUE_UNKNOWN_MS)
         return false;
     return waited_ms > OVERDUE_RATIO * known_ms;

@@ -150,6 +150,21 @@ only_content_is_progress_of_a_model(struct mesh *m)
 }
 
 static void
+a_quiet_grpc_stream_is_not_overdue(struct mesh *m)
+{
+    struct ask call = { "POST", "/feed.Feed/Events", "hang", .leaves_ms = 140000 };
+
+    converge_within(m, 5 * SECOND);
+    for (int has_deadline = 0; has_deadline <= 1; has_deadline++) {
+        call.fields = has_deadline ? GRPC_FIELDS "grpc-timeout: 600S\r\n" : GRPC_FIELDS;
+        ask_start(m, &call);
+        mesh_run(m, 130 * SECOND);
+        expect(m, is_overdue(m) == has_deadline);
+        mesh_until(m, m->calls_open == 0);
+    }
+}
+
+static void
 a_long_poll_is_not_overdue(struct mesh *m)
 {
     static const struct {
@@ -551,6 +566,9 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(timeouts_that_recur),
     CASE(a_call_that_hangs_is_overdue),
     CASE(only_content_is_progress_of_a_model),
+    { "diagnosis.a_quiet_grpc_stream_is_not_overdue", a_quiet_grpc_stream_is_not_overdue,
+      .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = 3, .instances = 1, .protocol = WORKLOAD_GRPC } },
     CASE(a_long_poll_is_not_overdue),
     CASE(an_overload_is_named_while_it_lasts),
     CASE(idle_workers_are_no_overload),
