@@ -902,7 +902,7 @@ record_timeout(struct exchange *x, const struct subject *to)
     enum hang_verdict verdict = hang_on_timeout(x, to->subset, to->endpoint, took_ns);
 
     balance_observe_error(w, to->endpoint, took_ns);
-    affinity_on_no_response(x, to->endpoint, false);
+    affinity_on_no_response(x, to->endpoint, REASON_CLIENT_LEFT);
     if (verdict == HANG_LIKELY) {
         balance_count(w, worker_endpoint(w, to->endpoint), BALANCE_FAILURE);
         blame_endpoint(x, OUTLIER_LOCAL, w->loop->now_ms - took_ns / 1000000);
@@ -1006,7 +1006,5 @@ result_failure(struct exchange *x, enum reason r)
         break;
     }
     balance_failed(x->worker, a->endpoint, a->started_ns);
-    /* For another node's instance, a connect that has timed out arrives here as a refusal. */
-    affinity_on_no_response(
-        x, a->endpoint, r == REASON_CONNECT_REFUSED && a->node_reason != REASON_CONNECT_TIMEOUT);
+    affinity_on_no_response(x, a->endpoint, r);
 }

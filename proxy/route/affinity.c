@@ -189,15 +189,25 @@ responded_ms(struct trackers *t, const struct endpoint *e)
     return GS_MAX(GS_MAX(headers_ms, answer_ms), e->healthy_since_ms);
 }
 
+/* A healthy server can take longer for a call than its caller waits, or drop one connection. So the
+ * wait for a response proves nothing, and the silence begins only when the first call has failed.
+ * It must be confirmed by a call that was sent after that. The wait for a connect does count. */
 void
-affinity_on_no_response(const struct exchange *x, const struct endpoint *e, bool has_refused)
+affinity_on_no_response(const struct exchange *x, const struct endpoint *e, enum reason r)
 {
     struct trackers *t = x->worker->root->trackers;
     struct tracker_evidence *evidence = trackers_evidence(t, e->tracker);
     uint64_t now_ms = x->worker->loop->now_ms, last_ms = responded_ms(t, e);
+    uint64_t started_ms = x->attempt.started_ns / 1000000;
+    bool is_connect = r == REASON_CONNECT_REFUSED || r == REASON_CONNECT_TIMEOUT;
+    /* For another node's instance, a connect that has timed out arrives here as a refusal. */
+    bool has_refused =
+        r == REASON_CONNECT_REFUSED && x->attempt.node_reason != REASON_CONNECT_TIMEOUT;
 
     if (evidence->silent_since_ms < last_ms || evidence->silent_since_ms == 0)
-        evidence->silent_since_ms = GS_MAX(x->attempt.started_ns / 1000000, last_ms);
+        evidence->silent_since_ms = is_connect ? GS_MAX(started_ms, last_ms) : now_ms;
+    if (!is_connect && started_ms < evidence->silent_since_ms)
+        return;
     if (has_refused || now_ms >= evidence->silent_since_ms + STREAM_DEAD_MS)
         evidence->given_up_ms = now_ms;
 }

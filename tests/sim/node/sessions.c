@@ -144,6 +144,20 @@ a_session_stays_until_its_instance_is_silent(struct mesh *m)
     }
 }
 
+/* The calls were all open at once, so none of them was sent to an instance that had gone silent. */
+static void
+callers_that_leave_long_calls_end_no_session(struct mesh *m)
+{
+    char field[128];
+    struct instance *home = begin_session_that_gets_unhealthy(m, field);
+
+    for (uint64_t leaves_ms = 25000; leaves_ms <= 75000; leaves_ms += 25000)
+        (void)ask_start(
+            m, &(struct ask){ "POST", .how = "hang", .leaves_ms = leaves_ms, .fields = field });
+    mesh_run(m, 80 * SECOND);
+    expect(m, went_straight_to(ask(m, &(struct ask){ "POST", .fields = field }), home));
+}
+
 /* The connection is new, so it cannot have been stale. */
 static void
 a_reset_moves_no_session(struct mesh *m)
@@ -184,6 +198,7 @@ const struct scenario_of_path session_scenarios[] = {
     SCENARIO(a_session_outwaits_a_silent_instance, .instances = 2),
     SCENARIO(a_session_stays_until_its_instance_refuses, .instances = 2, .http_checks = true),
     SCENARIO(a_session_stays_until_its_instance_is_silent, .instances = 2, .http_checks = true),
+    SCENARIO(callers_that_leave_long_calls_end_no_session, .instances = 2, .http_checks = true),
     SCENARIO(a_reset_moves_no_session, .instances = 2),
     SCENARIO(a_conversation_outwaits_a_pause, .instances = 2),
     { NULL },
