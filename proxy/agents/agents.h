@@ -617,11 +617,19 @@ agents_may_search(const struct exchange *x)
     return x->call && follow_up_may_search(x);
 }
 
-/* Might the instance turn out to lack the request's model or its task? */
+/* Might the request have to go on to a drained target, which has an object that it names? */
+static inline bool
+agents_may_ask_drained(const struct exchange *x)
+{
+    return failover_may_ask_drained(x);
+}
+
+/* Might the endpoint turn out to lack the request's model, its task, or an object that a drained
+ * target has stored? */
 static inline bool
 agents_may_move(const struct exchange *x)
 {
-    return models_have_chosen(x) || agents_may_search(x);
+    return models_have_chosen(x) || agents_may_search(x) || failover_may_ask_drained(x);
 }
 
 /* Is this a call to a provider for which no other usable one is left? */

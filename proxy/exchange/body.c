@@ -139,7 +139,8 @@ allow_size(struct exchange *x, size_t bytes)
     retries = exchange_retries(x);
     most = x->head.has_length ? x->head.length : REPLAY_LARGE_BYTES_MAX;
     is_wanted = (retries && retries->count > 0) || x->prompt ||
-                (x->placement && exchange_is_balanced(x)) || may_resend_call(x, bytes);
+                (x->placement && exchange_is_balanced(x)) || may_resend_call(x, bytes) ||
+                agents_may_ask_drained(x);
     if (!is_wanted || most > REPLAY_LARGE_BYTES_MAX || bytes > most)
         return false;
     /* Only raise the buffer's limit, because a hold may already have set a higher one. */

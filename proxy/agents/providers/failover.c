@@ -41,7 +41,8 @@ struct failover { /* in the arena of the exchange */
     uint64_t key;
     bool has_callers_key; /* the caller may have chosen the current target's key or account */
     enum api_storage storage;
-    bool has_searched; /* a target has lacked the stored object that the request names */
+    bool has_searched;     /* a target has lacked the stored object that the request names */
+    uint32_t others_asked; /* how far ask_drained() has got in subset.others */
     struct kept_error kept;
 };
 
@@ -167,7 +168,8 @@ find_next(const struct exchange *x)
 const struct endpoint *
 failover_pick(struct exchange *x, const struct endpoint *picked)
 {
-    const struct endpoint *next = is_silent(x, picked) ? find_next(x) : NULL;
+    bool may_skip = x->failover->others_asked == 0 && is_silent(x, picked);
+    const struct endpoint *next = may_skip ? find_next(x) : NULL;
     const struct endpoint *e = next ? next : picked;
     struct failover *f = x->failover;
     char addr[GS_ADDR_TEXT];
@@ -402,6 +404,30 @@ record_error(struct exchange *x, const struct preview *p)
     return r;
 }
 
+/* A target that is drained or has weight 0 gets no new work, but still has what it has stored. So
+ * those targets are asked when all others lack the object. That is no retry, because a service
+ * with one target left has none. Returns true if the request has gone to such a target. */
+static bool
+ask_drained(struct exchange *x, enum reason r)
+{
+    const struct subset *s = x->route.subset;
+
+    while (x->failover->others_asked < s->other_count && x->body.state == BODY_KEPT) {
+        const struct endpoint *e = s->others[x->failover->others_asked++];
+
+        if (!endpoint_serves(e, x->model) || !affinity_endpoint(x->root, s, e->hash))
+            continue;
+        failover_on_retry(x, r);
+        retries_undo_attempt(x);
+        attempt_cancel(x, r);
+        x->result.status = 0;
+        x->affinity.session = e->hash;
+        steps_restart(x, STEP_PICK);
+        return true;
+    }
+    return false;
+}
+
 bool
 failover_on_response(struct exchange *x, const struct head *h)
 {
@@ -421,6 +447,8 @@ failover_on_response(struct exchange *x, const struct head *h)
     } else {
         r = record_error(x, p);
         if (wants_next(x, p) && attempt_fail_over(x, r))
+            return true;
+        if (p->blame == BLAME_STORED && ask_drained(x, r))
             return true;
     }
     x->result.status = h->status;

@@ -1,5 +1,5 @@
 /* failover.h - decides which target of an `external` service gets a model call, and which error its
- * caller gets if all fail. Except for the first three functions, x->failover must be set. */
+ * caller gets if all fail. Except for the first four functions, x->failover must be set. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"
@@ -11,6 +11,12 @@ const char *failover_error_shape(const struct head *request);
 void failover_begin(struct exchange *x);
 /* Records a response in which a target has refused the API key or the account. */
 void failover_record_refusal(struct exchange *x, unsigned status, enum reason r);
+/* Might the request have to go on to a drained target, which has an object that it names? */
+static inline bool
+failover_may_ask_drained(const struct exchange *x)
+{
+    return x->failover && x->root && x->route.subset->other_count > 0;
+}
 
 /* Returns `picked`, or another target if `picked` has recently left this caller's calls without
  * content (silence.h). */

@@ -11,6 +11,7 @@
 #include "proxy/agents/providers/preview.h"
 
 #include "proxy/agents/models/prompt.h"
+#include "proxy/agents/providers/failover.h"
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
@@ -106,6 +107,7 @@ is_follow_up(struct exchange *x)
         LEXER_FIELD(".messages[].content[].source.file_id", STORED),
         LEXER_FIELD(".messages[].content[].file_id", STORED),
         LEXER_FIELD(".tools[].vector_store_ids", STORED),
+        LEXER_FIELD(".tools[].container", STORED),
         LEXER_FIELD(".cachedContent", STORED),
         { .id = 0 },
     };
@@ -121,6 +123,15 @@ is_follow_up(struct exchange *x)
             return true;
     }
     return false;
+}
+
+/* A chat call that names an unknown file gets a 400. After that, a fallback passes any call on to
+ * the other targets, but a drained target gets only those that need it. */
+static bool
+may_lack_object(const struct preview *p)
+{
+    return p->head.status == 404 ||
+           (p->head.status == 400 && failover_may_ask_drained(p->exchange));
 }
 
 /* Might this response of an instance mean "model not found"? */
@@ -143,7 +154,7 @@ judge(struct preview *p)
         p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
     /* Gemini's error does not show what it has not found. If this turn has no time left to read the
      * request, we assume a follow-up, which at worst asks the other targets in vain. */
-    if (p->head.status == 404 && p->blame == BLAME_REQUEST &&
+    if (may_lack_object(p) && p->blame == BLAME_REQUEST &&
         (pace_is_spent(p->exchange, p->exchange->body.kept.len) || is_follow_up(p->exchange)))
         p->blame = BLAME_STORED;
     if (is_cut && p->blame == BLAME_SERVER) {

@@ -580,6 +580,40 @@ a_new_file_goes_to_the_first_target_unless_that_fails(struct mesh *m)
 }
 
 static void
+stored_objects_are_found_at_a_drained_target(struct mesh *m)
+{
+    struct ask asks[] = {
+        { .path = "/v1/files/file-1/content" },
+        { .path = "/v1/batches/batch_1/cancel", .method = "POST", .body = 50 },
+        { .path = "/v1/containers/cntr_1/files", .method = "POST", .body = 200000 },
+        { .path = "/v1/responses",
+          .method = "POST",
+          .text = "{\"tools\":[{\"container\":\"c\"}]}" },
+    };
+    struct apply drain = { NULL };
+
+    use_providers_with(m, "0s", ", name: first", ", name: second");
+    operator_post(&drain, &m->nodes[0], "/api/v1/drain", "{\"target\":\"tools/first\"}");
+    mesh_until(m, drain.over);
+    mesh_run(m, SECOND);
+    expect(m, first_target_of(m, (struct ask){ CHAT }) == 1);
+    GS_EACH(struct ask, a, asks, GS_COUNT(asks)) {
+        a->fields = OF_SDK;
+        set_moods(m, "ok", "ok");
+        expect(m, first_target_of(m, *a) == 1);
+        set_moods(m, "ok", "404");
+        expect(m, repeat(m, 1, *a) == 1);
+        set_moods(m, "404", "404");
+        expect(m, ask(m, a)->status == 404);
+    }
+    set_moods(m, "ok", "400");
+    expect(m, repeat(m, 1, asks[3]) == 1);
+    expect(m, ask(m, &(struct ask){ CHAT })->status == 400);
+    set_moods(m, "ok", "500");
+    expect(m, ask(m, &(struct ask){ CHAT })->status == 500);
+}
+
+static void
 the_files_of_an_ordinary_api_are_not_searched(struct mesh *m)
 {
     struct ask a = { .method = "POST", .path = "/v1/files/1" };
@@ -685,6 +719,7 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(a_429_moves_only_its_model, "", WORKLOAD_HTTP),
     SCENARIO(stored_objects_are_found_at_an_ejected_target, "", WORKLOAD_HTTP),
     SCENARIO(a_new_file_goes_to_the_first_target_unless_that_fails, "", WORKLOAD_HTTP),
+    SCENARIO(stored_objects_are_found_at_a_drained_target, "", WORKLOAD_HTTP),
     SCENARIO(the_files_of_an_ordinary_api_are_not_searched, "", WORKLOAD_HTTP),
     SCENARIO(the_error_field_of_a_stored_object_is_no_failure, "", WORKLOAD_HTTP),
     SCENARIO(anything_at_any_time, "", WORKLOAD_HTTP),
