@@ -98,7 +98,9 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
     uint64_t at_ns = o->began_ns - mesh->start_ns, length_ns = LEARNING_PATIENCES * patience_ns;
     bool is_early = at_ns >= p->trouble_from_ns && at_ns < p->trouble_from_ns + length_ns;
 
-    if (shape_has_no_queue(&p->shape) || patience_ns > SHORT_PATIENCE * p->mean_work_ns)
+    /* A server that shares its processor has no quick calls left once it is full. */
+    if (shape_has_no_queue(&p->shape) ||
+        patience_ns > (1 + (p->shape.when_full == SHARES)) * SHORT_PATIENCE * p->mean_work_ns)
         return false;
     /* A session stays where it has begun. */
     if (p->shape.has_zones && p->shape.rule == RULE_BREAKER)
@@ -110,7 +112,8 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
 static bool
 cannot_wait(const struct plan *p, uint32_t call)
 {
-    return shape_has_no_queue(&p->shape) || patience_of(p, call) <= SHORT_PATIENCE * p->mean_work_ns;
+    return shape_has_no_queue(&p->shape) ||
+           patience_of(p, call) <= SHORT_PATIENCE * p->mean_work_ns;
 }
 
 /* Returns the limit that a call has met, or LIMITS. A queue or a crowd counts only if the control
@@ -146,7 +149,8 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
         return LIMIT_CHAIN;
     if (rule == RULE_RETRIES && s->when_full == TIMES_OUT && peak_load(s) > NEARLY_FULL)
         return LIMIT_NO_RESERVE;
-    if (s->places == 1 && s->servers > 1 && patience_of(mesh->plan, call) < 2 * mesh->plan->mean_work_ns)
+    if (s->places == 1 && s->servers > 1 &&
+        patience_of(mesh->plan, call) < 2 * mesh->plan->mean_work_ns)
         return LIMIT_COLLISION;
     if (is_lost_while_learning(mesh, call))
         return LIMIT_FIRST_CALLS;
