@@ -331,12 +331,10 @@ add_permits(struct suggestion *s, const struct callee *to, const struct seen_cal
 }
 
 /* A program may make some calls only when it starts. So unless it has started while the nodes were
- * recording, the policy may deny its next start. */
+ * recording, the policy may deny its next start. That also holds if it has made no call since. */
 static void
-check_age(struct suggestion *s, const struct seen_call *c)
+check_age(struct suggestion *s, struct gs_slice name)
 {
-    GS_ARENA_LOCAL(a, 512);
-    struct gs_slice name = gs_slice_str(seen_calls_caller(s->seen, c, &a));
     const struct seen_account *account = gs_map_find(&s->seen->by_account, name);
     uint64_t started_ms = account ? account->started_ms : 0;
 
@@ -354,6 +352,7 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
     bool is_plaintext = seen_is(c, SEEN_SOURCE, SEEN_FROM_PLAINTEXT);
     size_t permits = s->permits.count;
     struct gs_addr ip;
+    GS_ARENA_LOCAL(a, 512);
 
     s->is_restricted_elsewhere = false;
     if (c->allowed + c->open == 0 || seen_is(c, SEEN_BODY, SEEN_MCP_ARRIVING))
@@ -379,7 +378,7 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
     else if (gs_slice_contains(caller, "/node/") && !gs_slice_contains(caller, "/sa/"))
         note_call(s, "Allowed for every unnamed process on that node: the calls of", c, "");
     if (s->permits.count > permits)
-        check_age(s, c);
+        check_age(s, gs_slice_str(seen_calls_caller(s->seen, c, &a)));
 }
 
 /* ---- rules ---- */
@@ -769,6 +768,8 @@ finish(struct suggestion *s)
 {
     struct json_out *j;
 
+    GS_VEC_EACH_POINTER(const struct seen_account, a, &s->seen->accounts)
+        check_age(s, a->name);
     note_names(s, "Left open, because their calls and policies took too long to test",
                &s->unfinished);
     note_names(s,

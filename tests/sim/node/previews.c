@@ -530,7 +530,7 @@ a_suggestion_lets_a_client_read_the_card(struct mesh *m)
 }
 
 /* Node 1 reports the accounts ann, bob and eve, whose oldest workloads have started in 2001, at an
- * unknown time, and in 2096. */
+ * unknown time, and in 2096. The account web is as old as ann, and has made no call since. */
 static void
 a_suggestion_names_old_callers(struct mesh *m)
 {
@@ -543,10 +543,11 @@ a_suggestion_names_old_callers(struct mesh *m)
         "{\"seen\":[" GET_BY("ann") GET_BY("bob") GET_BY(
             "eve") "{\"account\":\"default/ann\",\"started\":4000000000000},"
                    "{\"account\":\"default/ann\",\"started\":1000000000000},"
+                   "{\"account\":\"default/web\",\"started\":1000000000000},"
                    "{\"account\":\"default/eve\",\"started\":4000000000000},{\"since\":0}]}");
-    expect(m,
-           suggestion(m, false) && says("reach, so restart them during the dry run: default/ann."));
-    expect(m, says("begin, so restart them during the dry run: default/bob."));
+    expect(m, suggestion(m, false) &&
+                  says("reach, so restart them during the dry run: default/ann, default/web."));
+    expect(m, says("begin, so restart them during the dry run: default/bob"));
     expect(m, says("any provider that nobody has called on 1 node"));
     process_respond_with(m->nodes[1].process, NULL);
 }
