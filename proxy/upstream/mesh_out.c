@@ -55,6 +55,7 @@ struct link { /* one connection to another node */
     uint64_t alarmed_ms; /* when the first alarm was raised for that PING; 0: not yet */
     enum mesh_silence silence; /* of the latest such alarm */
     bool is_probe;             /* it was opened to test the node, and no request has used it yet */
+    bool has_served_callers;   /* and not only this node's own questions */
     bool has_asked_twice;      /* for the acknowledgement that is owed */
     uint64_t owed_ms; /* since when the peer's kernel owes an acknowledgement; 0: it owes none */
     uint64_t acked_bytes; /* tcp->sent when it last owed none */
@@ -450,8 +451,14 @@ void
 mesh_out_close(struct mesh_out *o)
 {
     o->closing = true;
-    GS_LIST_EACH(n, &o->links)
-        h2_drain(GS_LIST_ENTRY(n, struct link, in_all)->mux);
+    GS_LIST_EACH_ENTRY_SAFE(struct link, l, &o->links, in_all) {
+        /* A drain waits for the other node to close too, which a frozen one never does. But only
+         * that shows that it has read the end of a caller's last upload. */
+        if (h2_idle(l->mux) && !l->has_served_callers)
+            h2_close(l->mux);
+        else
+            h2_drain(l->mux);
+    }
     if (gs_list_empty(&o->links))
         gs_loop_disarm(o->worker->loop, &o->sweep);
 }
@@ -840,11 +847,12 @@ struct stream *
 mesh_out_open(struct mesh_out *o, const struct mesh_target *to, const struct stream_sink_ops *ops,
               void *sink)
 {
-    const struct link *l = use_link(o, to);
+    struct link *l = use_link(o, to);
     struct mux_request r;
 
     if (!l)
         return NULL;
+    l->has_served_callers = true;
     r = request_on(l, to);
     return mux_open(l->mux, &r, ops, sink);
 }

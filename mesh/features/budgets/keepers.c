@@ -17,6 +17,7 @@
 #define SLOW_FACTOR 20
 #define WAIT_MS 2000      /* for one response */
 #define HAND_OVER_MS 3000 /* for all last reports, so that a silent keeper can be replaced once */
+#define OTHERS_MS 200     /* for the other keepers, once one has got the last report */
 
 /* ---- who the keepers are ---- */
 
@@ -165,6 +166,19 @@ close_if_handed_over(struct keepers *k, bool has_failed)
         keepers_close(k);
 }
 
+/* A node serves nobody while it hands over. So it must not wait long for a keeper that has frozen,
+ * once another one has its entries. That one passes them on, at the latest when it stops itself. */
+static void
+close_soon(struct keepers *k)
+{
+    uint64_t now_ms = k->node->loop->now_ms;
+
+    if (k->state == KEEPERS_HANDING_OVER && now_ms + OTHERS_MS < k->close_ms) {
+        k->close_ms = now_ms + OTHERS_MS;
+        gs_loop_arm(k->node->loop, &k->timer, OTHERS_MS);
+    }
+}
+
 /* Many machines may stop at once, and the keepers among them. So if a keeper fails to take a last
  * report, the node with the next id gets it, and passes it on later. */
 static void
@@ -191,6 +205,8 @@ on_response(struct peer_query *q)
         /* To start over waits for the next round, so that a lying keeper cannot cause a loop. */
         if (starts_over ? k->state == KEEPERS_HANDING_OVER : p->has_more)
             send_report(p);
+        else
+            close_soon(k);
     } else if (k->state == KEEPERS_HANDING_OVER && peer_queries_open(k->node->peers.calls)) {
         replace(p, next_candidate(k));
         send_report(p);

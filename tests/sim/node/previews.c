@@ -310,6 +310,24 @@ a_node_that_stops_hands_over_its_calls(struct mesh *m)
     node_start(&m->nodes[1]);
 }
 
+static void
+a_silent_keeper_delays_no_stop(struct mesh *m)
+{
+    uint64_t began_ns;
+
+    set_up(m, 1);
+    expect(m, get_as(m, BOB) == 200);
+    mesh_run(m, 1200 * SECOND); /* the other nodes close their idle connections */
+    trouble_cut_off(m, 2, true);
+    began_ns = machines.now_ns;
+    node_stop(&m->nodes[1]);
+    expect(m, machines.now_ns - began_ns < 3 * SECOND); /* two of them are for its announcement */
+    trouble_cut_off(m, 2, false);
+    mesh_run(m, 60 * SECOND);
+    expect(m, preview_says(m, POLICY("a", ONLY("ann")), BOB_IS_DENIED));
+    node_start(&m->nodes[1]);
+}
+
 /* The machine vanishes, and is forgotten at once, as when its Node is deleted. The node that is
  * asked starts only afterwards. */
 static void
@@ -645,6 +663,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_silent_node_delays_no_change, .instances = 2),
     SCENARIO_OF(4, a_node_that_leaves_hands_over_its_calls, .instances = 2),
     SCENARIO(a_node_that_stops_hands_over_its_calls, .instances = 2),
+    SCENARIO_OF(3, a_silent_keeper_delays_no_stop, .instances = 2),
     SCENARIO_OF(3, a_forgotten_node_is_named_for_a_day, .instances = 2),
     SCENARIO(a_limited_node_hands_over_only_its_own_calls, .instances = 1, .limited = 1),
     SCENARIO(strict_names_plaintext_clients, .instances = 2),
