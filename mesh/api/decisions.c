@@ -10,6 +10,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/authz.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/stats.h>
 #include <gossamer/base/vec.h>
@@ -19,13 +20,16 @@
 #include "mesh/api/gather.h"
 #include "mesh/api/metrics.h"
 #include "mesh/config/config.h"
+#include "mesh/model/admin/effect.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/peers/roster.h"
 
 /* The most rows in a response, because the command-line client parses at most 1 MiB. */
 #define ROWS_MAX 4096
 /* `gossamer check` reports a client that calls without TLS for this long after that client's last
  * request. */
 #define RECENT_MS 600000
+#define DAY_MS UINT64_C(86400000)
 
 enum { NAMESPACE, SERVICE, PORT, POLICY, RULE, RESULT, CLIENT, LABELS };
 static const char *const label_names[LABELS] = { "namespace", "service", "port",  "policy",
@@ -41,6 +45,7 @@ struct table {
     struct gs_slice ns, service; /* the filter of the request; an empty one matches all rows */
     GS_VEC(struct row) rows;     /* sorted */
     uint64_t left_out;
+    uint64_t complete_since_ms; /* see find_complete_since(); since 1970 */
 };
 
 /* Spreads "NS/NAME:PORT" from the label of the port over the three labels. */
@@ -172,6 +177,9 @@ finish(void *table, struct json_out *j)
 
     if (t->left_out > 0)
         json_ku64(j, "left_out", t->left_out);
+    if (t->complete_since_ms > 0)
+        json_kstr(j, "complete_since",
+                  gs_time_text(t->complete_since_ms, (char[GS_TIME_TEXT]){ 0 }));
     json_karr(j, "authz");
     write_rows(NULL, table, j);
     json_arr_end(j);
@@ -184,16 +192,38 @@ api_decisions(struct node *n, struct admin_call *c, const struct admin_request *
                  &(struct gather){ .list = "authz", .local = write_rows, .arg = table_new(n, r) });
 }
 
+/* A node's counts begin with its process. An operator who watches a dry run would take their lack
+ * for a proof that nobody would be denied. So if there is a dry run, and a node has started within
+ * the last day, this returns when the last one has. Otherwise it returns 0. */
+static uint64_t
+find_complete_since(const struct node *n)
+{
+    uint64_t now_ms = gs_clock_wall_ms(), since_ms = now_ms - (n->loop->now_ms - n->started_ms);
+    const struct roster_node *member;
+    bool has_dry_run = false;
+    struct model_object o;
+
+    for (size_t at = 0; !has_dry_run && model_next_object(n->model, &at, &o);)
+        has_dry_run = effect_is_dry_run(&o);
+    for (size_t at = 0; roster_next(n->peers.members, &at, &member);)
+        since_ms = gossip_is_live(member->state) ? GS_MAX(since_ms, member->since_ms) : since_ms;
+    return has_dry_run && since_ms + DAY_MS > now_ms ? since_ms : 0;
+}
+
 void
 api_authz(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
+    struct table *t = table_new(n, r);
+
+    t->complete_since_ms = find_complete_since(n);
     gather_start(n, c,
                  &(struct gather){ .list = "authz",
                                    .path = gather_path(r, "decisions?"),
                                    .only_own_site = true,
                                    .merge = merge_item,
                                    .finish = finish,
-                                   .arg = table_new(n, r) });
+                                   .since_ms = gs_clock_wall_ms() - DAY_MS,
+                                   .arg = t });
 }
 
 /* ---- metrics ---- */

@@ -193,6 +193,11 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list_print_missing(a->root);
+    if (tree_text(a->root, "complete_since"))
+        (void)fprintf(stderr,
+                      "some nodes count only since %s. To test a policy with the calls of a whole "
+                      "day,\nset its dry-run to \"false\", and run gossamer apply --dry-run\n",
+                      tree_text(a->root, "complete_since"));
     if (rows->count > 0)
         list_print(columns, count, rows->items, rows->count, a->format);
     else

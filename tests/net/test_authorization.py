@@ -82,6 +82,8 @@ def test_two_layers_of_allow_get_a_warning(mesh, tmp_path):
         policy("other", selector={"matchLabels": {"version": "v2"}}),
     ]
     assert warnings(outer, *harmless) == 0 and "ambient mode" not in without_a_node(outer, *harmless)
+    assert warnings(outer, policy("synced", selector=inner["spec"]["selector"])) == 1
+    node.cli("delete", "AuthorizationPolicy", "synced")
     assert warnings(inner) == 1
     assert warnings({**outer, "spec": {**outer["spec"], "rules": []}}, inner) == 1
     assert "ambient mode" not in str(node.api("GET", "check"))
@@ -200,6 +202,11 @@ def test_a_preview_has_the_calls_of_a_node_that_has_left(mesh):
     closed = json.dumps(manifest("AuthorizationPolicy", "closed", {}))
     preview = b.json("apply", "--dry-run", "-f", "-", stdin=closed)["preview"]
     assert (preview["result"], preview["denied"]["calls"], preview["missing"]) == ("denied", 1, [])
+    assert "count only since" not in b.cli("authz")[1]
+    trial = manifest("AuthorizationPolicy", "trial", {})
+    mesh.apply(b, trial | {"metadata": trial["metadata"] | {"annotations": {"istio.io/dry-run": "true"}}})
+    remarks = b.cli("authz")[1]
+    assert "count only since" in remarks and f"node {a.name} has left" in remarks
 
 
 def test_a_caller_cannot_hide_its_user(mesh):

@@ -559,12 +559,14 @@ check_layers(const struct analyze_set *s, struct reader *r, const struct analyze
     GS_VEC_EACH(const struct analyze_object, b, s) {
         const struct policy_object *outer = is_outer ? a->o : b->o, *inner = is_outer ? b->o : a->o;
         const struct az_target *target;
+        bool is_known; /* the operator has had the warning */
 
         if (!allows(b->o) || (!is_outer && b->report) ||
             !(target = find_opened_target(s->m, outer, inner)))
             continue;
-        reader_problem(r, s->m ? severity_if_intended(s, a->o) : GS_SEV_WARNING, CODE_POLICY_PARTLY,
-                       a->o->place,
+        is_known = s->m && severity_if_intended(s, outer) == GS_SEV_NOTE &&
+                   severity_if_intended(s, inner) == GS_SEV_NOTE;
+        reader_problem(r, is_known ? GS_SEV_NOTE : GS_SEV_WARNING, CODE_POLICY_PARTLY, a->o->place,
                        "a call to %.*s passes if either %.*s or %.*s/%.*s allows it, but in "
                        "Istio's ambient mode it must pass both",
                        GS_SLICE_FMT(target->name.text), GS_SLICE_FMT(outer->name),
