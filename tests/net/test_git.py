@@ -173,8 +173,9 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
     tree.sync("--force")
     tree.put("a.yaml", guard, entry | {"metadata": {"name": "renamed"}})
     tree.sync()
-    tree.put("a.yaml", guard)
-    assert "opens the service api.test" in tree.sync(code=1)
+    for left in [], [entry | {"spec": entry["spec"] | {"ports": [{"number": 81, "name": "a", "protocol": "HTTP"}]}}]:
+        tree.put("a.yaml", guard, *left)
+        assert "opens the service api.test" in tree.sync(code=1)
 
 
 @pytest.mark.parametrize("weights", [{"v1": 100}, {"v1": 90, "v2": 10}])

@@ -270,11 +270,19 @@ has_host(const struct service_entry *entry, struct gs_slice host)
 }
 
 static bool
+has_port(const struct service_entry *entry, uint16_t port)
+{
+    return GS_ANY(i, entry->ports.count, entry->ports.items[i].number.n == port);
+}
+
+static bool
 is_renamed_entry(const struct policy_object *deleted, const struct policy_object *o)
 {
     return o->kind == POLICY_SERVICE_ENTRY && gs_slice_eq(o->ns, deleted->ns) &&
            GS_ALL(i, deleted->entry.hosts.count,
-                  has_host(&o->entry, deleted->entry.hosts.items[i].text));
+                  has_host(&o->entry, deleted->entry.hosts.items[i].text)) &&
+           GS_ALL(i, deleted->entry.ports.count,
+                  has_port(&o->entry, deleted->entry.ports.items[i].number.n));
 }
 
 /* Policy applies to a host outside the mesh only while a ServiceEntry makes it a service. */
