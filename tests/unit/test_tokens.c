@@ -218,6 +218,9 @@ surcharges_are_found(void **state)
         { "{\"usageMetadata\":{\"candidatesTokensDetails\":[{\"modality\":\"IMAGE\"}]}}",
           SURCHARGE_IMAGES },
         { "{\"usage\":{\"iterations\":[{\"type\":\"advisor_message\"}]}}", SURCHARGE_ADVISOR },
+        { "{\"usage\":{\"iterations\":[{\"type\":\"fallback_message\"}]}}", SURCHARGE_FALLBACK },
+        { "{\"choices\":[{\"message\":{\"annotations\":[{\"type\":\"url_citation\"}]}}]}",
+          SURCHARGE_TOOLS },
         { "{\"usage\":{\"speed\":\"standard\",\"inference_geo\":\"not_available\",\"server_tool_"
           "use\":"
           "{\"web_search_requests\":0},\"prompt_tokens_details\":{\"audio_tokens\":0}}}",

@@ -173,8 +173,10 @@ count_remarks(struct exchange *x, struct gs_slice model, const struct model_use 
                                          [BILLED_BATCH] = "batch",
                                          [BILLED_OTHER] = "other" };
     static const char *const surcharges[SURCHARGES] = {
-        [SURCHARGE_FAST] = "fast",   [SURCHARGE_REGION] = "region", [SURCHARGE_TOOLS] = "tools",
-        [SURCHARGE_AUDIO] = "audio", [SURCHARGE_IMAGES] = "images", [SURCHARGE_ADVISOR] = "advisor",
+        [SURCHARGE_FAST] = "fast",         [SURCHARGE_REGION] = "region",
+        [SURCHARGE_TOOLS] = "tools",       [SURCHARGE_AUDIO] = "audio",
+        [SURCHARGE_IMAGES] = "images",     [SURCHARGE_ADVISOR] = "advisor",
+        [SURCHARGE_FALLBACK] = "fallback",
     };
 
     if (u->tier != BILLED_STANDARD)

@@ -309,23 +309,25 @@ tier_of(struct gs_slice name)
     return gs_slice_eq(name, GS_SLICE("batch")) ? BILLED_BATCH : BILLED_OTHER;
 }
 
-/* Looks for a surcharge in a string value. OpenAI's Responses show a paid tool only as the type of
- * an item of the output. */
+#define PAID_TOOLS                                                                                 \
+    "web_search_call file_search_call code_interpreter_call image_generation_call shell_call"
+
+/* Looks for a surcharge in a string value. OpenAI shows a paid tool only as the type of an item of
+ * the output, or of a citation. */
 static void
 read_surcharge(struct tokens *t, struct gs_slice text)
 {
     const struct tokens_document *d = &t->doc;
 
     if (d->key == KEY_TYPE && gs_slice_ends(text, GS_SLICE("_call")))
-        note_surcharge(
-            t, SURCHARGE_TOOLS,
-            gs_slice_among(
-                text,
-                "web_search_call file_search_call code_interpreter_call image_generation_call"));
+        note_surcharge(t, SURCHARGE_TOOLS, gs_slice_among(text, PAID_TOOLS));
+    else if (d->key == KEY_TYPE)
+        note_surcharge(t, SURCHARGE_TOOLS, gs_slice_eq(text, GS_SLICE("url_citation")));
     if (!is_in_usage(d))
         return;
     if (d->key == KEY_TYPE) {
         note_surcharge(t, SURCHARGE_ADVISOR, gs_slice_eq(text, GS_SLICE("advisor_message")));
+        note_surcharge(t, SURCHARGE_FALLBACK, gs_slice_eq(text, GS_SLICE("fallback_message")));
     } else if (d->key == KEY_SPEED) {
         note_surcharge(t, SURCHARGE_FAST, gs_slice_eq(text, GS_SLICE("fast")));
     } else if (d->key == KEY_REGION) {

@@ -22,12 +22,13 @@ enum tokens_field {
 
 /* What can make a call dearer than the prices of its tokens, apart from its tier. */
 enum surcharge {
-    SURCHARGE_FAST,    /* a faster mode of the model */
-    SURCHARGE_REGION,  /* inference that is kept in one region */
-    SURCHARGE_TOOLS,   /* a tool that the provider runs for a fee, such as a web search */
-    SURCHARGE_AUDIO,   /* tokens of audio */
-    SURCHARGE_IMAGES,  /* tokens of generated pictures */
-    SURCHARGE_ADVISOR, /* tokens of a second model */
+    SURCHARGE_FAST,     /* a faster mode of the model */
+    SURCHARGE_REGION,   /* inference that is kept in one region */
+    SURCHARGE_TOOLS,    /* a tool that the provider runs for a fee, such as a web search */
+    SURCHARGE_AUDIO,    /* tokens of audio */
+    SURCHARGE_IMAGES,   /* tokens of generated pictures */
+    SURCHARGE_ADVISOR,  /* tokens of a second model */
+    SURCHARGE_FALLBACK, /* tokens of a first model, which has declined */
     SURCHARGES
 };
 
