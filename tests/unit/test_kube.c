@@ -183,6 +183,8 @@ a_pod_is_named_after_its_controller(void **state)
         { "Job", "task-xbkzp", "agent" },
         { "Job", "task-2", "agent" },
         { "Job", "task-9f1c-12345678abcd", "agent" },
+        { "Job", "task-a8f3-1799123456", "agent" },
+        { "Sandbox", "task-x7k2p", "agent" },
         { "Workflow", "task-x7k2p", "agent" },
         { "", "", "agent" },
     };

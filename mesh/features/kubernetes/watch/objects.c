@@ -445,15 +445,16 @@ is_generated(struct gs_slice name)
  * same for each run, or else an agent would get a new budget each time.
  *
  * It is the name of the pod's controller, without the template's hash that a Deployment adds to its
- * ReplicaSets, and without the time that a CronJob adds to its Jobs. If there is no such lasting
- * name, it is the service account. Argo's Workflows and Tekton's TaskRuns are treated like Jobs. */
+ * ReplicaSets, and without the eight digits of minutes that a CronJob adds to its Jobs. If there
+ * is no such lasting name, it is the service account. Argo's Workflows, Tekton's TaskRuns and the
+ * Sandboxes of agent-sandbox are treated like Jobs. */
 static const char *
 workload_of(struct kube_object *o, const struct tree *t)
 {
     KUBE_EACH(owner, t, "metadata.ownerReferences") {
         struct gs_slice name = gs_slice_str(kube_text(*owner, "name"));
         bool is_run =
-            gs_slice_among(gs_slice_str(kube_text(*owner, "kind")), "Job Workflow TaskRun");
+            gs_slice_among(gs_slice_str(kube_text(*owner, "kind")), "Job Workflow TaskRun Sandbox");
         ptrdiff_t dash = gs_slice_rfind(name, '-');
         const char *last = name.ptr + dash + 1;
 
@@ -462,7 +463,7 @@ workload_of(struct kube_object *o, const struct tree *t)
         if (kube_is(*owner, "kind", "Node"))
             return o->name; /* a static pod has no service account */
         if (dash > 0 &&
-            (is_run ? strlen(last) >= 8 && strspn(last, "0123456789") == strlen(last)
+            (is_run ? strlen(last) == 8 && strspn(last, "0123456789") == 8
                     : strcmp(last, metadata(t, "labels", "pod-template-hash")) == 0 ||
                           strcmp(last, metadata(t, "labels", "rollouts-pod-template-hash")) == 0))
             name.len = (size_t)dash;
