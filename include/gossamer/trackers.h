@@ -69,6 +69,7 @@ struct pace_record {
 struct judgement_record {
     _Atomic uint64_t at_ms; /* of the last sample; judgement_shares() lets them fade from then on */
     _Atomic float failing, late, refused;
+    _Atomic float late_calm_ms;   /* how long calls like the last late one take when it is calm */
     _Atomic uint64_t strained_ms; /* when the endpoint last seemed to lack room; 0: never */
     /* When a caller last gave up while the endpoint was late and answered nobody, and after how
      * long. */

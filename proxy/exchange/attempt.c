@@ -36,6 +36,8 @@
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace.h"
 
+#define RUNS_ON_LOOKS 6 /* in each perTryTimeout; see runs_on_ms() */
+
 /* ---- the end of an attempt ---- */
 
 void
@@ -317,6 +319,7 @@ await_response(struct exchange *x)
     struct endpoint_state *at;
 
     a->started_ns = w->loop->now_ns;
+    a->runs_until_ms = 0;
     /* For a request from another node, that node has the timeout for the attempt, so this node sets
      * none. */
     if (!x->route.inbound && attempt_limit_ms(x) > 0)
@@ -628,21 +631,28 @@ attempt_timed_out(struct exchange *x)
 }
 
 /* Call this at perTryTimeout. If a retry would not help, the attempt keeps its place instead. That
- * uses up one retry, so the rule keeps its total time. */
-static bool
-runs_on(struct exchange *x)
+ * uses up one retry, so the rule keeps its total time. Meanwhile we look again several times,
+ * because its caller may not wait for the end of that time. Returns the time until then, or 0. */
+static uint64_t
+runs_on_ms(struct exchange *x)
 {
     const struct retry_policy *policy = exchange_retries(x);
+    uint64_t now_ms = x->worker->loop->now_ms, until_ms = x->attempt.runs_until_ms;
+    bool has_retry;
 
     if (!policy || !gs_fsm_is(&x->fsm, X_SENT) || result_waits_for_caller(x) ||
-        !retry_lists_failure(policy, REASON_RESPONSE_TIMEOUT) ||
-        x->retries.attempts + x->retries.extensions > GS_MIN(policy->count, (uint32_t)UINT8_MAX))
-        return false;
-    if (trouble_may_cut(x))
-        return false;
-    retries_count_withheld(x);
-    x->retries.extensions++;
-    return true;
+        !retry_lists_failure(policy, REASON_RESPONSE_TIMEOUT))
+        return 0;
+    has_retry =
+        x->retries.attempts + x->retries.extensions <= GS_MIN(policy->count, (uint32_t)UINT8_MAX);
+    if (has_retry ? trouble_may_cut(x) : now_ms >= until_ms)
+        return 0;
+    if (now_ms >= until_ms) {
+        retries_count_withheld(x);
+        x->retries.extensions++;
+        x->attempt.runs_until_ms = until_ms = now_ms + attempt_limit_ms(x);
+    }
+    return GS_MIN(until_ms - now_ms, attempt_limit_ms(x) / RUNS_ON_LOOKS + 1);
 }
 
 static void
@@ -659,8 +669,8 @@ on_timer(struct gs_timer *t)
         result_trial_lasts(x);
     } else if (x->hold) {
         hold_end(x, HOLD_TIMED_OUT);
-    } else if (runs_on(x)) {
-        attempt_restart_timer(x);
+    } else if ((more_ms = runs_on_ms(x)) > 0) {
+        gs_loop_arm(x->worker->loop, t, more_ms);
     } else {
         attempt_failed(x, REASON_RESPONSE_TIMEOUT);
     }

@@ -68,6 +68,7 @@ struct attempt {
     /* An interim response has arrived, so the endpoint has read the request. */
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
+    uint64_t runs_until_ms;    /* the end of its extension, once it runs on past perTryTimeout */
     bool has_turn;             /* its endpoint often fails, but the others have no room */
     bool is_judged;            /* its result has yet to count for the judgement (trouble.h) */
     bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */

@@ -377,7 +377,7 @@ is_lost_connection(const struct failure *why)
 
 /* Would a retry give the service more to do? That is not so if the endpoint has not read the
  * request, or has only reported its rate limit. A closed idle connection or a silent node shows
- * nothing about the service, and runs_on() in attempt.c has decided about a timeout already. */
+ * nothing about the service, and runs_on_ms() in attempt.c has decided about a timeout already. */
 static bool
 repeats_work(const struct exchange *x, const struct failure *why)
 {

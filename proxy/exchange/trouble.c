@@ -14,13 +14,22 @@
 
 /* ---- which calls are late ---- */
 
+/* A browser's EventSource can ask only with a GET. But most such streams just listen, and only the
+ * history of their kind shows which ones get an answer and end. */
+static bool
+is_stream_of_get(const struct exchange *x)
+{
+    return x->head.idempotent && x->result.is_event_stream && !x->call;
+}
+
 /* Many servers send headers, and an event such as "started", before a call has its turn. So the
  * stream of a POST is answered only at its end. The reader of a task or a tool call finds the
- * answer itself, and a GET that streams is a download, or only listens. */
+ * answer itself, and any other long response to a GET is a download. */
 static bool
 is_answered_by_end(const struct exchange *x)
 {
-    return !x->head.idempotent && !x->call && !x->tunnel && x->result.status != 101;
+    return (!x->head.idempotent && !x->call && !x->tunnel && x->result.status != 101) ||
+           is_stream_of_get(x);
 }
 
 static bool
@@ -90,7 +99,8 @@ add_time(struct exchange *x, struct tracker_evidence *endpoint, bool is_late)
     if (is_late && (x->head.idempotent || x->head.is_grpc) && overdue_seems_to_poll(&x->head))
         return;
     if (is_late || endpoint->judgement.late > 0)
-        judgement_add_time(&endpoint->judgement, is_late, x->worker->loop->now_ms);
+        judgement_add_time(&endpoint->judgement, is_late, pace_of(x, endpoint)->calm_ms,
+                           x->worker->loop->now_ms);
 }
 
 /* Can the call still turn out to be late? A download, a stream that listens, and a conversation in
@@ -100,6 +110,8 @@ awaits_answer(const struct exchange *x, const struct tracker_evidence *endpoint)
 {
     if (!has_headers(x))
         return true;
+    if (is_stream_of_get(x))
+        return x->result.sent == 0 && pace_of(x, endpoint)->calm_ms > 0;
     if (!x->request_ended || x->attempt.only_listens)
         return false;
     return is_answered_by_end(x) ? pace_of(x, endpoint)->calm_ms > 0 : x->time.answered_ns == 0;
@@ -322,7 +334,7 @@ trouble_may_cut(struct exchange *x)
 
 /* If the good instances have no room, even one retry in ten calls can keep their queues from
  * draining. An error that comes late is usually the server's own timeout, while the work goes on.
- * So its retry is always paid for, and needs peers that have had no such call lately. */
+ * So its retry is always paid for, and needs peers that have had few such calls lately. */
 bool
 trouble_take_repeat(struct exchange *x, bool has_response)
 {
@@ -334,7 +346,7 @@ trouble_take_repeat(struct exchange *x, bool has_response)
     if (!has_response || !trouble_is_judged(x) || !judgement_covers(e))
         return take_repeat(x, false);
     is_slow = exceeds(x, worker_endpoint(x->worker, e)->evidence, SLOW_ERROR_RATIO);
-    if (judgement_lacks_room(all, x->route.subset, now_ms) ||
+    if (judgement_is_saturated(all, x->route.subset, now_ms) ||
         (is_slow && judgement_peers_reach(all, x->route.subset, e, PEERS_WERE_LATE, now_ms)))
         return false;
     return take_repeat(x, is_slow);

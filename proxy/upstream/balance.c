@@ -27,6 +27,7 @@
 #include <gossamer/base/vec.h>
 
 #include "proxy/state/local.h"
+#include "proxy/upstream/judgement.h"
 #include "proxy/upstream/latency.h"
 
 #define DECAY_NS 10e9     /* time constant of the average */
@@ -102,20 +103,23 @@ unless_disabled(const struct subset *s, double chance)
  * counts that is above the best rate of the others, plus their mean as a margin for chance.
  * Endpoints that get no requests, such as those of another zone, are not compared.
  *
- * The rate counts only for quick calls. With long ones, the others would get up to eight times the
- * load to avoid a few errors, and their queues would cost more calls than those. */
+ * The others get up to eight times the load that way. If one of them has lately lost a caller in
+ * its queue, that would cost more calls than it avoids errors, so the rate does not count then. */
 double
 balance_reliability(struct worker *w, const struct subset *s, const struct endpoint *e)
 {
     double rate = rates_of(w, e)->lasting_rate, best = rate, sum = 0, count = 0;
     uint32_t step = s->count / COMPARED_MAX + 1;
 
-    if (rate == 0 || (e->origin && e->origin->is_target) ||
-        latency_usual_ns(&worker_endpoint(w, e)->evidence->latency) >= LONG_CALL_NS)
+    if (rate == 0 || (e->origin && e->origin->is_target))
         return 1;
     for (uint32_t i = e->tracker % step; i < s->count; i += step) {
         const struct endpoint_state *other = rates_of(w, s->endpoints[i]);
 
+        if (s->endpoints[i] != e &&
+            judgement_has_lost(&worker_endpoint(w, s->endpoints[i])->evidence->judgement,
+                               w->loop->now_ms))
+            return 1;
         if (s->endpoints[i] != e && other->good_ms != 0 &&
             other->good_ms + RATE_KEPT_MS >= w->loop->now_ms) {
             best = fmin(best, other->lasting_rate);

@@ -16,6 +16,7 @@
  * a row are enough. It also holds for errors, because a server that refuses calls is never late. */
 #define STRAINED 0.3f
 #define REST_PATIENCES 4 /* the longest rest after a collapse, in units of the callers' patience */
+#define QUICKER_RATIO 10 /* a kind of call that is this much quicker probably has no queue */
 #define TOGETHER_MS 3000 /* calls that begin within this time may be one batch */
 #define PEERS_MAX 16     /* of a larger subset, we compare only a sample */
 
@@ -62,11 +63,17 @@ judgement_add_result(struct judgement_record *r, bool has_failed, uint32_t in_fl
         r->strained_ms = now_ms;
 }
 
+/* A server whose workers are all busy may still answer polls of a status at once. So a call that is
+ * on time does not outweigh late ones of a much longer kind. */
 void
-judgement_add_time(struct judgement_record *r, bool is_late, uint64_t now_ms)
+judgement_add_time(struct judgement_record *r, bool is_late, double calm_ms, uint64_t now_ms)
 {
     struct judgement_shares shares = judgement_shares(r, now_ms);
 
+    if (is_late)
+        r->late_calm_ms = (float)calm_ms;
+    else if (calm_ms > 0 && QUICKER_RATIO * calm_ms < r->late_calm_ms)
+        return;
     shares.late = next_share(shares.late, is_late, SAMPLES);
     judgement_set(r, shares, now_ms);
     if (is_late && shares.late >= STRAINED)
@@ -271,4 +278,14 @@ judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t 
     return judge(&sample, worst < JUDGEMENT_OFTEN
                               ? JUDGEMENT_BAD
                               : fmaxf(worst * worst / 2, JUDGEMENT_OFTEN)) == JUDGED_OVERLOADED;
+}
+
+bool
+judgement_is_saturated(const struct trackers *t, const struct subset *s, uint64_t now_ms)
+{
+    struct sample sample = sample_peers(t, s, NULL, now_ms);
+
+    GS_EACH(struct peer, p, sample.items, sample.count)
+        p->shares.late = p->is_full ? 1 : p->shares.late;
+    return judge(&sample, JUDGEMENT_BAD) == JUDGED_OVERLOADED;
 }

@@ -36,7 +36,7 @@ void judgement_set(struct judgement_record *r, struct judgement_shares shares, u
 /* `in_flight` is the number of this node's calls at the endpoint. */
 void judgement_add_result(struct judgement_record *r, bool has_failed, uint32_t in_flight,
                           uint64_t now_ms);
-void judgement_add_time(struct judgement_record *r, bool is_late, uint64_t now_ms);
+void judgement_add_time(struct judgement_record *r, bool is_late, double calm_ms, uint64_t now_ms);
 /* Call it when a call begins. `others` is the number of further calls in flight at the endpoint. */
 void judgement_add_call(struct tracker_evidence *endpoint, uint32_t others, uint64_t now_ms);
 /* Records that the endpoint has answered a call, or refused it with 429 while it had others. */
@@ -57,6 +57,13 @@ judgement_is_full(const struct judgement_record *r, uint64_t now_ms)
     return now_ms < r->collapsed_ms + GS_MIN(20 * r->patience_ms, (uint64_t)TROUBLE_FULL_MAX_MS);
 }
 
+/* Has a late call ended there without an answer in the last minutes? */
+static inline bool
+judgement_has_lost(const struct judgement_record *r, uint64_t now_ms)
+{
+    return r->lost_call_ms != 0 && now_ms < r->lost_call_ms + TROUBLE_FULL_MAX_MS;
+}
+
 /* If this is false, a call may go to the endpoint whatever the state of its service. So the usual
  * request needs only this test. */
 static inline bool
@@ -72,6 +79,9 @@ bool judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t loa
 bool judgement_needs_rest(const struct tracker_evidence *endpoint, uint64_t now_ms);
 /* Should all endpoints take turns, because the good peers are overloaded or full? */
 bool judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t now_ms);
+/* Are the good peers late half of the time, or full? Unlike judgement_lacks_room(), this does not
+ * weigh a few late calls against the errors of another endpoint. */
+bool judgement_is_saturated(const struct trackers *t, const struct subset *s, uint64_t now_ms);
 /* Do the good peers of `e` reach one of these two shares? A heavy tail alone can make one call in
  * seven late, so lateness counts only from a quarter on. No share reaches 2. */
 bool judgement_peers_reach(const struct trackers *t, const struct subset *s,
@@ -79,7 +89,7 @@ bool judgement_peers_reach(const struct trackers *t, const struct subset *s,
                            uint64_t now_ms);
 #define PEERS_FAIL ((struct judgement_shares){ .failing = JUDGEMENT_OFTEN, .late = 2 })
 #define PEERS_ARE_LATE ((struct judgement_shares){ .failing = 2, .late = 0.25f })
-#define PEERS_WERE_LATE ((struct judgement_shares){ .failing = 2, .late = 0.05f })
+#define PEERS_WERE_LATE ((struct judgement_shares){ .failing = 2, .late = 0.15f })
 #define PEERS_STRUGGLE ((struct judgement_shares){ .failing = JUDGEMENT_OFTEN, .late = 0.25f })
 /* Do the good peers of `e` often fail, and is `e` not much worse? It is then no outlier, and should
  * not be ejected. */

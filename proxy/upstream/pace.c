@@ -25,7 +25,8 @@ pace_add(struct pace_record *r, double took_ms, uint64_t now_ms)
     double calm = mean + sqrt((variance * weight + ASSUMED_SAMPLES * mean * mean) /
                               (weight - 1 + ASSUMED_SAMPLES) / weight);
 
-    if (weight >= SAMPLES_MIN && r->calm_ms > 0 && calm > r->calm_ms)
+    /* The first calls are often a test or come from a cache, so they set no lasting minimum. */
+    if (r->weight == SAMPLES_MAX && r->calm_ms > 0 && calm > r->calm_ms)
         r->calm_ms = fmin(calm, r->calm_ms * exp2(fmin(quiet_ms / CALM_DOUBLES_MS, 64)));
     else if (weight >= SAMPLES_MIN)
         r->calm_ms = calm;

@@ -133,7 +133,8 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
         return LIMIT_LONG_CALL;
     if (rule == RULE_RETRIES && without->ended_ns - without->began_ns > (RETRIES + 1) * PER_TRY_NS)
         return LIMIT_LONG_QUEUE;
-    if (s->slots > 0 && (s->pace == POLLS || s->trouble == HANGING || s->trouble == DYING))
+    if (s->slots > 0 &&
+        (s->pace == POLLS || s->errands > 0 || s->trouble == HANGING || s->trouble == DYING))
         return LIMIT_SLOTS;
     if (s->slots > 0 && s->cancels && mesh->plan->has_hopeless_calls)
         return LIMIT_NEWEST_FIRST;

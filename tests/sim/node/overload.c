@@ -238,7 +238,7 @@ running_on_keeps_the_total_time(struct mesh *m)
     struct call *c;
 
     use_retries(m);
-    start_calls(m, 10, SECOND, POST(.how = "late:1000"));
+    start_calls(m, 40, SECOND, POST(.how = "late:1000"));
     start_calls(m, 40, SECOND, POST(.how = "late:25000"));
     c = ask_start(m, POST(.how = "hang", .then = "hang"));
     start_calls(m, 130, SECOND, POST(.how = "late:25000"));
@@ -247,7 +247,46 @@ running_on_keeps_the_total_time(struct mesh *m)
     expect(m, strstr(c->proxy_status, "not retried"));
 }
 
+/* Calls take 12 s, so at perTryTimeout this one may only be slow. Its caller waits for 60 s. */
+static void
+a_stuck_call_is_retried_in_time(struct mesh *m)
+{
+    struct call *stuck;
+
+    use_retries(m);
+    start_calls(m, 40, SECOND, POST(.how = "late:12000"));
+    stuck = ask_start(m, POST(.how = "hang", .then = "late:12000", .leaves_ms = 60000));
+    start_calls(m, 60, SECOND, POST(.how = "late:12000"));
+    expect(m, stuck->status == 200 && stuck->arrived == 2);
+}
+
+/* One call in ten fails at once, and one in ten takes five times as long as the others. */
+static void
+a_heavy_tail_costs_no_retries(struct mesh *m)
+{
+    use_retries(m);
+    for (int i = 0; i < 400; i++) {
+        const char *how = i % 10 == 3 ? "500" : i % 5 == 0 ? "late:12000" : "late:500";
+
+        start_calls(m, 1, 500 * MS,
+                    POST(.how = i > 60 || i % 10 != 3 ? how : "late:500", .then = "ok"));
+    }
+    expect(m, have_all_succeeded(m));
+}
+
 /* ---- balancing ---- */
+
+static void
+a_few_quick_calls_set_no_pace(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    start_calls(m, 12, 100 * MS, POST());
+    set_moods(m, "late:3000", "late:3000");
+    start_calls(m, 60, 500 * MS, POST());
+    set_moods(m, "500", "late:3000");
+    start_calls(m, 100, 500 * MS, POST());
+    expect(m, m->instances[0].asked < 15);
+}
 
 static void
 all_take_turns_while_the_good_one_is_late(struct mesh *m)
@@ -286,6 +325,20 @@ a_post_with_a_timeout_is_no_poll(struct mesh *m)
 {
     converge_within(m, 10 * SECOND);
     expect(m, count_turns(m, POST(.path = "/invoke?timeout=30")) == 20);
+}
+
+static void
+quick_polls_hide_no_overload(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "ok");
+    for (int i = 0; i < 300; i++) {
+        if (i == 260)
+            set_moods(m, "500", "ok");
+        (void)ask_start(m, POST(.how = i < 200 ? "late:1000" : "late:10000"));
+        start_calls(m, 10, 50 * MS, &(struct ask){ .path = "/status" });
+    }
+    expect(m, m->instances[0].asked > 100);
 }
 
 static void
@@ -378,6 +431,10 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),
+    SCENARIO(a_stuck_call_is_retried_in_time, ONLY_THERE),
+    SCENARIO(a_heavy_tail_costs_no_retries, ONLY_THERE),
+    SCENARIO(a_few_quick_calls_set_no_pace, ONLY_THERE),
+    SCENARIO(quick_polls_hide_no_overload, ONLY_THERE),
     SCENARIO(a_post_with_a_timeout_is_no_poll, ONLY_THERE),
     SCENARIO(sticky_clients_return_while_the_good_one_is_late, ONLY_THERE),
     SCENARIO(one_batch_is_no_collapse, ONLY_THERE),
