@@ -183,6 +183,7 @@ struct model_cluster_service {
     bool has_affinity;  /* sessionAffinity: ClientIP */
     bool is_node_local; /* internalTrafficPolicy: Local */
     bool is_exported;   /* it has the label SITE_EXPORT_LABEL */
+    uint64_t selector;  /* a hash of its selector; 0: it has none */
 };
 /* Adds, replaces or removes a Kubernetes Service (copied). Nodes publish the pods that are in the
  * mesh as instances. The Service's remaining endpoints are used beside those instances, but only by
@@ -399,6 +400,8 @@ struct split_weight {
 /* Parses a weight such as "v1=90". Returns GS_E_INVALID with a reason for any other text. */
 gs_err split_weight_parse(struct gs_slice text, struct split_weight *out, struct gs_why *why)
     GS_MUST_CHECK;
+/* Is a change from Kubernetes held back, because it may end a WeightOverride? */
+bool model_awaits_commit(const struct model *m);
 /* Computes the change with which `gossamer split` gives `host` these weights, in the arena. It
  * writes the route, or a WeightOverride if a sync would undo an edit, and a DestinationRule if the
  * service has no subsets. `ns` is the namespace for a short host name. The caller sets out->force.

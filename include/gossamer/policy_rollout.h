@@ -76,6 +76,7 @@ struct override_destination {
     struct policy_labels labels;  /* of the subset; not given if nothing defines it */
     struct policy_int own_weight; /* not given if the rule lacks this destination */
     struct policy_int weight;
+    struct policy_text selector; /* a hash, for a Kubernetes Service without a subset */
 };
 
 struct override_split {

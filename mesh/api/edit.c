@@ -9,6 +9,7 @@
 #include <gossamer/gossip_loop.h>
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/io.h>
+#include <gossamer/limits/policy.h>
 
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
@@ -651,6 +652,24 @@ reserve(struct edit *e)
     persist_reserve(e->node->persist, &e->space);
 }
 
+/* Suppose that a pipeline runs `kubectl apply` with new labels, and `gossamer split` right after
+ * it. The split is about the new labels, which are still held back for a moment. */
+static bool
+awaits_commit(const struct edit *e)
+{
+    bool names_subsets =
+        e->plan || GS_ANY(i, e->object_count, e->objects[i]->kind == POLICY_ROLLOUT);
+
+    return names_subsets && model_awaits_commit(e->node->model) &&
+           e->node->loop->now_ns - e->started_ns < 2 * OVERRIDE_COMMIT_MS * UINT64_C(1000000);
+}
+
+static void
+on_waited(struct gs_timer *t)
+{
+    next_edit(GS_CONTAINER(t, struct edit, deadline)->node);
+}
+
 /* Starts the first edit in the queue, unless it has started already. An edit stays in the queue
  * until it is written or freed, so only one edit at a time is being checked and written. */
 static void
@@ -660,12 +679,16 @@ next_edit(struct node *n)
         struct edit *e = GS_LIST_ENTRY(n->edits.next, struct edit, link);
         const char *hint;
 
-        if (e->state != EDIT_QUEUED)
+        if (e->state != EDIT_QUEUED || gs_timer_armed(&e->deadline))
             return;
-        if (e->dry_run || e->problems.errors > 0 || node_refuses(n, &hint))
+        if (e->dry_run || e->problems.errors > 0 || node_refuses(n, &hint)) {
             begin(e);
-        else
+        } else if (awaits_commit(e)) {
+            gs_timer_init(&e->deadline, on_waited);
+            gs_loop_arm(n->loop, &e->deadline, LOOP_TICK_MS);
+        } else {
             reserve(e);
+        }
     }
 }
 

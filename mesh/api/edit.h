@@ -40,7 +40,8 @@ struct edit_outcome { /* what an edit has done to one object */
  *     NEW ─▶ QUEUED ──its turn──▶ RESERVING ─▶ ASKING ─▶ COMMITTING ─▶ freed
  *
  *   NEW         a handler fills in the edit
- *   QUEUED      it waits in node->edits until the edits before it are written or refused
+ *   QUEUED      it waits in node->edits until the edits before it are written or refused. A split
+ *               or a Rollout also waits for changes from Kubernetes that are about to take effect
  *   RESERVING   it waits for disk space, and is then planned and checked; a dry run needs no space
  *   ASKING      the gossip thread writes the objects, or only looks them up for a dry run. Before
  *               a write, security policy is tested against past calls (preview/edit_preview.h)

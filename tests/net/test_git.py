@@ -259,3 +259,36 @@ def test_a_split_lasts_until_the_weights_of_its_rule_change(mesh):
     assert not names(n, "vs")
     put(first, first)
     assert versions() == [b"v2", b"v2"]
+
+
+def test_weights_are_not_restored_for_other_labels(mesh):
+    """Outside a set, `split` edits the route. So `rollback` would give the next canary all requests."""
+
+    def release(stable, canary):
+        named = [{"name": n, "labels": {"version": v}} for n, v in (("stable", stable), ("canary", canary))]
+        rule = manifest("DestinationRule", "tools", {"host": "tools", "subsets": named})
+        mesh.apply(n, rule, routes("tools", stable=100, canary=0))
+
+    n = mesh.node([service("tools", **{v: mesh.app(v) for v in ("v1", "v2", "v3")})])
+    release("v1", "v2")
+    n.cli("split", "tools", "canary=100")
+    release("v2", "v3")
+    assert "canary (version=v3) 100 %" in n.cli("rollback", "vs", "tools", code=1)[1]
+    assert responders(n) == {b"v2"}
+
+
+def test_an_override_follows_the_name_of_its_route_and_ends_with_a_backend(mesh):
+    def sync(name, **weights):
+        rule = {"backendRefs": [{"name": k, "port": 80, "weight": w} for k, w in weights.items()]}
+        spec = {"parentRefs": [{"group": "", "kind": "Service", "name": "tools"}], "rules": [rule]}
+        tree.put("route.yaml", manifest("HTTPRoute", name, spec) | {"apiVersion": "gateway.networking.k8s.io/v1"})
+        return tree.sync()
+
+    n = mesh.node([service(name, v1=mesh.app(name)) for name in ("tools", "old", "new")])
+    tree = Tree(mesh, n)
+    sync("first", old=9, new=1)
+    n.cli("split", "tools", "new=100")
+    sync("second", old=9, new=1)
+    n.cli("split", "tools", "old=1", "new=1")
+    assert names(n, "override") == {"second.httproute"}  # earlier builds find it only by that name
+    assert "old.default gets 100 %" in sync("second", old=1) and not names(n, "override")

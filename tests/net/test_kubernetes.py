@@ -707,6 +707,55 @@ def test_split_overrides_a_route_of_gateway_api(mesh, api, kind):
     all_go_to(b"one")
 
 
+def backends_of(name, **weights):
+    rule = {"backendRefs": [{"name": f"web-{k}", "port": 80, "weight": w} for k, w in weights.items()]}
+    if name != "web":
+        rule["matches"] = [{"path": {"value": "/" + name}}]
+    spec = {"parentRefs": [{"group": "", "kind": "Service", "name": "web"}], "rules": [rule]}
+    return manifest("HTTPRoute", name, spec) | {"apiVersion": "gateway.networking.k8s.io/v1"}
+
+
+def test_an_override_ends_with_the_selector_of_its_service(mesh, api):
+    """Before that, it outlasts the absence of its route, although another route shares a backend."""
+
+    def release(name, version):
+        return kube_service(name, selector={"version": version}), endpoint_slice(name, (apps[version].host, "far"))
+
+    def is_overridden():
+        return "overrides" in node.cli("get", "httproute")[0]
+
+    apps = {v: mesh.app(v) for v in ("v1", "v2", "v3")}
+    main, docs = backends_of("web", stable=9, canary=1), backends_of("docs", stable=1, docs=1)
+    api.put(kube_node("n1"), *release("web", "v1"), *release("web-stable", "v1"), *release("web-canary", "v2"))
+    api.put(main, docs)
+    node = mesh.node(kubernetes=api.config())
+    wait_for("the routes", lambda: {"web", "docs"} <= objects(node).keys())
+    node.cli("split", "web", "canary=100")
+    api.delete(main)
+    wait_for("the deletion", lambda: not is_overridden())
+    api.put(main)
+    wait_for("the return", is_overridden)
+    assert not node.logged("override.ended")
+    api.put(*release("web-canary", "v3"))
+    assert "web-canary.default 10 %" in wait_for("its end", lambda: node.logged("override.ended"))[0]["now"]
+    assert not is_overridden()
+
+
+def test_a_split_waits_for_the_labels_that_kubectl_has_written(mesh, api):
+    def release(stable, canary):
+        named = [{"name": n, "labels": {"version": v}} for n, v in (("stable", stable), ("canary", canary))]
+        return manifest("DestinationRule", "web", {"host": "web", "subsets": named})
+
+    api.put(kube_node("n1"), release("v1", "v2"), routes("web", stable=9, canary=1))
+    node = mesh.node([service("web", **{v: mesh.app(v) for v in ("v1", "v2", "v3")})], kubernetes=api.config())
+    wait_for("the objects", lambda: all("web" in node.cli("get", kind)[0] for kind in ("vs", "dr")))
+    node.cli("split", "web", "canary=100")
+    api.put(release("v2", "v3"))
+    wait_for("its arrival", lambda: node.logged("policy.pending"))
+    node.cli("split", "web", "stable=100")
+    assert {node.ask(host="web").body for _ in range(20)} == {b"v2"}
+
+
 def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api):
     def message(reason):
         return wait_for(reason, lambda: [e["message"] for e in api.all("events") if e["reason"] == reason])[-1]

@@ -440,6 +440,9 @@ items:
     - destinations:
       - { host: web.default, subset: v1, labels: { version: v0 }, ownWeight: 100 }
       - *added
+- metadata: { name: selector } # without a cluster it is unknown, so the split fits
+  spec:
+    splits: [{ destinations: [{ host: web.default, selector: h1, ownWeight: 100, weight: 1 }] }]
 - metadata: { name: other-port }
   spec:
     splits:

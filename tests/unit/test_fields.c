@@ -32,6 +32,8 @@ static const char *const without_effect[] = {
     /* ignored by Istio, too; there is a warning */
     "dr_outliers.consecutiveErrors",
     "tcp_match.sourceSubnet",
+    /* only beside a Kubernetes Service; see test_kubernetes.py */
+    "override_destination.selector",
     /* for gateways */
     "http_route.hostnames",
     "grpc_route.hostnames",

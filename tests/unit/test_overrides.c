@@ -126,6 +126,9 @@ a_promotion_is_about_versions(void **state)
           "v1=50,v2=50 v2=100" },
         { VS(PATH("/2") ONLY("canary") PATH("/1") ONLY("stable") REST ONLY("stable")),
           RELEASE("v1", "v2"), "v2=100 v1=100 v2=100" },
+        { VS(PATH("/2") ONLY("canary") PATH("/1") ONLY("stable") REST ONLY("stable")),
+          VS(PATH("/2") ONLY("canary") PATH("/1") ONLY("stable") PATH("/") ONLY("stable")),
+          "v2=100 v1=100 v2=100" },
         /* Other labels, weights or destinations. */
         { VS(REST MIX("90", "10")), RELEASE("v2", "v3"), "v2=90,v3=10" },
         { VS(REST MIX("90", "10")), RELEASE("v1", "v3"), "v1=90,v3=10" },

@@ -98,7 +98,7 @@ planning_init(struct planning *p, const struct model *m, const struct model_chan
     const struct override_table *stored = &m->objects.overrides.table;
 
     *p = (struct planning){ .m = m, .arena = a, .given = c };
-    p->table = (struct override_table){ &p->subsets, stored->keeps_destinations };
+    p->table = (struct override_table){ &p->subsets, stored->catalog, stored->keeps_destinations };
     GS_VEC_EACH(const struct object_host, h, &m->objects.destination_rules) {
         if (!is_named(c, key_of(h->o)))
             *GS_VEC_PUSH(&p->subsets) = *h;
@@ -158,7 +158,7 @@ first_applied(const struct planning *p, const struct policy_object *route)
 }
 
 /* Removes the splits that apply to `former`, and adds those that turn `own` into `wanted`. They go
- * into the WeightOverride that has applied so far, even if its route has been renamed since. */
+ * into the WeightOverride with the route's present name, where earlier builds look for them. */
 static void
 replace_splits(struct planning *p, const struct policy_object *former,
                const struct policy_object *own, const struct policy_object *wanted)
@@ -166,16 +166,16 @@ replace_splits(struct planning *p, const struct policy_object *former,
     const struct override_entry *e = first_applied(p, former);
     char *text = gs_arena_bytes(p->arena, POLICY_KEY_TEXT);
     struct model_key key = { POLICY_WEIGHT_OVERRIDE, own->ns,
-                             e ? e->name : http_route_override_name(own->kind, own->name, text) };
+                             http_route_override_name(own->kind, own->name, text) };
     struct weight_override w = { .splits.count = 0 };
 
+    overrides_describe(&p->table, own, wanted, p->arena, &w);
+    if (w.splits.count > 0)
+        note_edited(p, key);
     for (; e; e = first_applied(p, former))
         remove_entry(p, e);
-    overrides_describe(&p->table, own, wanted, p->arena, &w);
-    GS_VEC_EACH(const struct override_split, s, &w.splits) {
+    GS_VEC_EACH(const struct override_split, s, &w.splits)
         (void)overrides_add(&p->table, key.ns, key.name, s, UINT64_MAX);
-        note_edited(p, key);
-    }
     overrides_sort(&p->table);
 }
 
@@ -185,7 +185,7 @@ replace_splits(struct planning *p, const struct policy_object *former,
 static struct policy_object *
 build_override(const struct planning *p, struct model_key k)
 {
-    struct override_table own = { p->table.subsets, p->table.keeps_destinations };
+    struct override_table own = { p->table.subsets, p->table.catalog, p->table.keeps_destinations };
     const struct policy_object *namesake = find_namesake(p, k.ns, k.name);
     struct policy_object *o = gs_arena_zalloc(p->arena, sizeof(*o));
     struct weight_override *w = &o->override;
@@ -524,6 +524,28 @@ warn_of_edited_routes(const struct planning *p, struct gs_problems *problems)
     }
 }
 
+/* Suppose that `split` has given the canary all requests, and the next release has given that
+ * subset other labels. A `rollback` of the route would then promote the new canary. */
+static void
+check_restored_split(const struct planning *p, const struct policy_object *route,
+                     struct gs_problems *problems)
+{
+    const struct policy_pair *noted = policy_annotation(route, SPLIT_SUBJECT);
+    struct override_matches rules;
+
+    if (!noted || !gs_slice_starts(noted->value, overrides_all_bases(route, p->arena)) ||
+        gs_slice_eq(noted->value, overrides_fingerprint(&p->table, route, p->arena)))
+        return;
+    rules = overrides_match(&p->table, route, p->arena);
+    if (rules.count == 0)
+        return;
+    gs_problems_add(problems, p->given->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_RETURNS,
+                    route->file, route->place.line, route->place.column, NULL,
+                    "a split has set these weights when the subsets had other labels. Now %s",
+                    overrides_shares_text(&rules.items[rules.count - 1].rule, p->arena));
+    gs_problem_hint(problems, "name the weights with gossamer split, or add --force");
+}
+
 static bool
 has_kind(const struct model_change *c, bool (*is_wanted)(enum policy_kind))
 {
@@ -556,8 +578,10 @@ reapply_plan(const struct model *m, struct model_change *c, struct model_change 
         return;
     planning_init(&p, m, &given, a);
     for (size_t i = 0; i < given.object_count; i++) {
-        if (policy_kind_is_route(given.objects[i]->kind))
-            refer_to_file(&p, given.objects[i]);
+        if (!policy_kind_is_route(given.objects[i]->kind))
+            continue;
+        refer_to_file(&p, given.objects[i]);
+        check_restored_split(&p, given.objects[i], problems);
     }
     if (has_kind(c, has_subsets))
         warn_of_edited_routes(&p, problems);

@@ -690,8 +690,13 @@ note_applied_weights(const struct splitting *s, struct policy_object *route)
     if (policy_annotation(route, SET_GENERATED))
         return;
     applied = noted ? noted->value : overrides_all_bases(own_version(s->m, route), s->arena);
-    annotate(route, SPLIT_APPLIED_WEIGHTS,
-             gs_slice_eq(applied, overrides_all_bases(route, s->arena)) ? GS_SLICE_NONE : applied,
+    if (gs_slice_eq(applied, overrides_all_bases(route, s->arena)))
+        applied = GS_SLICE_NONE;
+    annotate(route, SPLIT_APPLIED_WEIGHTS, applied, s->arena);
+    annotate(route, SPLIT_SUBJECT,
+             applied.len > 0 && !s->versions
+                 ? overrides_fingerprint(&s->m->objects.overrides.table, route, s->arena)
+                 : GS_SLICE_NONE,
              s->arena);
 }
 
@@ -750,7 +755,7 @@ static void
 preview_other_routes(struct splitting *s, const struct policy_object *route)
 {
     const struct override_table *present = &s->m->objects.overrides.table;
-    struct override_table t = { present->subsets, present->keeps_destinations };
+    struct override_table t = { present->subsets, present->catalog, present->keeps_destinations };
     struct weight_override w = { .splits.count = 0 };
 
     overrides_describe(&t, own_version(s->m, route), route, s->arena, &w);

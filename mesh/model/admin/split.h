@@ -24,6 +24,9 @@ gs_err split_plan(const struct model *m, struct gs_slice host, struct gs_slice n
 /* When `split` edits a route from a file, this annotation keeps overrides_all_bases() of the route
  * as it was applied. So `apply` can still recognize the file's weights as unchanged. */
 #define SPLIT_APPLIED_WEIGHTS "gossamer.dev/applied-weights"
+/* Such a route also gets its overrides_fingerprint(), which shows for which versions the weights
+ * were meant. */
+#define SPLIT_SUBJECT "gossamer.dev/split-subject"
 
 /* ---- split_rules.c ---- */
 

@@ -133,6 +133,7 @@ struct catalog_offer {
     /* Only for a Kubernetes Service: it has sessionAffinity ClientIP; it has internalTrafficPolicy
      * Local; only the port's name suggests HTTP, so the port may carry TLS. */
     bool has_affinity, is_node_local, may_be_tls;
+    uint64_t selector; /* as in struct model_cluster_service */
     /* This node prefers at least one of the offer's endpoints, because of the Service's
      * trafficDistribution (is_near). */
     bool has_near;
@@ -413,6 +414,8 @@ bool offers_carry_bytes(const struct catalog_service *s);
 /* Returns the offer that holds the endpoints of the EndpointSlices, or NULL if s is not a
  * Kubernetes Service. */
 struct catalog_offer *slices_offer(const struct catalog_service *s);
+/* Returns the hash of the selector of a Kubernetes Service, or 0 if this node knows none. */
+uint64_t catalog_selector_hash(struct service_range ports);
 
 /* May other sites call the instances of this offer? For this node's own offer, a Kubernetes Service
  * of the same name decides. */
@@ -535,6 +538,8 @@ struct object {
      * whether it still waits for that. See overrides_mark_waiting(). */
     uint64_t commit_ms;
     bool awaits_commit;
+    /* When the weights of a route may last have changed; UINT64_MAX until overrides_update(). */
+    uint64_t changed_ms;
     enum model_state state;
     char why[256];
     char key_bytes[];
@@ -592,7 +597,7 @@ struct objects {
     const struct catalog *catalog;
     uint64_t catalog_hash; /* capacity_catalog_hash(), when it was last read */
     bool changed;          /* records arrived since the last objects_activate() */
-    bool is_restored;      /* model_restore() has made versions active since then */
+    bool must_match;       /* overrides may fit other rules now, although no object has arrived */
     bool activity;         /* the set of active objects changed since the last flush */
     /* What the next flush must recompute because the active objects have changed. `touched` has the
      * shards of the table of host names whose hosts are affected. touched_instances stands for the

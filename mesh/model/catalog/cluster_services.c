@@ -66,6 +66,7 @@ put_port(struct catalog *c, const struct model_cluster_service *from,
     offer->has_affinity = from->has_affinity;
     offer->is_node_local = from->is_node_local;
     offer->may_be_tls = p->may_be_tls;
+    offer->selector = from->selector;
     offer->has_near = false;
     for (size_t i = 0; i < offer->count; i++)
         offer->has_near |= offer->instances[i].is_near;
@@ -119,6 +120,14 @@ check_room(const struct catalog *c, const struct model_cluster_service *s)
                : GS_E_OK;
 }
 
+uint64_t
+catalog_selector_hash(struct service_range ports)
+{
+    const struct catalog_offer *offer = ports.count > 0 ? slices_offer(ports.items[0]) : NULL;
+
+    return offer ? offer->selector : 0;
+}
+
 gs_err
 model_set_cluster_service(struct model *m, const struct model_cluster_service *from)
 {
@@ -128,6 +137,9 @@ model_set_cluster_service(struct model *m, const struct model_cluster_service *f
 
     if (e != GS_E_OK)
         s.port_count = 0;
+    if (overrides_has_namespace(&m->objects.overrides.table, s.ns) &&
+        s.selector != catalog_selector_hash(catalog_named(&m->catalog, s.ns, s.name)))
+        m->objects.changed = m->objects.must_match = true;
     while ((removed = find_removed(&m->catalog, &s)))
         offers_remove(&m->catalog, removed);
     for (size_t i = 0; i < s.port_count; i++)

@@ -505,6 +505,7 @@ activate(struct objects *s, struct object *o)
     s->touched_instances |= o->lacks_former;
     o->lacks_former = false;
     o->commit_ms = 0;
+    o->changed_ms = UINT64_MAX;
     o->state = MODEL_ACTIVE;
     o->why[0] = '\0';
     if (policy_kind_routes(o->kind)) /* other kinds have no effect on requests */
@@ -719,12 +720,13 @@ objects_activate(struct objects *s, uint64_t now_ms)
     begin_tallies(s);
     end_holds(s, now_ms);
     changed = activate_stages(s, now_ms);
-    if ((changed > 0 || s->is_restored) && overrides_update(s, now_ms) > 0) {
+    if ((changed > 0 || s->must_match) && overrides_update(s, now_ms) > 0) {
         s->activity = true;
+        changed = changed ?: 1; /* a route has other weights */
         if (activate_stages(s, now_ms) > 0)
             (void)overrides_update(s, now_ms);
     }
-    s->is_restored = false;
+    s->must_match = false;
     forget_transactions(s);
     end_tallies(s);
     prune_deleted(s);
@@ -783,7 +785,7 @@ model_restore(struct model *m, struct gs_slice bytes, struct gs_why *why)
     touch(s, o);
     set_pending(o, "its newest version has not arrived yet");
     objects_index(s);
-    s->activity = s->changed = s->is_restored = true;
+    s->activity = s->changed = s->must_match = true;
     return GS_E_OK;
 }
 

@@ -2,6 +2,8 @@
  * rule its weights. The functions change no stored object. Start reading at overrides_match(). */
 #include "mesh/model/catalog/overrides.h"
 
+#include <inttypes.h>
+
 #include <gossamer/base/pulse.h>
 
 #include "mesh/model/catalog/catalog.h"
@@ -39,6 +41,15 @@ destination(struct gs_slice host, uint16_t port, uint32_t weight, struct gs_aren
                                           .weight = policy_int(weight) };
 }
 
+static struct policy_text
+selector_of(const struct override_table *t, struct gs_slice host, struct gs_slice ns,
+            struct gs_arena *a)
+{
+    uint64_t hash = catalog_selector_hash(catalog_host(t->catalog, host, ns));
+
+    return policy_text(hash != 0 ? GS_ARENA_SLICE(a, "h%016" PRIx64, hash) : GS_SLICE_NONE);
+}
+
 static struct override_split
 new_split(size_t room, struct gs_arena *a)
 {
@@ -64,19 +75,26 @@ describe_destinations(const struct override_table *t, struct gs_slice ns, const 
         out->subset = policy_text(d->to.subset.text);
         out->labels =
             overrides_labels(objects_subset(t->subsets, ns, out->host.text, out->subset.text));
+        if (out->subset.text.len == 0)
+            out->selector = selector_of(t, out->host.text, ns, a);
     }
     return s;
 }
 
 static struct override_split
-describe_backends(struct gs_slice ns, const struct hr_rule *r, struct gs_arena *a)
+describe_backends(const struct override_table *t, struct gs_slice ns, const struct hr_rule *r,
+                  struct gs_arena *a)
 {
     struct override_split s = new_split(r->backends.count, a);
     char text[HOST_TEXT];
 
-    GS_VEC_EACH(const struct hr_backend, b, &r->backends)
-        s.destinations.items[s.destinations.count++] =
+    GS_VEC_EACH(const struct hr_backend, b, &r->backends) {
+        struct override_destination *out = &s.destinations.items[s.destinations.count++];
+
+        *out =
             destination(http_route_host(&b->to, ns, text), b->to.port.n, http_route_weight(b), a);
+        out->selector = selector_of(t, out->host.text, ns, a);
+    }
     return s;
 }
 
@@ -94,19 +112,15 @@ has_match(const struct policy_object *route, size_t i)
     return route->kind == POLICY_VIRTUAL_SERVICE && vs_rule_at(&route->vs, i)->matches.count > 0;
 }
 
-/* No split changes a rule that pins certain callers to one version. Nor does it add a backend to an
- * HTTPRoute, because it would have to guess the port. */
+/* No split changes a rule that pins certain callers to one version. */
 static struct override_split
 describe_rule(const struct override_table *t, const struct policy_object *route, size_t i,
               struct gs_arena *a)
 {
     const struct override_split none = { .place.given = false };
 
-    if (policy_kind_has_parents(route->kind)) {
-        const struct hr_rule *r = &route->route.rules.items[i];
-
-        return r->backends.count > 1 ? describe_backends(route->ns, r, a) : none;
-    }
+    if (policy_kind_has_parents(route->kind))
+        return describe_backends(t, route->ns, &route->route.rules.items[i], a);
     if (has_match(route, i) && overrides_is_pinned(vs_rule_at(&route->vs, i)))
         return none;
     return describe_destinations(t, route->ns, vs_rule_at(&route->vs, i), a);
@@ -137,6 +151,8 @@ subject_of(const struct override_split *s)
     uint64_t sum = key_of(s);
 
     GS_VEC_EACH(const struct override_destination, d, &s->destinations) {
+        if (d->selector.text.len > 0)
+            sum += gs_hash(d->selector.text.ptr, d->selector.text.len, hash_destination(d));
         for (size_t i = 0; i < d->labels.count && !is_added(d); i++) {
             const struct policy_pair *l = &d->labels.items[i];
 
@@ -230,6 +246,8 @@ is_same_version(const struct override_destination *own, const struct override_de
 {
     if (!gs_slice_eq(own->host.text, stored->host.text) || own->port.n != stored->port.n)
         return false;
+    if (own->selector.text.len > 0 && stored->selector.text.len > 0)
+        return gs_slice_eq(own->selector.text, stored->selector.text);
     if (own->subset.text.len == 0 || stored->subset.text.len == 0 || !stored->labels.place.given)
         return has_same_name(own, stored);
     if (!own->labels.place.given)
@@ -338,7 +356,8 @@ changes_destinations(const struct override_split *s)
     return false;
 }
 
-/* If the split fits, this replaces *rule with a copy that has the split's weights. */
+/* If the split fits, this replaces *rule with a copy that has the split's weights. It adds no
+ * backend to an HTTPRoute, because it would have to guess the port. */
 static bool
 fit(const struct override_table *t, const struct policy_object *route,
     const struct override_split *split, struct override_split *rule, struct gs_arena *a)
@@ -362,18 +381,26 @@ fit(const struct override_table *t, const struct policy_object *route,
     return true;
 }
 
+static bool
+takes_all_paths(const struct vs_rule *r)
+{
+    return GS_ANY(i, r->matches.count,
+                  gs_slice_eq(r->matches.items[i].uri.prefix.text, GS_SLICE("/")));
+}
+
 static struct override_entry *
 find_entry(const struct override_table *t, const struct policy_object *route, size_t i,
            struct override_split *rule, struct gs_arena *a)
 {
     uint64_t key = key_of(rule);
+    bool is_special = has_match(route, i) && !takes_all_paths(vs_rule_at(&route->vs, i));
 
     for (size_t at = overrides_lower_bound(t, route->ns, key);
          at < t->count && compare_key(&t->items[at], route->ns, key) == 0; at++) {
         const struct override_split *split = t->items[at].split;
 
         gs_pulse_beat();
-        if (!(split->except_matches.yes && has_match(route, i)) && fit(t, route, split, rule, a))
+        if (!(split->except_matches.yes && is_special) && fit(t, route, split, rule, a))
             return &t->items[at];
     }
     return NULL;
@@ -547,6 +574,20 @@ overrides_describe(const struct override_table *t, const struct policy_object *o
             change.except_matches = (struct policy_bool){ { .given = true }, true };
         out->splits.items[out->splits.count++] = change;
     }
+}
+
+struct gs_slice
+overrides_fingerprint(const struct override_table *t, const struct policy_object *route,
+                      struct gs_arena *a)
+{
+    uint64_t sum = 0;
+
+    for (size_t i = 0; i < count_rules(route); i++) {
+        struct override_split rule = describe_rule(t, route, i, a);
+
+        sum += subject_of(&rule);
+    }
+    return GS_ARENA_SLICE(a, "%.*s-%016" PRIx64, GS_SLICE_FMT(overrides_all_bases(route, a)), sum);
 }
 
 /* ---- for messages ---- */

@@ -13,10 +13,12 @@
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/override_name.h"
 
+#define SUCCESSOR_MS UINT64_C(60000) /* a new route may arrive this long before the old one goes */
+
 void
-overrides_init(struct overrides *all, const struct object_index *subsets, bool keeps_destinations)
+overrides_init(struct overrides *all, struct override_table empty)
 {
-    *all = (struct overrides){ .table = { subsets, keeps_destinations } };
+    *all = (struct overrides){ .table = empty };
     gs_arena_init(&all->arena, NULL, 0, 4096);
 }
 
@@ -138,13 +140,14 @@ overrides_version(const struct overrides *all, const struct object *o, struct ob
 
 /* Returns whether the route's active version has changed. */
 static bool
-update_active(struct objects *s, struct object *o)
+update_active(struct objects *s, struct object *o, uint64_t now_ms)
 {
     struct overrides *all = &s->overrides;
     struct override_matches matches;
     struct object_version *next;
     GS_ARENA_LOCAL(a, 4096);
 
+    o->changed_ms = GS_MIN(o->changed_ms, now_ms);
     if (!may_be_overridden(all, o, o->active))
         return false;
     matches = overrides_match(&all->table, object_version_own(o->active), &a);
@@ -158,6 +161,7 @@ update_active(struct objects *s, struct object *o)
     if (next == o->active)
         return false;
     objects_replace_version(s, o, o->active, next);
+    o->changed_ms = now_ms;
     return true;
 }
 
@@ -197,11 +201,14 @@ overrides_next_end(const struct model *m, uint64_t *after)
 }
 
 /* Looks for a rule that has taken the place of the entry's, in the routes for the same service. If
- * there is one, it records the end of the entry and returns true. The last rule of a route is the
- * most general one, so its weights are reported. */
+ * there is one, it records the end of the entry and returns true. e is from the former table.
+ *
+ * A route that has long stood beside the entry's own is no successor, so only recent changes count.
+ * The last rule of a route is the most general one, so its weights are reported. */
 static bool
 end_if_replaced(struct objects *s, const struct override_entry *e, uint64_t now_ms)
 {
+    uint64_t recent_ms = e->state == OVERRIDE_IN_EFFECT ? now_ms - GS_MIN(now_ms, SUCCESSOR_MS) : 0;
     const struct object_index *indexes[] = { &s->http_routes, &s->grpc_routes, &s->virtual_services,
                                              &s->connection_routes };
     GS_ARENA_LOCAL(a, 4096);
@@ -212,7 +219,7 @@ end_if_replaced(struct objects *s, const struct override_entry *e, uint64_t now_
         GS_EACH(const struct object_host, h, routes.items, routes.count) {
             struct override_matches all = { .count = 0 };
 
-            if (gs_slice_eq(h->o->ns, e->ns))
+            if (gs_slice_eq(h->o->ns, e->ns) && h->o->changed_ms >= GS_MAX(e->since_ms, recent_ms))
                 all = overrides_match(&s->overrides.table, object_version_own(h->o->active), &a);
             for (size_t i = all.count; i-- > 0;) {
                 if (!overrides_is_successor(&all.items[i], e->split))
@@ -256,7 +263,7 @@ carry_state(struct objects *s, const struct override_table *former, struct overr
     (void)find_like(&s->overrides.table, e, &is_in_effect);
     if (was && e->state != OVERRIDE_IN_EFFECT && was->service.len > 0) {
         e->service = gs_arena_copy(&s->overrides.arena, was->service);
-        if (was->state == OVERRIDE_ENDED || (!is_in_effect && end_if_replaced(s, e, now_ms)))
+        if (was->state == OVERRIDE_ENDED || (!is_in_effect && end_if_replaced(s, was, now_ms)))
             e->state = OVERRIDE_ENDED;
     }
     e->since_ms = was && was->state == e->state && was->hlc == e->hlc ? was->since_ms : now_ms;
@@ -302,11 +309,12 @@ overrides_update(struct objects *s, uint64_t now_ms)
     struct gs_arena former_arena = all->arena;
     uint32_t changed = 0;
 
-    all->table = (struct override_table){ former.subsets, former.keeps_destinations };
+    all->table =
+        (struct override_table){ former.subsets, former.catalog, former.keeps_destinations };
     gs_arena_init(&all->arena, NULL, 0, 4096);
     read_active(s);
     GS_VEC_EACH_POINTER(struct object, o, s) {
-        changed += update_active(s, o);
+        changed += update_active(s, o, now_ms);
         if (o->latest != o->active)
             objects_replace_version(s, o, o->latest, overrides_version(all, o, o->latest));
     }
@@ -404,4 +412,10 @@ overrides_mark_waiting(struct objects *s, uint64_t now_ms)
     }
     gs_free(ending.items);
     return first_ms;
+}
+
+bool
+model_awaits_commit(const struct model *m)
+{
+    return GS_ANY(i, m->objects.count, m->objects.items[i]->awaits_commit);
 }

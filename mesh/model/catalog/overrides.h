@@ -9,9 +9,10 @@
  *     version=v1: 90 becomes 0        fits     stable (version=v1) 90, canary (version=v2) 10
  *     version=v2: 10 becomes 100      but not  stable (version=v2) 90, canary (version=v3) 10
  *
- * The first three columns are the split's *subject*. A split applies to each rule that has its
- * subject, whatever the rule's place and the names of its route and subsets. Which rules those are
- * follows from the active objects alone, so a new node routes like an old one.
+ * The first three columns are the split's *subject*. For a destination without a subset, the
+ * selector of its Kubernetes Service takes the place of the labels. A split applies to each rule
+ * that has its subject, whatever the rule's place and the names of its route and subsets. Which
+ * rules those are follows from the active objects alone, so a new node routes like an old one.
  *
  * A split that fits no rule must be deleted. Otherwise it would apply again when a file returns to
  * its former content, perhaps months later. `apply` does that along with its change
@@ -21,6 +22,7 @@
 #include <gossamer/base/vec.h>
 #include <gossamer/model.h>
 
+struct catalog;
 struct object;
 struct object_index;
 struct object_version;
@@ -49,6 +51,7 @@ struct override_entry { /* one split of a WeightOverride */
 
 struct override_table {
     const struct object_index *subsets; /* the DestinationRules that give subsets their labels */
+    const struct catalog *catalog;      /* has the selectors of Kubernetes Services */
     bool keeps_destinations;            /* api_policy_only: a split may only change weights */
     struct override_entry *items;       /* call overrides_sort() after adding some */
     size_t count, cap;
@@ -97,6 +100,9 @@ const struct policy_object *overrides_apply(const struct policy_object *route,
 void overrides_describe(const struct override_table *t, const struct policy_object *own,
                         const struct policy_object *wanted, struct gs_arena *a,
                         struct weight_override *out);
+/* Returns overrides_all_bases() of the route, a dash, and a hash of the subjects of its rules. */
+struct gs_slice overrides_fingerprint(const struct override_table *t,
+                                      const struct policy_object *route, struct gs_arena *a);
 /* Does the rule have its own weights, and lead to a service of the split? It has then taken the
  * split's place. */
 bool overrides_is_successor(const struct override_match *m, const struct override_split *split);
@@ -151,8 +157,7 @@ struct overrides {
     GS_VEC(struct override_end) ends; /* the last OVERRIDE_ENDS_MAX, the oldest first */
 };
 
-void overrides_init(struct overrides *all, const struct object_index *subsets,
-                    bool keeps_destinations);
+void overrides_init(struct overrides *all, struct override_table empty);
 void overrides_fini(struct overrides *all);
 /* Returns the version v of the route o with the weights that it must have now. If that is another
  * version, the caller owns its reference. */

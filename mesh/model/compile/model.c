@@ -24,7 +24,9 @@ model_new(const struct model_options *o)
     catalog_init(&m->catalog, o);
     m->objects.catalog = &m->catalog;
     m->objects.release_ms = UINT64_MAX;
-    overrides_init(&m->objects.overrides, &m->objects.destination_rules, o->api_policy_only);
+    overrides_init(
+        &m->objects.overrides,
+        (struct override_table){ &m->objects.destination_rules, &m->catalog, o->api_policy_only });
     external_init(&m->external);
     return m;
 }

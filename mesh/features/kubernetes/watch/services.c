@@ -134,6 +134,8 @@ fill(const struct view *v, const struct kube_object *o, struct gs_slice node,
     out->has_affinity = s->has_affinity;
     out->is_node_local = s->is_node_local;
     out->is_exported = s->is_exported;
+    GS_VEC_EACH(const struct label, l, &s->selector)
+        out->selector += gs_hash(l->value.ptr, l->value.len, gs_hash(l->name.ptr, l->name.len, 0));
 }
 
 void
