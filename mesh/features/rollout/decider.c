@@ -237,8 +237,8 @@ members_for(const struct decider *d, const struct rollout *r)
     return r->state == ROLLOUT_RUNNING && r->last->members.n < now ? r->last->members.n : now;
 }
 
-/* During a rolling update of the canary, its former pods stay healthy for a while, and their counts
- * could pass the step. So the step's time starts again when pods of a new template appear. */
+/* Some faults take time to show, so the step's time starts again when pods of a new template
+ * become healthy. */
 static void
 watch_templates(const struct decider *d, struct watched *w, const struct revisions *present)
 {
@@ -293,6 +293,7 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
                                  .answers = of->answers,
                                  .members = members_for(d, r),
                                  .is_paused = progress_is_paused(r),
+                                 .is_updating = of->present.is_updating,
                                  .versions = { r->last->stable.text, r->last->canary.text },
                                  .health = { f.health[0], f.health[1] },
                                  .down_ms = w ? w->down_ms : 0 };

@@ -425,6 +425,11 @@ must_wait(const struct judge_input *in, struct verdict *v)
     else if (is_canary || (in->health[ROLLOUT_STABLE] != VERSION_HEALTHY))
         (void)snprintf(v->reason, sizeof(v->reason), "%.*s has no healthy instance",
                        GS_SLICE_FMT(in->versions[is_canary]));
+    else if (in->is_updating)
+        (void)snprintf(v->reason, sizeof(v->reason),
+                       "%.*s is being updated: its pods must have one template, and one must be "
+                       "ready; if several templates are intended, use gossamer rollout promote",
+                       GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]));
     else if (2 * in->answers <= in->members)
         (void)snprintf(v->reason, sizeof(v->reason),
                        "only %u of %u nodes have sent their counts, and a step needs most of them",

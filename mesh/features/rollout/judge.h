@@ -64,6 +64,7 @@ struct judge_input {
      * are. */
     uint32_t answers, members;
     bool is_paused;
+    bool is_updating; /* see struct revisions */
     struct gs_slice versions[ROLLOUT_ROLES];
     enum version_health health[ROLLOUT_ROLES];
     uint64_t down_ms; /* the total time in which only the canary has been VERSION_DOWN */

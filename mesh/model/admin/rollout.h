@@ -36,6 +36,8 @@ struct rollout_facts rollout_facts(const struct model *m, const struct rollout *
 struct revisions { /* a sorted array of vec.h, with values of endpoint_revision() */
     uint64_t *items;
     size_t count, cap;
+    /* The canary has pods of several templates, or of one that has no healthy pod yet. */
+    bool is_updating;
 };
 /* Returns the revisions of the canary's healthy instances. The caller frees the items. */
 struct revisions rollout_revisions(const struct model *m, const struct rollout *r);

@@ -323,6 +323,16 @@ run_canaries(struct mesh *m, unsigned nodes, const char *template)
     mesh_run(m, 3 * SECOND);
 }
 
+static struct instance *
+canary_on(struct mesh *m, uint32_t node)
+{
+    struct instance *at = &m->instances[NODES];
+
+    while (at->machine->index != node)
+        at++;
+    return at;
+}
+
 /* The only canary is on node 4. It gets enough requests in the first 20 s of the only step, and
  * then the callers fall silent. */
 static void
@@ -372,14 +382,36 @@ moving_and_scaling_delay_no_step(struct mesh *m)
     expect(m, is_promoted_after(m, 24));
 }
 
-/* The pod that was judged is still healthy when the step would end. */
+/* The new pod has its 100 requests long before its own 40 s are over. */
 static void
 a_rolling_update_gets_a_whole_step(struct mesh *m)
 {
     judge_one_canary(m, "a");
     run_canaries(m, 0x18, "b");
-    expect(m, !is_promoted_after(m, 32));
+    start_traffic(m, ALL);
+    run_canaries(m, 0x08, "b");
+    expect(m, !is_promoted_after(m, 29));
     expect(m, is_promoted_after(m, 15));
+    stop_traffic(m);
+}
+
+/* The new pod is broken. It is either not ready, or the old pod hides its failures. */
+static void
+a_step_waits_for_a_rolling_update(struct mesh *m)
+{
+    struct instance *new_pod = canary_on(m, 3);
+
+    judge_one_canary(m, "a");
+    instance_listen(new_pod, m->setup.seed % 2);
+    run_canaries(m, 0x18, "b");
+    expect(m, !is_promoted_after(m, 60));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "v2 is being updated"));
+    set_mood(m, 2, "503");
+    instance_listen(new_pod, true);
+    run_canaries(m, 0x08, "b");
+    start_traffic(m, ALL);
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+    stop_traffic(m);
 }
 
 static void
@@ -851,6 +883,8 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.moving_and_scaling_delay_no_step", moving_and_scaling_delay_no_step, FIVE,
       .seeds = 2 },
     { "rollout.a_rolling_update_gets_a_whole_step", a_rolling_update_gets_a_whole_step, FIVE },
+    { "rollout.a_step_waits_for_a_rolling_update", a_step_waits_for_a_rolling_update, FIVE,
+      .seeds = 2 },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },
