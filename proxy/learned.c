@@ -53,24 +53,10 @@ put(struct gs_buf *out, struct item i)
         (void)gs_buf_put(out, &i, sizeof(i));
 }
 
-static bool
-warms_up(const struct service *s)
-{
-    for (uint32_t i = 0; i < s->subset_count; i++) {
-        for (const struct subset *v = &s->subsets[i]; v; v = v->variant) {
-            if (v->balance && v->balance->warmup.duration_ms > 0)
-                return true;
-        }
-    }
-    return false;
-}
-
 static void
 export_service(struct proxy *p, const struct trackers *trackers, const struct service *s,
                uint64_t now_ms, struct gs_buf *out)
 {
-    bool has_age = warms_up(s);
-
     for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
         const struct tracker *tracker = trackers_at(trackers, e->tracker);
         const struct tracker_evidence *more = trackers_evidence(trackers, e->tracker);
@@ -87,7 +73,7 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
         put(out, (struct item){ BALANCE,
                                 more->id,
                                 { proxy_ewma_us(p, e->tracker), tracker->succeeded_ms,
-                                  has_age ? balance_healthy_since_ms(p, e) : 0 } });
+                                  balance_healthy_since_ms(p, e) } });
         put(out, (struct item){ RATES,
                                 more->id,
                                 { (uint64_t)(rates.errors * RATE_UNITS),

@@ -141,6 +141,11 @@ void proxy_import(struct proxy *p, struct gs_slice bytes);
 void proxy_export_changes(struct proxy *p, struct gs_buf *out);
 void proxy_import_changes(struct proxy *p, struct gs_slice bytes);
 
+/* Like endpoint_revision(), but an instance without a template also gets a new revision whenever it
+ * becomes healthy, because it may have been restarted with another build. A take-over changes no
+ * revision. Any thread; p may be NULL. */
+uint64_t proxy_revision(const struct proxy *p, const struct endpoint *e);
+
 /* Counts the agent tasks and tool calls that a local instance began before before_ms and has not
  * finished. `endpoint` is the instance's endpoint.hash. Any thread. */
 size_t proxy_unfinished(struct proxy *p, uint64_t endpoint, uint64_t before_ms, uint64_t now_ms);

@@ -364,12 +364,23 @@ is_failover(const struct exchange *x, const struct endpoint *e)
     return has_near;
 }
 
+uint64_t
+proxy_revision(const struct proxy *p, const struct endpoint *e)
+{
+    uint64_t revision = endpoint_revision(e);
+    uint64_t since_ms = p ? balance_healthy_since_ms(p, e) : e->healthy_since_ms;
+
+    if (revision & REVISION_OF_TEMPLATE)
+        return revision;
+    return gs_hash(&since_ms, sizeof(since_ms), revision) & ~REVISION_OF_TEMPLATE;
+}
+
 /* Each revision of the canary has its own cell of counters, so that the judge can tell which counts
  * are about the instances that run now. The cell's version holds the revision as a number. */
 static struct stat_cell *
 canary_cell(const struct exchange *x, uint32_t id)
 {
-    struct stat_callee callee = { .hash = endpoint_revision(x->attempt.endpoint) };
+    struct stat_callee callee = { .hash = proxy_revision(x->worker->proxy, x->attempt.endpoint) };
     char text[24];
 
     (void)snprintf(text, sizeof(text), "%" PRIu64, callee.hash);

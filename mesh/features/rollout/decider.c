@@ -263,7 +263,7 @@ decider_count(struct decider *d, struct runs *out)
         struct revisions present = { 0 };
 
         if (r.state == ROLLOUT_RUNNING)
-            present = rollout_revisions(d->node->model, &r);
+            present = runs_present(d->node->model, &r, d->node->proxy);
         if (w)
             watch_templates(d, w, &present);
         runs_add_run(out, &r, w && w->step == r.step ? lasted_ms(d, w->step_ms) : 0, present);

@@ -54,7 +54,7 @@ struct judge_input {
      * canary was braked. A node brakes the canary, for example after a few failures in a row, by
      * sending it fewer requests: see proxy/exchange/canary.h. */
     uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
-    /* The part of the canary's counts in this step whose revision (endpoint_revision()) has no
+    /* The part of the canary's counts in this step whose revision (proxy_revision()) has no
      * healthy instance any more. It can roll the canary back, but cannot help it to pass. */
     uint64_t gone[JUDGE_COUNTS];
     uint32_t percents[ROLLOUT_STEPS_MAX], step;

@@ -2,6 +2,7 @@
 #include "mesh/features/rollout/runs.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/proxy.h>
 
 #include "mesh/config/json.h"
 
@@ -36,6 +37,12 @@ const struct run_counts *
 runs_find(const struct runs *c, const char *run)
 {
     return find(c, gs_slice_str(run));
+}
+
+struct revisions
+runs_present(const struct model *m, const struct rollout *r, const struct proxy *p)
+{
+    return rollout_revisions(m, r, proxy_revision, p);
 }
 
 void

@@ -49,6 +49,9 @@ struct runs { /* an array of vec.h, sorted by run; initially zero */
 };
 
 void runs_fini(struct runs *c);
+/* Returns rollout_revisions(), with the revisions under which p counts. p may be NULL. */
+struct revisions runs_present(const struct model *m, const struct rollout *r,
+                              const struct proxy *p);
 /* Takes over the items of `present`. */
 void runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms,
                   struct revisions present);

@@ -276,7 +276,8 @@ may_get_requests(const struct endpoint *e)
 }
 
 struct revisions
-rollout_revisions(const struct model *m, const struct rollout *r)
+rollout_revisions(const struct model *m, const struct rollout *r, revision_fn *revision_of,
+                  const struct proxy *p)
 {
     struct service_range of = services_of(m, r->object->rollout.host.text, r->object->ns);
     const struct subset *last = NULL;
@@ -291,7 +292,7 @@ rollout_revisions(const struct model *m, const struct rollout *r)
             continue;
         for (uint32_t i = 0; i < s->count + s->other_count; i++) {
             const struct endpoint *e = i < s->count ? s->endpoints[i] : s->others[i - s->count];
-            uint64_t revision = endpoint_revision(e);
+            uint64_t revision = revision_of(p, e);
 
             if (i < s->count && e->tier == TIER_HEALTHY)
                 add_revision(&all, revision);

@@ -33,14 +33,18 @@ struct rollout_facts {
 };
 struct rollout_facts rollout_facts(const struct model *m, const struct rollout *r);
 
-struct revisions { /* a sorted array of vec.h, with values of endpoint_revision() */
+struct revisions { /* a sorted array of vec.h, with values of proxy_revision() */
     uint64_t *items;
     size_t count, cap;
     /* The canary has pods of several templates, or of one that has no healthy pod yet. */
     bool is_updating;
 };
-/* Returns the revisions of the canary's healthy instances. The caller frees the items. */
-struct revisions rollout_revisions(const struct model *m, const struct rollout *r);
+struct proxy;
+typedef uint64_t revision_fn(const struct proxy *p, const struct endpoint *e);
+/* Returns the revisions of the canary's healthy instances. The caller frees the items. It passes in
+ * proxy_revision(), because the model does not depend on the proxy. */
+struct revisions rollout_revisions(const struct model *m, const struct rollout *r,
+                                   revision_fn *revision_of, const struct proxy *p);
 bool rollout_has_revision(const struct revisions *all, uint64_t revision);
 
 /* Finds the service's rollout that has not ended, or else the rollout that ended last. `host` is

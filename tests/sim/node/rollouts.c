@@ -414,6 +414,20 @@ a_step_waits_for_a_rolling_update(struct mesh *m)
     stop_traffic(m);
 }
 
+/* The canary returns at the same address and with the same labels, perhaps with another build. */
+static void
+a_restarted_canary_is_judged_again(struct mesh *m)
+{
+    judge_one_canary(m, NULL);
+    instance_listen(canary_on(m, 4), false);
+    mesh_run(m, 3 * SECOND);
+    instance_listen(canary_on(m, 4), true);
+    expect(m, !is_promoted_after(m, 40));
+    start_traffic(m, ALL);
+    expect(m, is_promoted_after(m, 20));
+    stop_traffic(m);
+}
+
 static void
 the_stable_version_dies(struct mesh *m)
 {
@@ -885,6 +899,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.a_rolling_update_gets_a_whole_step", a_rolling_update_gets_a_whole_step, FIVE },
     { "rollout.a_step_waits_for_a_rolling_update", a_step_waits_for_a_rolling_update, FIVE,
       .seeds = 2 },
+    { "rollout.a_restarted_canary_is_judged_again", a_restarted_canary_is_judged_again, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },
