@@ -169,6 +169,13 @@ update_watched(struct decider *d)
     return has_new;
 }
 
+static bool
+may_need_decision(const struct decider *d, const struct rollout *r)
+{
+    return r->state <= ROLLOUT_RUNNING || progress_is_unsettled(r) ||
+           progress_lacks_labels(d->node->model, r);
+}
+
 /* Updates how long each watched rollout has had a version without healthy instances, or a route
  * with unexpected weights. Returns whether any rollout may need a decision. */
 static bool
@@ -183,7 +190,7 @@ observe(struct decider *d, uint64_t tick_ms)
         struct watched *w = find(&d->watched, r.run);
         struct rollout_facts f;
 
-        if (!w || (r.state > ROLLOUT_RUNNING && !progress_is_unsettled(&r)))
+        if (!w || !may_need_decision(d, &r))
             continue;
         f = rollout_facts(d->node->model, &r);
         if (f.health[ROLLOUT_CANARY] == VERSION_DOWN &&
@@ -191,7 +198,8 @@ observe(struct decider *d, uint64_t tick_ms)
             w->down_ms += passed_ms < tick_ms ? passed_ms : tick_ms;
         track(d, &w->gone_ms, f.health[ROLLOUT_STABLE] != VERSION_HEALTHY);
         track(d, &w->changed_ms, r.state == ROLLOUT_RUNNING && f.has_service && !f.is_in_effect);
-        has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling;
+        has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling ||
+                   progress_lacks_labels(d->node->model, &r);
     }
     return has_work;
 }
@@ -497,6 +505,8 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
     else if (r->state == ROLLOUT_PENDING && !awaits_commit(d, r, &f))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
+    else if (is_informed && progress_lacks_labels(d->node->model, r))
+        move = (struct rollout_move){ ROLLOUT_RUNNING };
     else if (r->state == ROLLOUT_RUNNING && f.is_in_effect)
         decide_running(d, r, c, is_informed);
     else if (r->state == ROLLOUT_RUNNING && why_over(d, r, &f))
@@ -559,7 +569,7 @@ on_answers(void *arg)
     d->counts = (struct runs){ 0 };
     end_survey(d);
     for (size_t at = 0; may_decide(d->node) && progress_next(d->node->model, &at, &r);) {
-        if ((r.state <= ROLLOUT_RUNNING || progress_is_unsettled(&r)) && runs_find(&counts, r.run))
+        if (may_need_decision(d, &r) && runs_find(&counts, r.run))
             decide(d, &r, &counts);
     }
     runs_fini(&counts);

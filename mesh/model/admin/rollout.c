@@ -722,8 +722,6 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
         d->stable_weight = policy_int(s.weights[ROLLOUT_STABLE]);
         d->canary_weight = policy_int(s.weights[ROLLOUT_CANARY]);
         d->members = policy_int(move->members);
-        d->stable_labels = overrides_labels(progress_subset(m, r, d->stable.text));
-        d->canary_labels = overrides_labels(progress_subset(m, r, d->canary.text));
         if (!s.is_routed)
             e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
     } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {
@@ -734,7 +732,11 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
         if (plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
             *out = (struct model_change){ .force = out->force };
     }
-    if (e == GS_E_OK && (move->reason || move->settled > 0))
+    if (!r->labeled) {
+        d->stable_labels = overrides_labels(progress_subset(m, r, d->stable.text));
+        d->canary_labels = overrides_labels(progress_subset(m, r, d->canary.text));
+    }
+    if (e == GS_E_OK && (move->reason || move->settled > 0 || move->state == ROLLOUT_RUNNING))
         add_decision(r, o, a, out);
     return e;
 }

@@ -68,7 +68,8 @@ struct rollout_move { /* a decision to make */
     /* With a rollback: also set the canary's weight in the route itself to 0. */
     bool corrects_route;
     /* The reason for the decision, and the node that makes it. If `reason` is NULL and `settled` is
-     * 0, no decision is written, and only the route changes. */
+     * 0, a rollback writes no decision, and only changes the route. A move to ROLLOUT_RUNNING
+     * without a reason only stores the labels of the subsets, also in a run that is over. */
     const char *reason, *node;
 };
 /* Plans the objects that carry out `move`, and allocates them in the arena. *out gets the changed

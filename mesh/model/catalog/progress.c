@@ -162,6 +162,14 @@ progress_is_relabeled(const struct model *m, const struct rollout *r)
 }
 
 bool
+progress_lacks_labels(const struct model *m, const struct rollout *r)
+{
+    const struct dr_subset *canary = progress_subset(m, r, r->last->canary.text);
+
+    return !r->labeled && canary && canary->labels.count > 0;
+}
+
+bool
 progress_next(const struct model *m, size_t *at, struct rollout *out)
 {
     if (*at >= m->objects.rollouts.count)

@@ -43,6 +43,8 @@ const struct dr_subset *progress_subset(const struct model *m, const struct roll
 /* Does one of the two subsets have other labels than at the start of the run? The run is then about
  * versions that the route no longer has. */
 bool progress_is_relabeled(const struct model *m, const struct rollout *r);
+/* Could the run store the labels of its canary, but has not? An older build may have started it. */
+bool progress_lacks_labels(const struct model *m, const struct rollout *r);
 bool progress_is_same_run(const struct object *o, const struct policy_object *replacement);
 /* Iterates over the active Rollouts, by host and then by age. Set *at to 0 to start. Returns false
  * after the last one. */

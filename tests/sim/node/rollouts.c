@@ -18,6 +18,7 @@
 #define ROLLOUT(name, more)                                                                        \
     "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: " name " }\n"                   \
     "spec: { host: tools, to: v2, steps: [20, 50], stepTime: 10s" more " }\n"
+#define BY_COMMAND ROLLOUT("tools, annotations: { gossamer.dev/generated: 'true' }", "")
 #define ADOPT_NS (100 * MS) /* from a record to the workers */
 
 /* ---- traffic, and the oracle for requests after a rollback ---- */
@@ -426,6 +427,31 @@ a_restarted_canary_is_judged_again(struct mesh *m)
     start_traffic(m, ALL);
     expect(m, is_promoted_after(m, 20));
     stop_traffic(m);
+}
+
+/* Gives the subsets v1 and v2 of a DestinationRule these labels. */
+static void
+relabel(struct mesh *m, const char *rule, const char *stable, const char *canary)
+{
+    char text[512];
+
+    (void)snprintf(text, sizeof(text),
+                   "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
+                   "metadata: { name: %s }\nspec:\n  host: tools\n  subsets:\n"
+                   "  - { name: v1, labels: { %s } }\n  - { name: v2, labels: { %s } }\n",
+                   rule, stable, canary);
+    expect(m, post(m, 0, "/api/v1/apply?force=true", text) == 200);
+}
+
+/* A run that creates its own subsets starts without labels, like one of an older build. */
+static void
+a_run_gets_the_labels_that_it_lacks(struct mesh *m)
+{
+    start_rollout(m, BY_COMMAND);
+    mesh_run(m, 5 * SECOND);
+    relabel(m, "tools-versions", "version: v2", "version: v1");
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
 }
 
 static void
@@ -900,6 +926,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.a_step_waits_for_a_rolling_update", a_step_waits_for_a_rolling_update, FIVE,
       .seeds = 2 },
     { "rollout.a_restarted_canary_is_judged_again", a_restarted_canary_is_judged_again, FIVE },
+    { "rollout.a_run_gets_the_labels_that_it_lacks", a_run_gets_the_labels_that_it_lacks, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },
