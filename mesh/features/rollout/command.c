@@ -139,6 +139,14 @@ score_text(struct ask *a, const struct tree *r, const char *count, const char *m
 }
 
 static void
+print_outdated(const struct tree *r)
+{
+    if (tree_is(r, "outdated", "true"))
+        cli_print_wrapped("note      ", "this run was about other labels of the canary, so it has "
+                                        "not judged the version that the subset selects now");
+}
+
+static void
 print_status(struct ask *a, const struct tree *r)
 {
     const char *stable = tree_text_or(r, "stable", ""), *canary = tree_text_or(r, "canary", "?");
@@ -170,6 +178,7 @@ print_status(struct ask *a, const struct tree *r)
         (void)printf("score     %s: %s; %s: %s\n", canary,
                      score_text(a, r, "canary_scores", "canary_score"), stable,
                      score_text(a, r, "stable_scores", "stable_score"));
+    print_outdated(r);
     if (tree_text(r, "waiting"))
         cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
     if (estimate)
@@ -238,6 +247,8 @@ report_progress(struct watch *w)
 
     if (!r || (w->run[0] && !tree_is(r, "run", w->run)))
         return refuse_unknown(w);
+    if (!w->run[0] && tree_is(r, "awaits_subsets", "true"))
+        return CLI_GO_ON; /* the new labels may start the run that the caller is waiting for */
     (void)snprintf(w->run, sizeof(w->run), "%s", tree_text_or(r, "run", "?"));
     if (w->ask->format < CLI_JSON && tree_list(r, "decisions")->count > w->printed) {
         print_decisions(w->ask, r, w->printed);
@@ -258,8 +269,11 @@ report_progress(struct watch *w)
     if (tree_is(r, "state", "pending") || tree_is(r, "state", "running") ||
         tree_is(r, "state", "paused"))
         return CLI_GO_ON;
+    if (w->ask->format < CLI_JSON)
+        print_outdated(r);
     (void)ask_print_json(w->ask);
-    return tree_is(r, "state", "promoted") ? CLI_GOOD : CLI_REFUSED;
+    return tree_is(r, "state", "promoted") && !tree_is(r, "outdated", "true") ? CLI_GOOD
+                                                                              : CLI_REFUSED;
 }
 
 /* Polls the status of the rollout and prints its progress until it ends. Each response gets an

@@ -502,7 +502,7 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
     if (f.is_second)
         move = (struct rollout_move){ ROLLOUT_REFUSED,
                                       .reason = "another rollout of this service had not ended" };
-    else if (r->state == ROLLOUT_PENDING && !awaits_commit(d, r, &f))
+    else if (r->state == ROLLOUT_PENDING && !awaits_commit(d, r, &f) && !runs_await_upgrade(of, r))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
     else if (is_informed && progress_lacks_labels(d->node->model, r))

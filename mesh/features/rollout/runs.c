@@ -171,6 +171,17 @@ number_at(const struct run_counts *r, size_t i)
                : NULL;
 }
 
+/* The ids of all runs of one Rollout have the same first half. */
+static void
+add_stranger(struct runs *c, struct gs_slice run)
+{
+    struct gs_slice half = gs_slice(run.ptr, GS_MIN(run.len, (size_t)ROLLOUT_RUN_TEXT / 2));
+    size_t at = position(c, half);
+
+    if (half.len > 0 && at < c->count && gs_slice_starts(gs_slice_str(c->items[at].run), half))
+        c->items[at].strangers++;
+}
+
 void
 runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
 {
@@ -181,6 +192,8 @@ runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
     bool is_same_step = to && number_of(tree_find(item, "step")) == to->step;
 
+    if (!to && from == RUNS_FROM_FULL)
+        add_stranger(c, gs_slice_str(tree_text(item, "run")));
     if (!to)
         return;
     GS_ASSERT(to->limited < to->answers); /* this node counts among the answers */
@@ -212,10 +225,10 @@ runs_read(struct runs *c, const struct survey_answer *from, size_t *at, size_t *
 
     if (e == GS_E_OK)
         of = find(c, gs_slice_str(tree_text(item, "run")));
-    if (of && !gs_id_eq(&of->last, &from->id)) {
-        of->last = from->id;
+    if (e == GS_E_OK && !(of && gs_id_eq(&of->last, &from->id)))
         runs_merge(c, item, from->is_limited ? RUNS_FROM_LIMITED : RUNS_FROM_FULL);
-    }
+    if (of)
+        of->last = from->id;
     return e == GS_E_OK ? SURVEY_PIECE : e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
 }
 

@@ -27,6 +27,7 @@ struct run_counts {
     /* How many of the other nodes among `answers` are limited, that is, have joined with an
      * invite. */
     uint32_t limited;
+    uint32_t strangers; /* how many full nodes have reported another run of the same Rollout */
     /* The highest number of decisions about this run that any of the responding full nodes has
      * stored. */
     uint32_t decisions;
@@ -66,4 +67,11 @@ enum survey_piece runs_read(struct runs *c, const struct survey_answer *from, si
                             size_t *cost);
 /* Writes an item for each run into a JSON list that the caller has opened. */
 void runs_write(const struct runs *c, struct json_out *j);
+/* An older build does not know that new labels start a run, and would delete that run's decisions
+ * as orphans. So such a run starts only if all full nodes that respond know it. */
+static inline bool
+runs_await_upgrade(const struct run_counts *of, const struct rollout *r)
+{
+    return r->release > 0 && of && of->strangers > 0;
+}
 const struct run_counts *runs_find(const struct runs *c, const char *run); /* NULL: none */

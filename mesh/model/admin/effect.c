@@ -327,6 +327,8 @@ why_rollout(const struct subject *j)
     progress_read(j->m, j->stored, &r);
     if (r.state == ROLLOUT_PENDING)
         return rollout_obstacle(j->m, &r, j->arena);
+    if (progress_has_other_canary(j->m, &r))
+        return "its last run was about other labels of the canary";
     return r.state == ROLLOUT_RUNNING
                ? NULL
                : gs_arena_printf(j->arena, "%s: %.*s", progress_state_text(r.state, 0),

@@ -223,6 +223,10 @@ rollout_facts(const struct model *m, const struct rollout *r)
     f.has_service = true;
     f.awaits_subsets = has_pending_subsets(m, r);
     f.is_second = !has_ended(r) && find_first(m, of, &first) && first.stored != r->stored;
+    if (f.is_second && progress_is_relabeled(m, &first)) { /* that one is about to end */
+        f.is_second = false;
+        f.awaits_subsets = true;
+    }
     is_current = rollouts_current(m, of.items[0], &first) && first.stored == r->stored;
     for (struct rule_cursor at = { 0 }; is_current && (rule = next_rule(m, of, &at));) {
         f.has_route = true;
@@ -668,6 +672,8 @@ add_decision(const struct rollout *r, struct policy_object *o, struct gs_arena *
     GS_ASSERT(policy_encode(o, &value) == GS_E_OK);
     o->name =
         GS_ARENA_SLICE(a, "%s-%08" PRIx32, r->run, (uint32_t)gs_hash(value.ptr, value.len, 0));
+    if (r->release > 0)
+        o->name = GS_ARENA_SLICE(a, "%.*s-%" PRIu32, GS_SLICE_FMT(o->name), r->release);
     for (size_t i = 0; i < c->object_count; i++)
         list[i] = c->objects[i];
     list[c->object_count++] = o;
@@ -732,6 +738,8 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
         if (plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
             *out = (struct model_change){ .force = out->force };
     }
+    if (r->state == ROLLOUT_PENDING) /* also if it never starts, so that the next canary does */
+        d->canary = copy_text(a, versions_subset(r->object->rollout.to.text, a));
     if (!r->labeled) {
         d->stable_labels = overrides_labels(progress_subset(m, r, d->stable.text));
         d->canary_labels = overrides_labels(progress_subset(m, r, d->canary.text));

@@ -5,10 +5,9 @@
 
 #include <gossamer/model.h>
 
+#include "mesh/model/records/marks.h"
+
 #define SET_LABEL "gossamer.dev/applyset"
-/* The annotation of a route or Rollout that a command has made up, such as `gossamer split`. No
- * file has that object, so a later command may replace it without being undone by `apply`. */
-#define SET_GENERATED "gossamer.dev/generated"
 
 /* Returns the name of the object's set. It is empty if the object is in none. */
 struct gs_slice sets_name_of(const struct policy_object *o);

@@ -5,13 +5,18 @@
  *     pending ─▶ running ─▶ refused ─▶ ended ─▶ promoted ─▶ rolled back ─▶ kept
  *
  * A run usually skips states: for example, it goes from running straight to promoted. Among running
- * decisions, the later step wins, and then the higher number of pauses. */
+ * decisions, the later step wins, and then the higher number of pauses.
+ *
+ * New labels of the canary start the next *release* of a Rollout, which is a run with its own id.
+ * The names of its decisions end with its number, so the latest release follows from the records
+ * too. Release 0 has the id and the names that older builds use. */
 #include "mesh/model/catalog/progress.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/marks.h"
 
 static uint64_t
 add_text(uint64_t hash, struct gs_slice text)
@@ -20,11 +25,12 @@ add_text(uint64_t hash, struct gs_slice text)
 }
 
 /* Computes the id that the run of the Rollout o would have if o had the spec of `as`. The first
- * half of the id is a hash of o's key and creation time. The second half is a hash of the spec and
- * the annotation ROLLOUT_RUN, so a change of labels starts no new run. For an object from
+ * half of the id is a hash of o's key and creation time. The second half is a hash of the spec, the
+ * annotation ROLLOUT_RUN and the release, but not of o's own labels. For an object from
  * Kubernetes the creation time is left out, because VMs and the cluster see different times. */
 static void
-name_run_as(const struct object *o, const struct policy_object *as, char out[ROLLOUT_RUN_TEXT])
+name_run_as(const struct object *o, const struct policy_object *as, uint32_t release,
+            char out[ROLLOUT_RUN_TEXT])
 {
     const struct policy_pair *run = policy_annotation(as, ROLLOUT_RUN);
     const struct rollout_spec *spec = &as->rollout;
@@ -37,13 +43,49 @@ name_run_as(const struct object *o, const struct policy_object *as, char out[ROL
     if (run)
         hash = add_text(hash, run->value);
     (void)snprintf(out, ROLLOUT_RUN_TEXT, "%08" PRIx32 "%08" PRIx32, (uint32_t)object,
-                   (uint32_t)hash);
+                   (uint32_t)hash + release);
 }
 
 static void
-name_run(const struct object *o, char out[ROLLOUT_RUN_TEXT])
+name_run(const struct object *o, uint32_t release, char out[ROLLOUT_RUN_TEXT])
 {
-    name_run_as(o, o->active->object, out);
+    name_run_as(o, o->active->object, release, out);
+}
+
+/* Is the decision about some release of the Rollout o, with its present spec? Its name is
+ * "RUN-HASH" or "RUN-HASH-RELEASE". */
+static bool
+find_release(const struct object *o, const struct object *decision, uint32_t *release)
+{
+    const size_t at = sizeof("0123456789abcdef-01234567-") - 1;
+    struct gs_slice name = decision->name;
+    char run[ROLLOUT_RUN_TEXT];
+    uint64_t n = 0;
+
+    if (name.len > at && !gs_slice_to_u64(gs_slice(name.ptr + at, name.len - at), &n))
+        return false;
+    *release = (uint32_t)n;
+    name_run(o, *release, run);
+    return gs_slice_starts(name, gs_slice_str(run));
+}
+
+/* Returns the highest release of the Rollout o that has a decision, or 0. */
+static uint32_t
+latest_release(const struct objects *s, const struct object *o)
+{
+    char run[ROLLOUT_RUN_TEXT], text[POLICY_KEY_TEXT];
+    struct gs_slice prefix;
+    uint32_t latest = 0, release;
+
+    name_run(o, 0, run);
+    prefix = gs_slice_str(
+        policy_key(POLICY_ROLLOUT_DECISION, o->ns, gs_slice(run, ROLLOUT_RUN_TEXT / 2), text));
+    for (size_t i = objects_lower_bound(s, prefix);
+         i < s->count && gs_slice_starts(s->items[i]->key, prefix); i++) {
+        if (s->items[i]->active && find_release(o, s->items[i], &release))
+            latest = GS_MAX(latest, release);
+    }
+    return latest;
 }
 
 bool
@@ -51,8 +93,8 @@ progress_is_same_run(const struct object *o, const struct policy_object *replace
 {
     char before[ROLLOUT_RUN_TEXT], after[ROLLOUT_RUN_TEXT];
 
-    name_run(o, before);
-    name_run_as(o, replacement, after);
+    name_run(o, 0, before);
+    name_run_as(o, replacement, 0, after);
     return strcmp(before, after) == 0;
 }
 
@@ -104,8 +146,8 @@ higher(uint32_t a, uint32_t b)
     return a > b ? a : b;
 }
 
-void
-progress_read(const struct model *m, const struct object *o, struct rollout *out)
+static void
+read_release(const struct model *m, const struct object *o, uint32_t release, struct rollout *out)
 {
     static const struct rollout_decision none;
     const struct rollout_spec *spec = &o->active->object->rollout;
@@ -116,11 +158,12 @@ progress_read(const struct model *m, const struct object *o, struct rollout *out
     *out =
         (struct rollout){ .stored = o,
                           .object = o->active->object,
+                          .release = release,
                           .steps = { ROLLOUT_DEFAULT_STEPS },
                           .step_count = (uint32_t)spec->steps.count ?: ROLLOUT_DEFAULT_STEP_COUNT,
                           .step_ms = spec->step_time.ms ?: ROLLOUT_DEFAULT_STEP_MS,
                           .last = &none };
-    name_run(o, out->run);
+    name_run(o, release, out->run);
     for (size_t i = 0; i < spec->steps.count; i++)
         out->steps[i] = spec->steps.items[i].n;
     for (size_t at = 0; (d = progress_next_decision(m, out, &at, &time_ms));) {
@@ -153,12 +196,42 @@ has_other_labels(const struct dr_subset *now, const struct policy_labels *first)
 }
 
 bool
+progress_has_other_canary(const struct model *m, const struct rollout *r)
+{
+    const struct rollout_decision *d = r->labeled;
+
+    return d && has_other_labels(progress_subset(m, r, d->canary.text), &d->canary_labels);
+}
+
+bool
 progress_is_relabeled(const struct model *m, const struct rollout *r)
 {
     const struct rollout_decision *d = r->labeled;
 
     return d && (has_other_labels(progress_subset(m, r, d->stable.text), &d->stable_labels) ||
-                 has_other_labels(progress_subset(m, r, d->canary.text), &d->canary_labels));
+                 progress_has_other_canary(m, r));
+}
+
+/* A command asks for one run, but a file describes how every new canary is to be released. If both
+ * subsets have the same labels, as they may between two releases, there is nothing to compare. */
+static bool
+needs_next_release(const struct model *m, const struct rollout *r)
+{
+    const struct dr_subset *stable;
+
+    if (!progress_has_other_canary(m, r) || policy_annotation(r->object, SET_GENERATED))
+        return false;
+    stable = progress_subset(m, r, r->labeled->stable.text);
+    return !stable || !policy_labels_equal(&stable->labels,
+                                           &progress_subset(m, r, r->labeled->canary.text)->labels);
+}
+
+void
+progress_read(const struct model *m, const struct object *o, struct rollout *out)
+{
+    read_release(m, o, latest_release(&m->objects, o), out);
+    if (needs_next_release(m, out))
+        read_release(m, o, out->release + 1, out);
 }
 
 bool
@@ -196,8 +269,14 @@ progress_orphans(const struct model *m, struct orphan *out, size_t max)
             continue;
         owners = objects_of_host(&s->rollouts, o->active->hosts[0]);
         for (size_t k = 0; k < owners.count && !has_owner; k++) {
-            name_run(owners.items[k].o, run);
-            has_owner = gs_slice_starts(o->name, gs_slice_str(run));
+            uint32_t release;
+
+            /* Release 0 stays, because an older build would otherwise start it again. */
+            if (find_release(owners.items[k].o, o, &release)) {
+                has_owner = release == 0 || release == latest_release(s, owners.items[k].o);
+                is_replaced = true;
+            }
+            name_run(owners.items[k].o, 0, run);
             is_replaced |= gs_slice_starts(o->name, gs_slice(run, ROLLOUT_RUN_TEXT / 2)) &&
                            o->active->version.hlc < owners.items[k].o->active->version.hlc;
         }

@@ -15,8 +15,9 @@ struct object;
 struct rollout { /* borrowed until the model changes */
     const struct object *stored;
     const struct policy_object *object;
-    /* The id of this run. It is the same on all nodes, and changes when the spec changes. */
+    /* The id of this run. It is the same on all nodes, and changes with the spec and `release`. */
     char run[ROLLOUT_RUN_TEXT];
+    uint32_t release; /* how many runs new labels of the canary have started under this spec */
     /* The steps in percent and the time for each, with the defaults filled in. */
     uint32_t steps[ROLLOUT_STEPS_MAX], step_count;
     uint64_t step_ms;
@@ -43,6 +44,8 @@ const struct dr_subset *progress_subset(const struct model *m, const struct roll
 /* Does one of the two subsets have other labels than at the start of the run? The run is then about
  * versions that the route no longer has. */
 bool progress_is_relabeled(const struct model *m, const struct rollout *r);
+/* Like progress_is_relabeled(), but only for the canary. */
+bool progress_has_other_canary(const struct model *m, const struct rollout *r);
 /* Could the run store the labels of its canary, but has not? An older build may have started it. */
 bool progress_lacks_labels(const struct model *m, const struct rollout *r);
 bool progress_is_same_run(const struct object *o, const struct policy_object *replacement);
@@ -55,10 +58,10 @@ const struct rollout_decision *progress_next_decision(const struct model *m,
                                                       const struct rollout *r, size_t *at,
                                                       uint64_t *time_ms);
 
-struct orphan { /* a decision whose Rollout was deleted or changed, or has not arrived */
+struct orphan { /* a decision whose run was replaced, or whose Rollout is missing */
     struct model_key key;
     uint64_t time_ms;
-    /* The decision's Rollout has certainly been changed since, so it is not just late to arrive. */
+    /* The decision's run has certainly been replaced, so its Rollout is not just late to arrive. */
     bool is_replaced;
 };
 size_t progress_orphans(const struct model *m, struct orphan *out,

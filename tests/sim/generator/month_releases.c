@@ -44,6 +44,7 @@ static struct team {
     struct mesh *mesh;
     bool uses_kubectl;
     struct files files, former; /* the last commit, and the one before it */
+    struct files judged;        /* the commit with which the last run started */
     uint32_t runs;
     bool is_rolling_out;
     uint32_t granted[RELEASES];  /* in percent, by an operator or a rollout */
@@ -408,16 +409,24 @@ forget_decision(void)
     team.is_rolling_out = false;
 }
 
+/* The last Rollout is still in the mesh, and starts again if its subset gets other labels. */
+static bool
+restarts_rollout(const struct files *next)
+{
+    return team.runs > 0 && next->subset_names == team.judged.subset_names &&
+           next->versions[CANARY] != team.judged.versions[CANARY];
+}
+
 static void
 commit(const char *what, struct files next, bool has_rollout)
 {
-    bool keeps = keeps_decision(&next);
+    bool keeps = keeps_decision(&next), starts = has_rollout || restarts_rollout(&next);
     /* A rollout goes on if the weights are only written in another way, or were so by a split. */
     bool may_go_on = !keeps && team.is_rolling_out &&
                      memcmp(next.versions, team.files.versions, sizeof(next.versions)) == 0;
     uint32_t now[RELEASES] = { 0 };
 
-    begin_change(keeps && !has_rollout);
+    begin_change(keeps && !starts);
     if (!keeps && team.uses_kubectl && !is_overridden())
         allow_half_a_commit(&next);
     release_counts.commits++;
@@ -427,15 +436,23 @@ commit(const char *what, struct files next, bool has_rollout)
     team.former = team.files;
     team.files = next;
     note(what);
-    if (has_rollout)
+    if (starts) {
         team.before[next.versions[STABLE]] = 100; /* until the first step has arrived */
-    if (has_rollout)
         grant(STEP_PERCENT);
+    }
     (team.uses_kubectl ? sync_with_kubectl : sync_with_apply)(has_rollout);
     end_change();
     read_weights(now);
     if (may_go_on && now[next.versions[CANARY]] != STEP_PERCENT)
         forget_decision();
+    if (!starts)
+        return;
+    expect(team.mesh, now[next.versions[CANARY]] == STEP_PERCENT);
+    if (!has_rollout)
+        memset(team.at_start, 0, sizeof(team.at_start));
+    team.judged = next;
+    team.is_rolling_out = true;
+    release_counts.rollouts++;
 }
 
 /* ---- what the team does ---- */
@@ -457,6 +474,8 @@ edit_beside(void)
         next.route_name = !next.route_name;
     else if (below(4) == 0 && !team.is_rolling_out) /* a Rollout names its subset */
         next.subset_names = !next.subset_names;
+    if (restarts_rollout(&next))
+        next.subset_names = team.files.subset_names;
     commit("edits something else", next, false);
 }
 
@@ -522,10 +541,8 @@ start_rollout(void)
     commit("starts a rollout", relabels ? next_release() : team.files, true);
     if (!team.uses_kubectl)
         sync_with_apply(false);
-    team.is_rolling_out = true;
     read_weights(now);
     expect(team.mesh, now[team.files.versions[CANARY]] == STEP_PERCENT);
-    release_counts.rollouts++;
 }
 
 static void

@@ -454,6 +454,49 @@ a_run_gets_the_labels_that_it_lacks(struct mesh *m)
     expect(m, are_all(m, ALL, "ended"));
 }
 
+/* The Rollout never changes. Its runs are promoted, aborted, aborted before their start, replaced
+ * while they run, and rolled back. */
+static void
+new_labels_start_the_next_run(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, COMMAND(m, 0, "promote") == 200);
+    relabel(m, "tools", "version: v2", "version: v1");
+    mesh_until(m, are_all(m, ALL, "running"));
+    expect(m, COMMAND(m, 1, "abort") == 200);
+    whole_restart(&m->nodes[0]);
+    mesh_run(m, 15 * SECOND);
+    relabel(m, "tools", "version: v2", "version: v2");
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "rolled-back"));
+    relabel(m, "tools", "version: v2", "version: v3");
+    mesh_until(m, are_all(m, ALL, "pending"));
+    expect(m, COMMAND(m, 2, "abort") == 200);
+    mesh_until(m, are_all(m, ALL, "ended"));
+    relabel(m, "tools", "version: v2", "version: v1");
+    mesh_until(m, are_all(m, ALL, "running"));
+    relabel(m, "tools", "version: v1", "version: v2");
+    set_mood(m, 2, "503");
+    start_traffic(m, ALL);
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+    stop_traffic(m);
+    expect_version(m, 1);
+}
+
+static void
+a_command_starts_only_one_run(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, BY_COMMAND);
+    expect(m, COMMAND(m, 0, "promote") == 200);
+    relabel(m, "tools", "version: v2", "version: v1");
+    expect(m, is_promoted_after(m, 15));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "\"outdated\":true"));
+}
+
 static void
 the_stable_version_dies(struct mesh *m)
 {
@@ -927,6 +970,8 @@ const struct scenario_of_path rollout_scenarios[] = {
       .seeds = 2 },
     { "rollout.a_restarted_canary_is_judged_again", a_restarted_canary_is_judged_again, FIVE },
     { "rollout.a_run_gets_the_labels_that_it_lacks", a_run_gets_the_labels_that_it_lacks, FIVE },
+    { "rollout.new_labels_start_the_next_run", new_labels_start_the_next_run, FIVE },
+    { "rollout.a_command_starts_only_one_run", a_command_starts_only_one_run, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },
