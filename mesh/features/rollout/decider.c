@@ -477,6 +477,9 @@ why_over(const struct decider *d, const struct rollout *r, const struct rollout_
         return NULL;
     if (progress_is_relabeled(d->node->model, r))
         return "an operator has changed the labels of its subsets";
+    if (f->has_route && r->labeled && r->labeled->canary_labels.place.given &&
+        !progress_subset(d->node->model, r, r->last->canary.text))
+        return "an operator has renamed or deleted the canary's subset";
     if (f->has_route)
         return "an operator has changed the weights";
     return changed_ms >= OVERRIDE_UNUSED_MS ? "an operator has deleted its route" : NULL;

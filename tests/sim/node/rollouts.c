@@ -498,6 +498,21 @@ a_command_starts_only_one_run(struct mesh *m)
 }
 
 static void
+renaming_the_canary_ends_the_run(struct mesh *m)
+{
+    char text[1024];
+
+    (void)snprintf(text, sizeof(text), "%s", whole_split(90, 10));
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], text) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    *strstr(text, "v2, labels") = *strstr(text, "v2 }, weight") = 'w';
+    expect(m, apply(&m->nodes[0], text) == 200);
+    mesh_until(m, are_all(m, ALL, "ended"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "has renamed or deleted"));
+}
+
+static void
 the_stable_version_dies(struct mesh *m)
 {
     start_rollout(m, ROLLOUT("tools", ""));
@@ -972,6 +987,7 @@ const struct scenario_of_path rollout_scenarios[] = {
     { "rollout.a_run_gets_the_labels_that_it_lacks", a_run_gets_the_labels_that_it_lacks, FIVE },
     { "rollout.new_labels_start_the_next_run", new_labels_start_the_next_run, FIVE },
     { "rollout.a_command_starts_only_one_run", a_command_starts_only_one_run, FIVE },
+    { "rollout.renaming_the_canary_ends_the_run", renaming_the_canary_ends_the_run, FIVE },
     { "rollout.the_stable_version_dies", the_stable_version_dies, FIVE },
     { "rollout.an_abort_lasts", an_abort_lasts, FIVE },
     { "rollout.a_sync_undoes_nothing", a_sync_undoes_nothing, FIVE },
