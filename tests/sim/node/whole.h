@@ -48,11 +48,11 @@ extern const struct scenario_of_path basic_scenarios[], external_scenarios[], ba
     limited_scenarios[], invite_scenarios[], authorization_scenarios[], regression_scenarios[],
     evidence_scenarios[], diagnosis_scenarios[], membership_scenarios[], takeover_scenarios[],
     whole_tunnel_scenarios[], instance_scenarios[], container_scenarios[], rollout_scenarios[],
-    site_scenarios[], provider_scenarios[], kubernetes_scenarios[], trace_scenarios[],
-    budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[], token_scenarios[],
-    contained_scenarios[], api_only_scenarios[], pause_scenarios[], slot_scenarios[],
-    bid_scenarios[], meeting_scenarios[], wait_scenarios[], model_scenarios[], gray_scenarios[],
-    session_scenarios[], work_scenarios[], crowd_scenarios[], keeper_scenarios[],
+    rollout_change_scenarios[], site_scenarios[], provider_scenarios[], kubernetes_scenarios[],
+    trace_scenarios[], budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[],
+    token_scenarios[], contained_scenarios[], api_only_scenarios[], pause_scenarios[],
+    slot_scenarios[], bid_scenarios[], meeting_scenarios[], wait_scenarios[], model_scenarios[],
+    gray_scenarios[], session_scenarios[], work_scenarios[], crowd_scenarios[], keeper_scenarios[],
     lasting_scenarios[], long_keeper_scenarios[], whole_chaos_scenarios[], churn_scenarios[],
     thief_scenarios[], pace_scenarios[], overload_scenarios[], preview_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */

@@ -1,0 +1,227 @@
+/* rollout_changes.c - rollouts whose canary gets other instances or other labels. The mesh is that
+ * of rollouts.c. */
+#include <stdio.h>
+
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/rollouts.h"
+
+#define BY_COMMAND ROLLOUT("tools, annotations: { gossamer.dev/generated: 'true' }", "")
+#define ONE_STEP                                                                                   \
+    "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: tools }\n"                      \
+    "spec: { host: tools, to: v2, steps: [50], stepTime: 40s }\n"
+
+/* Only these nodes run a canary. Those that start one now give it the template, as a pod has. */
+static void
+run_canaries(struct mesh *m, unsigned nodes, const char *template)
+{
+    for (uint32_t i = NODES; i < m->instance_count; i++) {
+        if (!m->instances[i].listed)
+            m->instances[i].template = template;
+    }
+    keep_instances(m, 2, nodes);
+    mesh_run(m, 3 * SECOND);
+}
+
+static struct instance *
+canary_on(struct mesh *m, uint32_t node)
+{
+    struct instance *at = &m->instances[NODES];
+
+    while (at->machine->index != node)
+        at++;
+    return at;
+}
+
+/* The only canary is on node 4. It gets enough requests in the first 20 s of the only step, and
+ * then the callers fall silent. */
+static void
+judge_one_canary(struct mesh *m, const char *template)
+{
+    converge_within(m, 10 * SECOND);
+    run_canaries(m, 0, NULL);
+    run_canaries(m, 0x10, template);
+    start_rollout(m, ONE_STEP);
+    start_traffic(m, ALL);
+    mesh_run(m, 20 * SECOND);
+    stop_traffic(m);
+}
+
+static bool
+is_promoted_after(struct mesh *m, uint64_t seconds)
+{
+    mesh_run(m, seconds * SECOND);
+    return are_all(m, ALL, "promoted");
+}
+
+/* No process that has seen the replacement is left, so only the history can show it. */
+static void
+a_replaced_canary_is_judged_again(struct mesh *m)
+{
+    judge_one_canary(m, m->setup.seed % 2 ? "a" : NULL);
+    run_canaries(m, 0x08, m->setup.seed % 2 ? "b" : NULL);
+    for (uint32_t i = 0; i < NODES; i++) {
+        whole_restart(&m->nodes[i]);
+        mesh_run(m, 3 * SECOND);
+    }
+    expect(m, !is_promoted_after(m, 60));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "finished 0 of the 100"));
+    start_traffic(m, ALL);
+    expect(m, is_promoted_after(m, 20));
+    stop_traffic(m);
+}
+
+/* A pod moves to another node, or an instance without a template gets a second one beside it. */
+static void
+moving_and_scaling_delay_no_step(struct mesh *m)
+{
+    const char *template = m->setup.seed % 2 ? "a" : NULL;
+
+    judge_one_canary(m, template);
+    run_canaries(m, template ? 0x08 : 0x18, template);
+    expect(m, is_promoted_after(m, 24));
+}
+
+/* The new pod has its 100 requests long before its own 40 s are over. */
+static void
+a_rolling_update_gets_a_whole_step(struct mesh *m)
+{
+    judge_one_canary(m, "a");
+    run_canaries(m, 0x18, "b");
+    start_traffic(m, ALL);
+    run_canaries(m, 0x08, "b");
+    expect(m, !is_promoted_after(m, 29));
+    expect(m, is_promoted_after(m, 15));
+    stop_traffic(m);
+}
+
+/* The new pod is broken. It is either not ready, or the old pod hides its failures. */
+static void
+a_step_waits_for_a_rolling_update(struct mesh *m)
+{
+    struct instance *new_pod = canary_on(m, 3);
+
+    judge_one_canary(m, "a");
+    instance_listen(new_pod, m->setup.seed % 2);
+    run_canaries(m, 0x18, "b");
+    expect(m, !is_promoted_after(m, 60));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "v2 is being updated"));
+    set_mood(m, 2, "503");
+    instance_listen(new_pod, true);
+    run_canaries(m, 0x08, "b");
+    start_traffic(m, ALL);
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+    stop_traffic(m);
+}
+
+/* The canary returns at the same address and with the same labels, perhaps with another build. */
+static void
+a_restarted_canary_is_judged_again(struct mesh *m)
+{
+    judge_one_canary(m, NULL);
+    instance_listen(canary_on(m, 4), false);
+    mesh_run(m, 3 * SECOND);
+    instance_listen(canary_on(m, 4), true);
+    expect(m, !is_promoted_after(m, 40));
+    start_traffic(m, ALL);
+    expect(m, is_promoted_after(m, 20));
+    stop_traffic(m);
+}
+
+/* Gives the subsets v1 and v2 of a DestinationRule these labels. */
+static void
+relabel(struct mesh *m, const char *rule, const char *stable, const char *canary)
+{
+    char text[512];
+
+    (void)snprintf(text, sizeof(text),
+                   "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
+                   "metadata: { name: %s }\nspec:\n  host: tools\n  subsets:\n"
+                   "  - { name: v1, labels: { %s } }\n  - { name: v2, labels: { %s } }\n",
+                   rule, stable, canary);
+    expect(m, post(m, 0, "/api/v1/apply?force=true", text) == 200);
+}
+
+/* A run that creates its own subsets starts without labels, like one of an older build. */
+static void
+a_run_gets_the_labels_that_it_lacks(struct mesh *m)
+{
+    start_rollout(m, BY_COMMAND);
+    mesh_run(m, 5 * SECOND);
+    relabel(m, "tools-versions", "version: v2", "version: v1");
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
+}
+
+/* The Rollout never changes. Its runs are promoted, aborted, aborted before their start, replaced
+ * while they run, and rolled back. */
+static void
+new_labels_start_the_next_run(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, COMMAND(m, 0, "promote") == 200);
+    relabel(m, "tools", "version: v2", "version: v1");
+    mesh_until(m, are_all(m, ALL, "running"));
+    expect(m, COMMAND(m, 1, "abort") == 200);
+    whole_restart(&m->nodes[0]);
+    mesh_run(m, 15 * SECOND);
+    relabel(m, "tools", "version: v2", "version: v2");
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "rolled-back"));
+    relabel(m, "tools", "version: v2", "version: v3");
+    mesh_until(m, are_all(m, ALL, "pending"));
+    expect(m, COMMAND(m, 2, "abort") == 200);
+    mesh_until(m, are_all(m, ALL, "ended"));
+    relabel(m, "tools", "version: v2", "version: v1");
+    mesh_until(m, are_all(m, ALL, "running"));
+    relabel(m, "tools", "version: v1", "version: v2");
+    set_mood(m, 2, "503");
+    start_traffic(m, ALL);
+    mesh_until(m, are_all(m, ALL, "rolled-back"));
+    stop_traffic(m);
+    expect_version(m, 1);
+}
+
+static void
+a_command_starts_only_one_run(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, BY_COMMAND);
+    expect(m, COMMAND(m, 0, "promote") == 200);
+    relabel(m, "tools", "version: v2", "version: v1");
+    expect(m, is_promoted_after(m, 15));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "\"outdated\":true"));
+}
+
+static void
+renaming_the_canary_ends_the_run(struct mesh *m)
+{
+    char text[1024];
+
+    (void)snprintf(text, sizeof(text), "%s", whole_split(90, 10));
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], text) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    *strstr(text, "v2, labels") = *strstr(text, "v2 }, weight") = 'w';
+    expect(m, apply(&m->nodes[0], text) == 200);
+    mesh_until(m, are_all(m, ALL, "ended"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "has renamed or deleted"));
+}
+
+const struct scenario_of_path rollout_change_scenarios[] = {
+    { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
+      .seeds = 2 },
+    { "rollout.moving_and_scaling_delay_no_step", moving_and_scaling_delay_no_step, FIVE,
+      .seeds = 2 },
+    { "rollout.a_rolling_update_gets_a_whole_step", a_rolling_update_gets_a_whole_step, FIVE },
+    { "rollout.a_step_waits_for_a_rolling_update", a_step_waits_for_a_rolling_update, FIVE,
+      .seeds = 2 },
+    { "rollout.a_restarted_canary_is_judged_again", a_restarted_canary_is_judged_again, FIVE },
+    { "rollout.a_run_gets_the_labels_that_it_lacks", a_run_gets_the_labels_that_it_lacks, FIVE },
+    { "rollout.new_labels_start_the_next_run", new_labels_start_the_next_run, FIVE },
+    { "rollout.a_command_starts_only_one_run", a_command_starts_only_one_run, FIVE },
+    { "rollout.renaming_the_canary_ends_the_run", renaming_the_canary_ends_the_run, FIVE },
+    { NULL },
+};
