@@ -71,6 +71,21 @@ def test_requests_to_a_replaced_canary_do_not_count(mesh):
     wait_for("the wait", lambda: re.search("finished 0 of the 100 .* instances that are gone", status()["waiting"]))
 
 
+def test_a_promotion_of_other_labels_is_no_success(mesh):
+    def subsets(**versions):
+        listed = [{"name": name, "labels": {"version": v}} for name, v in versions.items()]
+        return manifest("DestinationRule", "tools", {"host": "tools", "subsets": listed})
+
+    node = mesh.node([service("tools", **{v: mesh.app(v) for v in ("v1", "v2", "v3")})])
+    mesh.apply(node, subsets(stable="v1", canary="v2"))
+    node.cli("rollout", "start", "tools", "--from", "stable", "--to", "canary", "--no-wait")
+    wait_for("the start", lambda: node.logged("rollout.started"))
+    node.cli("rollout", "promote", "tools")
+    node.cli("rollout", "status", "tools", "--wait")
+    mesh.apply(node, subsets(stable="v2", canary="v3"))
+    assert "was about other labels" in "".join(node.cli("rollout", "status", "tools", "--wait", code=1))
+
+
 def test_a_version_with_lower_scores_is_rolled_back(mesh):
     """The scores come from a header and from a trailer, and another node than the caller reports them."""
 
