@@ -856,9 +856,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
     if (exchange_is_balanced(x) && grpc == 0 && is_good_answer(x) && is_complete(x, r)) {
         record_speed(x, &at->evidence->latency);
         trouble_on_answer(x, at->evidence);
-    } else if (exchange_is_balanced(x) && r == REASON_NONE && is_good_answer(x) &&
-               x->result.is_event_stream && x->result.sent > 0 && !x->call) {
-        trouble_on_answer(x, at->evidence); /* the server has ended the stream of a GET */
+    } else if (exchange_is_balanced(x) && r == REASON_NONE && is_good_answer(x)) {
+        trouble_on_stream_end(x, at->evidence);
     }
     if (!exchange_is_balanced(x) || !decide_by_verdict(x, at, r))
         return;

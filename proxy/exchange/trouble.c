@@ -8,9 +8,10 @@
 #include "proxy/agents/agents.h"
 #include "proxy/telemetry/overdue.h"
 
-#define EXAMINED_MAX 8       /* open calls that one new call looks at */
-#define SAMPLE_EVERY_MS 10   /* of an endpoint's answers, at most one in this time is measured */
-#define SLOW_ERROR_RATIO 1.5 /* an error is late after this many times the time of a calm call */
+#define EXAMINED_MAX 8         /* open calls that one new call looks at */
+#define SAMPLE_EVERY_MS 10     /* of an endpoint's answers, at most one in this time is measured */
+#define ANSWER_STREAM_MS 60000 /* streams to a GET that usually last longer only listen */
+#define SLOW_ERROR_RATIO 1.5   /* an error is late after this many times the time of a calm call */
 
 /* ---- which calls are late ---- */
 
@@ -19,7 +20,8 @@
 static bool
 is_stream_of_get(const struct exchange *x)
 {
-    return x->head.idempotent && x->result.is_event_stream && !x->call;
+    return x->head.idempotent && x->result.is_event_stream && !x->result.is_mcp_session &&
+           !head_find(&x->head, GS_SLICE("mcp-session-id")) && !agents_method(x);
 }
 
 /* Many servers send headers, and an event such as "started", before a call has its turn. So the
@@ -111,7 +113,7 @@ awaits_answer(const struct exchange *x, const struct tracker_evidence *endpoint)
     if (!has_headers(x))
         return true;
     if (is_stream_of_get(x))
-        return x->result.sent == 0 && pace_of(x, endpoint)->calm_ms > 0;
+        return x->result.sent == 0 && !x->attempt.only_listens;
     if (!x->request_ended || x->attempt.only_listens)
         return false;
     return is_answered_by_end(x) ? pace_of(x, endpoint)->calm_ms > 0 : x->time.answered_ns == 0;
@@ -183,6 +185,26 @@ trouble_on_refusal(struct exchange *x, struct tracker_evidence *endpoint)
 {
     if (x->attempt.is_judged && x->attempt.load > 1)
         judgement_add_admission(&endpoint->judgement, true, x->worker->loop->now_ms);
+}
+
+void
+trouble_on_stream_end(struct exchange *x, struct tracker_evidence *endpoint)
+{
+    if (!is_stream_of_get(x) || x->result.sent == 0)
+        return;
+    if (x->attempt.only_listens)
+        pace_add_kind(&x->worker->proxy->paces, key_of(x, endpoint), waited_ms(x),
+                      x->worker->loop->now_ms);
+    else
+        trouble_on_answer(x, endpoint);
+}
+
+bool
+trouble_expects_end(const struct exchange *x, const struct tracker_evidence *endpoint)
+{
+    double calm_ms = is_stream_of_get(x) ? pace_of(x, endpoint)->calm_ms : 0;
+
+    return calm_ms > 0 && calm_ms < ANSWER_STREAM_MS;
 }
 
 void

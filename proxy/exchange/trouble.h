@@ -14,6 +14,11 @@ void trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, b
 void trouble_on_refusal(struct exchange *x, struct tracker_evidence *endpoint); /* a 429 */
 /* These three give the attempt's time, unless it has been counted as late already. */
 void trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint);
+/* The server has ended a response in good order, which may have been the stream of a GET. */
+void trouble_on_stream_end(struct exchange *x, struct tracker_evidence *endpoint);
+/* Is this the stream of a GET, of a kind that the server usually ends soon? It is then an answer,
+ * and not a stream that only listens. */
+bool trouble_expects_end(const struct exchange *x, const struct tracker_evidence *endpoint);
 void trouble_on_caller_left(struct exchange *x, struct tracker_evidence *endpoint);
 void trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint);
 

@@ -2,6 +2,7 @@
 #include "proxy/agents/calls/work.h"
 
 #include "proxy/agents/calls/call.h"
+#include "proxy/exchange/trouble.h"
 
 #define ERRAND_NS UINT64_C(100000000) /* see work_latency_ns() */
 
@@ -40,7 +41,10 @@ only_listens(const struct exchange *x)
 {
     if (x->result.status == 101)
         return !x->socket;
-    return call_method(x) ? call_only_listens(x) : x->head.idempotent && x->result.is_event_stream;
+    if (call_method(x))
+        return call_only_listens(x);
+    return x->head.idempotent && x->result.is_event_stream &&
+           !trouble_expects_end(x, evidence_of(x));
 }
 
 static void

@@ -341,6 +341,19 @@ quick_polls_hide_no_overload(struct mesh *m)
     expect(m, m->instances[0].asked > 100);
 }
 
+/* At first the good instance ends each stream at once. Then its callers give up without an
+ * event. */
+static void
+answers_to_a_get_can_be_late(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "error_event");
+    start_calls(m, 100, 500 * MS, &(struct ask){ .path = "/chat" });
+    set_moods(m, "500", "open_events");
+    start_calls(m, 60, 500 * MS, &(struct ask){ .path = "/chat", .leaves_ms = 10000 });
+    expect(m, m->instances[0].asked > 15);
+}
+
 static void
 sticky_clients_return_while_the_good_one_is_late(struct mesh *m)
 {
@@ -435,6 +448,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_heavy_tail_costs_no_retries, ONLY_THERE),
     SCENARIO(a_few_quick_calls_set_no_pace, ONLY_THERE),
     SCENARIO(quick_polls_hide_no_overload, ONLY_THERE),
+    SCENARIO(answers_to_a_get_can_be_late, ONLY_THERE),
     SCENARIO(a_post_with_a_timeout_is_no_poll, ONLY_THERE),
     SCENARIO(sticky_clients_return_while_the_good_one_is_late, ONLY_THERE),
     SCENARIO(one_batch_is_no_collapse, ONLY_THERE),
