@@ -77,6 +77,10 @@ void model_remove_service(struct model *m, struct gs_slice ns, struct gs_slice n
  * never been healthy. Returns GS_E_NOT_FOUND if the instance does not exist (any more). */
 gs_err model_set_health(struct model *m, struct gs_slice ns, struct gs_slice name, uint16_t port,
                         const struct gs_addr *addr, enum endpoint_tier tier);
+/* Records whether an instance is *silent*, which means that its health checks have timed out for
+ * STREAM_DEAD_MS. Returns true if that is a change. */
+bool model_set_silent(struct model *m, struct gs_slice ns, struct gs_slice name, uint16_t port,
+                      const struct gs_addr *addr, bool is_silent);
 
 /* Appends "\nNS/NAME ADDRESS PORT " for each instance of this node that is in use: either the
  * current snapshot lists it, or it is no longer listed but still has requests in flight. When one

@@ -147,6 +147,8 @@ struct endpoint {
      * tracker_evidence.id. */
     uint64_t hash;
     uint64_t healthy_since_ms;
+    /* When this node learned that the endpoint is silent (see model_set_silent()); 0: it is not. */
+    uint64_t found_silent_ms;
     struct serving serving; /* its models and slots; all zero for a server outside the mesh */
     /* The compiled authorization policy (authz.h), for an instance on this node or a server outside
      * the mesh. NULL: none. */

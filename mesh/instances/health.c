@@ -45,10 +45,11 @@ struct probe {
     struct gs_timer timer;
     struct gs_fsm fsm;
     uint64_t begun_ms, body_bytes;
-    uint32_t passes, failures; /* consecutive */
-    bool known, healthy;       /* the status; unknown before the first result */
-    bool was_healthy;          /* it was healthy at least once */
-    bool removed;              /* freed after the current check */
+    uint64_t timeouts_since_ms; /* all checks since then have timed out; 0: the last one has not */
+    uint32_t passes, failures;  /* consecutive */
+    bool known, healthy;        /* the status; unknown before the first result */
+    bool was_healthy;           /* it was healthy at least once */
+    bool removed;               /* freed after the current check */
     /* cut_body() has already logged that a response body was too large or too slow. */
     bool has_logged_cut;
     char failure[RESULT_TEXT]; /* the reason of the last failure */
@@ -154,6 +155,15 @@ health_get(const struct health *h, const struct health_check *check)
     return verdict_of(find(h, check));
 }
 
+bool
+health_is_silent(const struct health *h, const struct health_check *check)
+{
+    const struct probe *p = find(h, check);
+
+    return p && p->timeouts_since_ms != 0 &&
+           h->loop->now_ms >= p->timeouts_since_ms + STREAM_DEAD_MS;
+}
+
 void
 health_restore(struct health *h, const struct health_check *check, enum health_verdict v)
 {
@@ -233,9 +243,12 @@ probe_finish(struct probe *p, bool passed, const struct fetch_result *r, const c
 {
     const struct health_check *c = &p->check;
     const struct health *h = p->health;
-    const char *refusal = h->checked && !p->removed ? h->checked(h->arg, c, passed) : NULL;
+    bool has_timed_out = r && r->error && r->kind == GS_E_TIMEOUT;
     char why[RESULT_TEXT], port[16] = "";
+    const char *refusal;
 
+    p->timeouts_since_ms = has_timed_out ? p->timeouts_since_ms ?: p->begun_ms : 0;
+    refusal = h->checked && !p->removed ? h->checked(h->arg, c, passed) : NULL;
     if (c->other_port != 0)
         (void)snprintf(port, sizeof(port), " on port %u", c->other_port);
     passed = passed && !refusal;

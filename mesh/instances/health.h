@@ -51,6 +51,8 @@ void health_put(struct health *h, const struct health_check *check);
 /* Read and set the status of an instance, for a take-over. Setting it causes no callback. */
 enum health_verdict health_get(const struct health *h, const struct health_check *check);
 void health_restore(struct health *h, const struct health_check *check, enum health_verdict v);
+/* Have all checks of the instance timed out for STREAM_DEAD_MS? */
+bool health_is_silent(const struct health *h, const struct health_check *check);
 /* Whether the checks have decided the status of every instance. */
 bool health_is_known(const struct health *h);
 /* Stop checking an instance, if it exists. Uses only ns, service, port and address of `check`. */

@@ -74,6 +74,9 @@ on_checked(void *arg, const struct health_check *check, bool passed)
     bool stranger =
         !node_workloads_learn(n->workloads, &check->address, health_get(n->health, check), &owner);
 
+    if (model_set_silent(n->model, gs_slice_str(check->ns), gs_slice_str(check->service),
+                         check->port, &check->address, health_is_silent(n->health, check)))
+        (void)node_records_flush(n->records);
     GS_LIST_EACH_ENTRY_SAFE(struct instance_watch, w, &n->instance_watches, link) {
         if (w->checked)
             w->checked(w, check, passed && !stranger, owner);

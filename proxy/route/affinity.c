@@ -177,7 +177,10 @@ affinity_on_data(struct exchange *x, struct gs_slice bytes)
  * Suppose that a server stops in good order. It first fails its health check or its readiness
  * probe, and then serves its sessions for a while. Any other instance could only respond with 404.
  * But a server that has crashed or hangs fails the same check, and its clients need that 404 to
- * start a new session. So the check does not decide, and the requests to the server do. */
+ * start a new session. So a failed check does not decide, but the lack of any response does.
+ *
+ * Calls to a frozen server stay open, just like long calls to one that works. The two differ only
+ * in whether they respond to their health check, so the instance's node publishes that. */
 
 /* An instance that becomes healthy again has responded to its health check. */
 static uint64_t
@@ -218,6 +221,7 @@ affinity_is_given_up(const struct snapshot *root, const struct endpoint *e)
     struct trackers *t = root->trackers;
 
     return tracker_reach(trackers_at(t, e->tracker)) == TRACKER_GONE ||
+           e->found_silent_ms >= responded_ms(t, e) + STREAM_DEAD_MS ||
            trackers_evidence(t, e->tracker)->given_up_ms > responded_ms(t, e);
 }
 

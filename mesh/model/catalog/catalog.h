@@ -96,7 +96,8 @@ struct catalog_instance {
     /* What happens to requests while the instance is unhealthy, as an enum exclusion. */
     uint8_t when_unhealthy;
     uint8_t far_use; /* enum far_use */
-    uint64_t healthy_since_ms;
+    bool is_silent;  /* as its node reports; see model_set_silent() */
+    uint64_t healthy_since_ms, found_silent_ms;
     struct serving serving;
     const struct external_instance *external; /* NULL: a node hosts it */
     /* Only for endpoints of EndpointSlices; see struct model_cluster_endpoint */

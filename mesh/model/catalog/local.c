@@ -167,6 +167,7 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
                                          count,
                                          .account = from->account,
                                          .when_unhealthy = from->when_unhealthy,
+                                         .is_silent = from->is_silent,
                                          .serving = from->serving };
         if (e->is_exported)
             e->instances[i].far_use = r ? (enum far_use)from->far_use : FAR_CLOSED;
@@ -249,6 +250,7 @@ fill(const struct model_service *s, struct gs_arena *arena, struct endpoints *e)
         to->account = from->account ? endpoints_account(gs_slice_str(from->account)) : 0;
         to->tier = TIER_DRAINING; /* these two have the longest encoding, to check the size */
         to->far_use = FAR_CLOSED;
+        to->is_silent = true;
         to->labels = gs_arena_zalloc(arena, (from->label_count + 1) * sizeof(*to->labels));
         to->label_count = from->label_count;
         if (from->label_count > 0)
@@ -343,6 +345,7 @@ model_set_service(struct model *m, const struct model_service *from, struct gs_w
         for (size_t i = 0; i < e.count; i++) {
             e.instances[i].tier = TIER_PENDING; /* until a health check succeeds */
             e.instances[i].far_use = FAR_OPEN;  /* until the next flush */
+            e.instances[i].is_silent = false;
         }
         made = offers_put(c, c->self, s, &e, gs_buf_slice(&c->local.value));
         for (size_t i = 0; i < made->count; i++)
@@ -394,6 +397,23 @@ model_set_health(struct model *m, struct gs_slice ns, struct gs_slice name, uint
         return GS_E_OK;
     }
     return GS_E_NOT_FOUND;
+}
+
+bool
+model_set_silent(struct model *m, struct gs_slice ns, struct gs_slice name, uint16_t port,
+                 const struct gs_addr *addr, bool is_silent)
+{
+    struct catalog_offer *o = find_offer(&m->catalog, &(struct endpoints_key){ ns, name, port });
+
+    for (size_t i = 0; o && i < o->count; i++) {
+        if (o->instances[i].is_silent == is_silent || !gs_addr_eq(&o->instances[i].addr, addr))
+            continue;
+        o->instances[i].is_silent = is_silent;
+        catalog_mark(&m->catalog, o->service);
+        local_mark_stale(&m->catalog.local);
+        return true;
+    }
+    return false;
 }
 
 /* Gossip records leave out some labels of an instance. This copies those labels from the instance's

@@ -53,6 +53,7 @@ pack_instance(struct packing *p, const struct endpoints_instance *from, struct c
                                      .reported = from->tier,
                                      .when_unhealthy = (uint8_t)from->when_unhealthy,
                                      .far_use = (uint8_t)from->far_use,
+                                     .is_silent = from->is_silent,
                                      .external = from->external,
                                      .tier = TIER_PENDING };
     for (size_t l = 0; l < from->label_count; l++) {
@@ -120,10 +121,12 @@ inherit(struct catalog_offer *o, const struct catalog_offer *former)
             if (o->owner->self) {
                 to->reported = from->reported;
                 to->far_use = from->far_use;
+                to->is_silent = from->is_silent;
             }
             to->tracker = from->tracker;
             to->tier = from->tier;
             to->healthy_since_ms = from->healthy_since_ms;
+            to->found_silent_ms = from->found_silent_ms;
             to->shown = from->shown;
             to->overridden = from->overridden;
             to->recovered = to->reported == TIER_HEALTHY && !to->external;
@@ -770,6 +773,7 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
     uint64_t until = trusted_until(i, &t, trackers, now_ms);
     struct catalog_service *s = offer->service;
 
+    i->found_silent_ms = i->is_silent ? i->found_silent_ms ?: now_ms : 0;
     if (until > 0) {
         c->overridden += !i->overridden;
         i->overridden = true;

@@ -305,6 +305,7 @@ build_endpoint(struct model *m, const struct catalog_offer *offer, const struct 
         .excluded = (uint8_t)catalog_exclusion(i),
         .hash = trackers_evidence(m->o.trackers, i->tracker)->id,
         .healthy_since_ms = i->healthy_since_ms,
+        .found_silent_ms = i->found_silent_ms,
         .weight = maint_is_open(&w) ? w.weight : 0,
         .maintenance = build_maintenance(sources, &w),
         .owner = offer->owner->id,

@@ -652,7 +652,7 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     (void)msgpack_pack_map(p, (size_t)1 + (i->tier != TIER_HEALTHY) + (i->label_count > 0) +
                                   (i->account != 0) + (i->when_unhealthy != EXCLUDE_NONE) +
                                   (i->far_use != FAR_OPEN) + (models.len > 0) +
-                                  (i->serving.slots > 0));
+                                  (i->serving.slots > 0) + i->is_silent);
     put_bin(p, CODEC_INSTANCE_ADDRESS, bytes, len + PORT_BYTES);
     if (i->tier != TIER_HEALTHY)
         put_uint_field(p, CODEC_INSTANCE_TIER, i->tier);
@@ -671,6 +671,8 @@ put_instance(msgpack_packer *p, const struct endpoints_instance *i)
     put_text_field(p, CODEC_INSTANCE_MODELS, models);
     if (i->serving.slots > 0)
         put_uint_field(p, CODEC_INSTANCE_SLOTS, i->serving.slots);
+    if (i->is_silent)
+        put_uint_field(p, CODEC_INSTANCE_SILENT, 1);
 }
 
 /* Writes the map of one port. If `repeats` is not 0, the instances have the same labels as in the
@@ -762,6 +764,7 @@ get_instance(struct decoder *d, const msgpack_object *map, struct endpoints_inst
     out->far_use = far_use < FAR_CLOSED ? (enum far_use)far_use : FAR_CLOSED;
     out->serving.models = models.len > 0 ? models.ptr : NULL;
     out->serving.slots = (uint32_t)get_uint_field(d, map, CODEC_INSTANCE_SLOTS, UINT32_MAX);
+    out->is_silent = get_uint_field(d, map, CODEC_INSTANCE_SILENT, UINT64_MAX) != 0;
 }
 
 static void

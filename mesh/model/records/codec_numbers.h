@@ -68,4 +68,6 @@ enum {
     /* The instance's models, as one text (serving.h). It is absent if the instance lists none. */
     CODEC_INSTANCE_MODELS = 7,
     CODEC_INSTANCE_SLOTS = 8, /* the setting `slots`; absent: no limit */
+    /* 1 if the instance's health checks have timed out for STREAM_DEAD_MS; otherwise absent. */
+    CODEC_INSTANCE_SILENT = 9,
 };

@@ -20,6 +20,7 @@ struct endpoints_instance {
     uint32_t account; /* endpoints_account() of its service account; 0: not known */
     enum exclusion when_unhealthy;
     enum far_use far_use;
+    bool is_silent; /* see model_set_silent() */
     struct serving serving;
 };
 

@@ -158,6 +158,29 @@ callers_that_leave_long_calls_end_no_session(struct mesh *m)
     expect(m, went_straight_to(ask(m, &(struct ask){ "POST", .fields = field }), home));
 }
 
+/* No call fails at a frozen server. But if only its check hangs, it keeps its sessions. */
+static void
+a_session_leaves_a_frozen_instance(struct mesh *m)
+{
+    char field[128];
+    struct instance *home = begin_session_that_gets_unhealthy(m, field);
+    const struct ask call = { .method = "POST", .fields = field };
+
+    home->ignores_checks = true;
+    mesh_run(m, 14 * SECOND);
+    expect(m, went_straight_to(ask(m, &call), home));
+    mesh_run(m, 60 * SECOND);
+    expect(m, went_straight_to(ask(m, &call), home));
+    home->ignores_checks = false;
+    mesh_run(m, 20 * SECOND);
+    home->ignores_checks = true;
+    mesh_run(m, 28 * SECOND);
+    expect(m, served_by(ask(m, &call)) != home);
+    home->ignores_checks = false;
+    mesh_run(m, 20 * SECOND);
+    expect(m, went_straight_to(ask(m, &call), home));
+}
+
 /* The connection is new, so it cannot have been stale. */
 static void
 a_reset_moves_no_session(struct mesh *m)
@@ -199,6 +222,7 @@ const struct scenario_of_path session_scenarios[] = {
     SCENARIO(a_session_stays_until_its_instance_refuses, .instances = 2, .http_checks = true),
     SCENARIO(a_session_stays_until_its_instance_is_silent, .instances = 2, .http_checks = true),
     SCENARIO(callers_that_leave_long_calls_end_no_session, .instances = 2, .http_checks = true),
+    SCENARIO(a_session_leaves_a_frozen_instance, .instances = 2, .http_checks = true),
     SCENARIO(a_reset_moves_no_session, .instances = 2),
     SCENARIO(a_conversation_outwaits_a_pause, .instances = 2),
     { NULL },

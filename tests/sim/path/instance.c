@@ -115,6 +115,10 @@ serve_check(struct visit *v)
 {
     if (!gs_slice_eq(message_word(&v->request, 1), GS_SLICE("/healthz")))
         return false;
+    if (v->at->ignores_checks) {
+        visit_next(v);
+        return true;
+    }
     visit_write(v, v->at->unready ? "HTTP/1.1 503 S\r\n" : "HTTP/1.1 200 S\r\n");
     visit_write(v, "content-length: 0\r\n\r\n");
     visit_next(v);

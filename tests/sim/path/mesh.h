@@ -49,6 +49,7 @@ struct instance {
     enum endpoint_tier tier; /* as its owner publishes it */
     bool listed;
     bool unready;              /* it fails HTTP health checks */
+    bool ignores_checks;       /* it does not respond to them */
     bool nowhere;              /* the address of its node is not known */
     bool is_limited;           /* its node is */
     bool keeps_windows_closed; /* its next HTTP/2 connections send no WINDOW_UPDATE */
