@@ -673,6 +673,9 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         balance_observe(x->worker, e, agents_latency_ns(x, latency_ns(x)));
     if (hidden != REASON_NONE)
         at->evidence->hidden_failure = (uint8_t)hidden;
+    /* A reverse proxy responds like this for a server that has died. */
+    if (status >= 502 && status <= 504 && e->tier != TIER_HEALTHY)
+        affinity_on_no_response(x, e, REASON_UPSTREAM_BROKE);
     /* Count no fault if the caller may have caused it. Also count none for a target that is a
      * service of the mesh, because failing instances of that service are ejected one by one, and
      * because the service may be refusing only this caller. */

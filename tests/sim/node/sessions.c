@@ -118,11 +118,12 @@ a_session_stays_until_its_instance_refuses(struct mesh *m)
 }
 
 /* One caller that gives up, or one reset, ends no session. Further ones do, if nothing else has
- * got a response meanwhile. A forwarder such as Docker's resets connections for a dead server. */
+ * got a response meanwhile. A forwarder such as Docker's resets connections for a dead server,
+ * and a reverse proxy responds with 502. */
 static void
 a_session_stays_until_its_instance_is_silent(struct mesh *m)
 {
-    static const char *const deeds[] = { "hang", "reset" };
+    static const char *const deeds[] = { "hang", "reset", "502" };
     char field[128];
 
     for (size_t i = 0; i < GS_COUNT(deeds); i++) {
