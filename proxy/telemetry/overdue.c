@@ -7,6 +7,7 @@
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/inference/placement.h"
+#include "proxy/agents/models/llm.h"
 
 #define SAMPLE_EVERY_MS 10 /* how often a worker records the answer to a quick call */
 
@@ -171,16 +172,33 @@ overdue_update(struct exchange *x, uint64_t waited_ms)
     set_overdue(x, is_overdue(x, waited_ms));
 }
 
+/* Returns how long an attempt that has ended with r has waited for its answer, or UINT64_MAX if it
+ * has got none. A model's stream is overdue when it stalls, so its longest pause counts, and not
+ * its whole time. Its caller may leave as soon as it has read the last event. */
+static uint64_t
+answer_wait_ns(const struct exchange *x, enum reason r)
+{
+    uint64_t started_ns = x->attempt.started_ns;
+
+    if (x->time.responded_ns < started_ns || x->result.status >= 500)
+        return UINT64_MAX;
+    if (x->time.answered_ns == 0 && llm_reads_content(x) &&
+        (r == REASON_NONE || (r == REASON_CLIENT_LEFT && !llm_is_unfinished(x))))
+        return llm_longest_wait_ns(x);
+    if (r != REASON_NONE || (x->time.answered_ns == 0 && call_method(x)))
+        return UINT64_MAX;
+    return (x->time.answered_ns ?: x->worker->loop->now_ns) - started_ns;
+}
+
 void
 overdue_record(struct exchange *x, enum reason r)
 {
     struct worker *w = x->worker;
-    bool is_answered = x->time.answered_ns >= x->attempt.started_ns && x->attempt.tracker &&
-                       r == REASON_NONE && x->result.status < 500;
+    uint64_t wait_ns = answer_wait_ns(x, r);
 
     set_overdue(x, false);
-    if (!is_answered || !exchange_is_balanced(x))
+    if (wait_ns == UINT64_MAX || !x->attempt.tracker || !exchange_is_balanced(x))
         return;
     w->exchanges.next_sample_ms = w->loop->now_ms + SAMPLE_EVERY_MS;
-    remember(w, overdue_kind(x), (x->time.answered_ns - x->attempt.started_ns) / 1000000);
+    remember(w, overdue_kind(x), wait_ns / 1000000);
 }

@@ -45,6 +45,7 @@ struct llm_watch { /* in the arena of the exchange */
     uint64_t marks_end;
     uint64_t token_ns; /* when the last token arrived */
     uint64_t text_events;
+    uint64_t content_ns, longest_wait_ns; /* see llm_content_ns() and llm_longest_wait_ns() */
     /* A buffer of ERROR_BYTES, or NULL. It keeps the start of an incomplete document, which may
      * turn out to be an error (see keep_incomplete()). */
     char *error;
@@ -626,6 +627,7 @@ read_some(struct exchange *x, struct gs_slice bytes)
     struct llm_watch *l = x->llm;
     bool keeps_event = l->error_len > 0 && l->tokens.events;
     const char *next = keeps_event ? memmem(bytes.ptr, bytes.len, "\ndata:", 6) : NULL;
+    uint32_t messages = l->tokens.messages;
     struct tokens_step s;
 
     /* The start of an event is kept in l->error. Stop before the next event, so that the kept one
@@ -635,6 +637,10 @@ read_some(struct exchange *x, struct gs_slice bytes)
     s = l->aws ? (struct tokens_step){ unframe_feed_aws(l->aws, &l->tokens, bytes), bytes.len }
                : tokens_feed_step(&l->tokens, bytes);
     bytes.len = s.used;
+    if (is_stream(l) ? l->tokens.messages != messages : l->tokens.doc.depth > 0) {
+        l->longest_wait_ns = llm_longest_wait_ns(x);
+        l->content_ns = x->worker->loop->now_ns;
+    }
     on_read(x, bytes, s.events);
     if (l->hides_usage)
         pass_events(x, bytes, s);
@@ -915,9 +921,15 @@ llm_reads_content(const struct exchange *x)
 uint64_t
 llm_content_ns(const struct exchange *x)
 {
-    if (is_stream(x->llm))
-        return x->llm->token_ns;
-    return x->llm->tokens.doc.depth > 0 ? x->time.moved_ms * 1000000 : 0;
+    return x->llm->content_ns;
+}
+
+uint64_t
+llm_longest_wait_ns(const struct exchange *x)
+{
+    uint64_t since_ns = GS_MAX(x->llm->content_ns, x->attempt.started_ns);
+
+    return GS_MAX(x->llm->longest_wait_ns, x->worker->loop->now_ns - since_ns);
 }
 
 bool

@@ -37,6 +37,8 @@ bool llm_is_unfinished(const struct exchange *x);
  * when content last arrived, or 0. */
 bool llm_reads_content(const struct exchange *x);
 uint64_t llm_content_ns(const struct exchange *x);
+/* The longest time that such a response has gone without content so far. */
+uint64_t llm_longest_wait_ns(const struct exchange *x);
 void llm_end(struct exchange *x); /* needs x->llm; counts the call, and sets x->usage */
 /* Charges the exchange's cost to its budgets. It needs x->route.charge, and must come before
  * llm_end(). If a response is not recognized as a model's and reports no token usage, its cost is

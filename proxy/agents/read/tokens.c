@@ -250,6 +250,7 @@ leave(struct tokens *t)
         uint8_t len = d->len;
 
         t->texts += d->has_text;
+        t->messages += !d->is_ping;
         memset(d, 0, sizeof(*d));
         d->len = len;
     }
@@ -368,6 +369,7 @@ end_string(struct tokens *t, struct gs_slice text)
         if (t->is_list && d->key == KEY_TYPE)
             t->stage = (uint8_t)stage_of(text);
         t->has_end |= d->key == KEY_TYPE && api_has_word(API_END_TYPE, text);
+        d->is_ping |= d->key == KEY_TYPE && gs_slice_among(text, "ping keepalive heartbeat");
         d->is_rpc = d->is_rpc || d->key == KEY_RPC;
         d->has_error = d->has_error || reports_error(d, text);
     }
@@ -648,6 +650,8 @@ end_event(struct tokens *t)
 
     end_document(t);
     t->is_bare = false;
+    /* `len` is 0 for a comment, and for data without a string, such as {}. */
+    t->messages += d->has_text || (d->len > 0 && !d->is_ping);
     if (t->has_usage && d->has_data) {
         /* Gemini's Interactions report a usage after each step. If text follows, it was not
          * final. */

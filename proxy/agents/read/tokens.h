@@ -62,6 +62,8 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool blames_request;          /* that error is like a 400: a prompt that is too long, say */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
     uint32_t id;                  /* a hash of the response's id; 0: it has none */
+    /* How many events or items of a list have ended, apart from pings and blank ones. */
+    uint32_t messages;
     /* Optional zeroed memory, in which the reader caches the beginning that most events of a stream
      * share. May be NULL. */
     struct tokens_prefix *prefix;
@@ -93,6 +95,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         uint8_t state, key, len;
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
         bool has_data, has_text, has_details, blames_request;
+        bool is_ping;
         bool has_choice; /* "choices" is not empty */
         /* The document has token counts in its root, outside any "usage", as Ollama sends them. */
         bool has_root_count;

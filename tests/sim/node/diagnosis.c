@@ -127,6 +127,8 @@ only_content_is_progress_of_a_model(struct mesh *m)
         { "open_events", ":\n\n", ": wait\n\n", true },
         { "open_events", "data: {\"model\":\"m\"}\n\n", "data: {\"type\":\"ping\"}\n\n", true },
         { "open_events", "data: {\"model\":\"m\"}\n\n", "data: {\"text\":\"a\"}\n\n", false },
+        { "open_events", "data: {\"model\":\"m\"}\n\n", "data: {}\n\n", true },
+        { "open_events", "data: {\"model\":\"m\"}\n\n", "data: {\"audio\":\"a\"}\n\n", false },
         { "open_json", "\n", "\n", true },
         { "open_json", "{\"text\":\"", "a", false },
     };
@@ -147,6 +149,29 @@ only_content_is_progress_of_a_model(struct mesh *m)
         expect(m, is_overdue(m) == rows[i].is_overdue);
         mesh_until(m, m->calls_open == 0);
     }
+}
+
+/* The stream lasts for 30 s, but never pauses for more than 2 s. Its caller leaves at [DONE]. */
+static void
+a_stream_shows_how_long_a_model_usually_takes(struct mesh *m)
+{
+    struct ask call = { "POST", "/v1/chat/completions", "open_events",
+                        .text = "{\"model\":\"m\",\"messages\":[]}", .leaves_ms = 32000 };
+
+    converge_within(m, 5 * SECOND);
+    ask_start(m, &call);
+    for (int i = 0; i < 15; i++) {
+        mesh_run(m, 2 * SECOND);
+        instance_say(&m->instances[0], "14\r\ndata: {\"text\":\"a\"}\n\n\r\n");
+    }
+    instance_say(&m->instances[0], "e\r\ndata: [DONE]\n\n\r\n");
+    mesh_until(m, m->calls_open == 0);
+    mesh_run(m, SECOND);
+    call.how = "hang";
+    ask_start(m, &call);
+    mesh_run(m, 23 * SECOND);
+    expect(m, is_overdue(m));
+    mesh_until(m, m->calls_open == 0);
 }
 
 static void
@@ -569,6 +594,7 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     { "diagnosis.a_quiet_grpc_stream_is_not_overdue", a_quiet_grpc_stream_is_not_overdue,
       .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .instances = 1, .protocol = WORKLOAD_GRPC } },
+    CASE(a_stream_shows_how_long_a_model_usually_takes),
     CASE(a_long_poll_is_not_overdue),
     CASE(an_overload_is_named_while_it_lasts),
     CASE(idle_workers_are_no_overload),
