@@ -121,6 +121,7 @@ struct proxy {
     _Atomic uint64_t acceptances[PROMPT_REJECTIONS_MAX];
     /* The longest recent answer to each kind of call (proxy/telemetry/overdue.c). */
     _Atomic uint64_t long_answers[OVERDUE_KINDS_MAX];
+    _Atomic uint64_t last_answers_ms[OVERDUE_KINDS_MAX]; /* when each kind was last answered */
     struct pace_kinds paces; /* how long each kind of call takes at each endpoint */
     /* Hashes of what endpoints have done before, such as marking the end of a stream
      * (agents/models/llm.c). A new one may replace another, which is then learned again. */

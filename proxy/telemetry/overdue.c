@@ -2,7 +2,7 @@
  *
  * The difficulty is that a long poll, or a task that always takes minutes, looks just like a call
  * that hangs. So a call is compared only with the recent calls of its own kind. And it is not
- * overdue if its path shows that it waits for events, or if its endpoint answers other calls. */
+ * overdue if its path shows that it waits for events, or if its endpoint answers similar calls. */
 #include "proxy/telemetry/overdue.h"
 
 #include "proxy/agents/calls/call.h"
@@ -68,6 +68,7 @@ remember(struct worker *w, uint64_t kind, uint64_t took_ms)
         .until_s = (uint32_t)((w->loop->now_ms + OVERDUE_REMEMBERED_MS) / 1000),
     };
 
+    w->proxy->last_answers_ms[kind % OVERDUE_KINDS_MAX] = w->loop->now_ms;
     if ((took_ms + 1000) * OVERDUE_RATIO >= known_ms)
         w->proxy->long_answers[kind % OVERDUE_KINDS_MAX] = a.word;
 }
@@ -133,16 +134,24 @@ static bool
 is_overdue(const struct exchange *x, uint64_t waited_ms)
 {
     const struct tracker_evidence *endpoint = awaited_endpoint(x);
-    uint64_t known_ms;
+    const struct worker *w = x->worker;
+    uint64_t kind, known_ms, answered_ms;
     bool answers_others;
 
     if (!endpoint || waited_ms < OVERDUE_MIN_MS)
         return false;
-    answers_others = endpoint->answered_ms + waited_ms > x->worker->loop->now_ms;
+    kind = overdue_kind(x);
+    known_ms = longest_ms(w, kind);
+    /* One tool of a server can hang while its other tools work. So if we know how long this kind of
+     * call takes, the answers to other kinds do not count. */
+    answered_ms = endpoint->answered_ms;
+    if (known_ms > 0)
+        answered_ms =
+            GS_MIN(answered_ms, (uint64_t)w->proxy->last_answers_ms[kind % OVERDUE_KINDS_MAX]);
+    answers_others = answered_ms + waited_ms > w->loop->now_ms;
     /* A call to a model is never a long poll, and one model can hang while others respond. */
     if (!placement_is_model_call(&x->head) && (answers_others || overdue_seems_to_poll(&x->head)))
         return false;
-    known_ms = longest_ms(x->worker, overdue_kind(x));
     /* Nothing in a gRPC call shows that it opens a stream, which may be quiet for hours. */
     if (known_ms == 0 && x->head.is_grpc && x->time.deadline_ns == 0)
         return false;

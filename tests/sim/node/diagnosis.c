@@ -111,6 +111,9 @@ a_call_that_hangs_is_overdue(struct mesh *m)
     expect(m, !is_overdue(m));
     mesh_run(m, 7 * SECOND);
     expect(m, is_overdue(m) && reports(m, 1, "requests-overdue"));
+    expect(m, ask(m, &(struct ask){ .path = "/other", .node = quick.node })->status == 200);
+    mesh_run(m, 2 * SECOND);
+    expect(m, is_overdue(m));
     expect(m, ask(m, &quick)->status == 200);
     mesh_run(m, 2 * SECOND);
     expect(m, !is_overdue(m));
