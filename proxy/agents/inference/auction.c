@@ -185,16 +185,6 @@ quickest(const struct auction *a)
     return best;
 }
 
-/* Returns the factor for what a bid does not show. It counts work in blocks, however long the
- * instance needs for one, so the speed that this node has measured is added. An instance also looks
- * idle if it runs tasks in the background, or if it hangs and its callers have given up. */
-static double
-surcharge(struct exchange *x, const struct bidder *b, const struct bidder *quickest)
-{
-    return balance_slowness(x->worker, b->evidence, quickest->evidence) *
-           (1 + worker_tasks(x->worker, b->evidence) + hang_load(x, b->endpoint));
-}
-
 /* Does the prompt have messages, but none that a model has written? A wrong guess costs at most a
  * hit in a cache. A very long prompt is not searched, because that would hold up other requests. */
 static bool
@@ -210,6 +200,22 @@ is_first_turn(struct auction *a)
         a->turn = is_first ? TURN_FIRST : TURN_LATER;
     }
     return a->turn == TURN_FIRST;
+}
+
+/* Returns the factor for what a bid does not show. It counts work in blocks, however long the
+ * instance needs for one, so the speed that this node has measured is added. But long answers make
+ * an instance look slow, and would do so anywhere, so speed takes no conversation away from its
+ * cache. An instance also looks idle if it runs tasks in the background, or if it hangs and its
+ * callers have given up. */
+static double
+surcharge(struct auction *a, const struct bidder *b, const struct bidder *quickest)
+{
+    struct exchange *x = a->exchange;
+    double slowness = balance_slowness(x->worker, b->evidence, quickest->evidence);
+
+    if (slowness > 1 && is_home(a, b) && !is_first_turn(a))
+        slowness = 1;
+    return slowness * (1 + worker_tasks(x->worker, b->evidence) + hang_load(x, b->endpoint));
 }
 
 /* Suppose that all calls share a long system prompt. The first instance that has read it would win
@@ -258,7 +264,7 @@ cheapest(struct auction *a)
         if (!b->has_bid || (best && b->sits_out && !best->sits_out))
             continue;
         bid = corrected_bid(a, b);
-        cost = bid_cost(&bid, x->placement->claim.prefix.count, slots) * surcharge(x, b, quick) /
+        cost = bid_cost(&bid, x->placement->claim.prefix.count, slots) * surcharge(a, b, quick) /
                (b->endpoint->weight * chance);
         wins_at_any_cost = !best || (best->sits_out && !b->sits_out);
         if (wins_at_any_cost || cost < best_cost ||

@@ -241,6 +241,19 @@ a_shared_prompt_keeps_no_slow_instance_busy(struct mesh *m)
     expect(m, share_of_chats(m, warm, "user", 60) <= 15);
 }
 
+static void
+long_answers_move_no_conversation(struct mesh *m)
+{
+    struct instance *home;
+
+    use_slots(m, 4);
+    home = &m->instances[share_of_chats(m, &m->instances[1], "assistant", 1)];
+    instance_mood(home, "generates:20000");
+    instance_mood(&m->instances[1 - home->index], "generates:200");
+    (void)share_of_first(m, 30);
+    expect(m, share_of_chats(m, home, "assistant", 20) == 20);
+}
+
 /* The second call of a pair is done sooner if it waits for the first. But a long queue needs both
  * instances. */
 static void
@@ -289,6 +302,7 @@ const struct scenario_of_path work_scenarios[] = {
     SCENARIO(tasks_do_not_follow_the_round_trip, .instances = 3),
     SCENARIO(a_slow_instance_loses_auctions_until_it_recovers, .instances = 2),
     SCENARIO(a_shared_prompt_keeps_no_slow_instance_busy, .instances = 2),
+    SCENARIO(long_answers_move_no_conversation, .instances = 2),
     SCENARIO(a_short_wait_beats_a_slow_instance, .instances = 2),
     SCENARIO(a_stream_counts_with_its_whole_time, .instances = 2),
     { NULL },
