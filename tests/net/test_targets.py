@@ -168,6 +168,16 @@ def test_a_target_can_be_a_service_of_the_mesh(mesh):
     assert who(n) == 403
 
 
+def test_files_are_listed_while_the_own_model_fails(mesh):
+    own = server(mesh, "own", lambda m: error(503, "loading"))
+    paid = server(mesh, "paid", lambda m: http1.head("HTTP/1.1 200 S", [("Content-Length", 0)]))
+    mesh.node([service("model", v1=own)])
+    n = llm(mesh, {"url": "http://model", "serves": ["llama-*"]}, {"url": paid.url, "serves": ["gpt-*"]})
+    assert n.ask("GET", "/v1/files", host="llm").status == 200
+    own.stop()
+    assert n.ask("GET", "/v1/batches", host="llm").status == 200
+
+
 def policy(action, host, **values):
     return manifest(
         "AuthorizationPolicy",

@@ -41,7 +41,7 @@ struct failover { /* in the arena of the exchange */
     uint64_t key;
     bool has_callers_key; /* the caller may have chosen the current target's key or account */
     enum api_storage storage;
-    bool has_searched;     /* a target has lacked the stored object that the request names */
+    bool has_left_home;    /* see stays_at_home() */
     uint32_t others_asked; /* how far ask_drained() has got in subset.others */
     struct kept_error kept;
 };
@@ -92,13 +92,14 @@ failover_begin(struct exchange *x)
 /* ---- stored objects ---- */
 
 /* Must the request go to the home, even if that is ejected or has a cool-down? It need not once the
- * home has responded that it lacks what the request names. */
+ * home has responded that it lacks what the request names. Nor need it once a service of the mesh
+ * has failed, because that is usually a model server, which stores nothing. */
 static bool
 stays_at_home(const struct exchange *x)
 {
     const struct failover *f = x->failover;
 
-    if (f->storage == STORAGE_NONE || f->has_searched)
+    if (f->storage == STORAGE_NONE || f->has_left_home)
         return false;
     return x->head.idempotent ? f->storage == STORAGE_COLLECTION
                               : api_has_path(API_HOME_PATH, x->head.path);
@@ -219,6 +220,7 @@ struct side *
 failover_open(struct exchange *x)
 {
     GS_ASSERT(!x->failover->preview); /* the last attempt's preview has been stopped */
+    x->failover->has_left_home |= x->attempt.is_inner;
     x->failover->has_callers_key = origin_has_callers_key(x);
     x->failover->preview = preview_new(x, first_token_ms(x));
     /* A stored object may have a field "error" of its own, which does not concern this request. */
@@ -439,7 +441,7 @@ failover_on_response(struct exchange *x, const struct head *h)
         return attempt_judge_status(x, h);
     if (h->status == 404 && x->failover->storage != STORAGE_NONE)
         p->blame = BLAME_STORED;
-    x->failover->has_searched |= p->blame == BLAME_STORED;
+    x->failover->has_left_home |= p->blame == BLAME_STORED;
     is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
     if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
         if (attempt_judge_status(x, h)) /* `retries` of the rule decides */
