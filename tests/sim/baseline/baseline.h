@@ -173,6 +173,7 @@ struct run {
     uint32_t most_crashes; /* that one call has caused */
     struct outcome outcomes[PLANNED_MAX];
     uint32_t seen[STAT_MEMBERS]; /* by the clients, for each of their tries */
+    uint32_t left_early;         /* tries that ended so soon that they look like a half-close */
     uint32_t miscounted;         /* the most by which a member of `stat` differs from that */
     char miscount[128];          /* the same in words */
     char failure[512];           /* what the oracles of ../node have found, or "" */

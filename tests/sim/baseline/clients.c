@@ -6,6 +6,7 @@
  * server, and each call has a new connection, so that the control never fails for a reason of its
  * own. */
 #include <gossamer/base/alloc.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
 #include "tests/sim/baseline/baseline.h"
@@ -93,6 +94,7 @@ end_try(struct connection *c, enum ending ending)
 
     if (c->is_connected)
         count_for_stat(ending, response);
+    all.run->left_early += ending == GAVE_UP && machines.now_ns - c->began_ns <= HALF_CLOSE_MS * MS;
     record_crowd(c);
     use_of(client)->open--;
     client->connection = NULL;

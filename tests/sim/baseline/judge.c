@@ -10,6 +10,7 @@
 #define EXTRA_TRIPS 4     /* a first call to a node also opens TLS, HTTP/2 and a stream */
 #define LONGER_PERCENT 10 /* a call that takes less than this much longer counts as equal */
 #define DEVIATIONS 4
+#define ALL_TRIES_NS ((RETRIES + 1) * PER_TRY_NS)
 #define POST_WAITS_NS (16 * SECOND)  /* for a machine that is silent */
 #define RETRY_AFTER_NS (30 * SECOND) /* of a throttled server */
 #define SPEED_NS (60 * SECOND)       /* a node believes for so long that a server is quicker */
@@ -34,20 +35,34 @@ meets_pause(const struct run *mesh, const struct outcome *o)
            o->ended_ns - mesh->start_ns > p->trouble_from_ns;
 }
 
-/* Has the call begun within length_ns after the end of the trouble? */
+/* Has the call begun within length_ns after the end of the trouble? In a chain, an earlier call can
+ * still be on its way to the last service then. */
 static bool
 follows_trouble(const struct run *mesh, const struct outcome *o, uint64_t length_ns)
 {
     uint64_t at_ns = o->began_ns - mesh->start_ns, until_ns = mesh->plan->trouble_until_ns;
 
-    return at_ns >= until_ns && at_ns - until_ns < length_ns;
+    if (at_ns < until_ns)
+        return o->has_queued_in_chain && o->ended_ns - mesh->start_ns >= until_ns;
+    return at_ns - until_ns < length_ns;
+}
+
+/* Does a slow server need so long that its calls are lost, as if it hung? */
+static bool
+is_too_slow(const struct shape *s)
+{
+    double patience_s = s->when_full == TIMES_OUT
+                            ? fmin(s->patience, (double)shape_timeout_ns(s) / SECOND)
+                            : s->patience;
+
+    return s->trouble == SLOW && s->slowdown * s->work >= patience_s;
 }
 
 static bool
 has_outage(const struct shape *s)
 {
     bool fails = s->trouble == FAILING || s->trouble == RECOVERING || s->trouble == HANGING ||
-                 s->trouble == DYING || s->trouble == FLAKY;
+                 s->trouble == DYING || s->trouble == FLAKY || is_too_slow(s);
 
     /* If all servers fail, only the calls that wait for a slot are worse off. Those in a server's
      * own queue were accepted before the outage. */
@@ -88,7 +103,8 @@ patience_of(const struct plan *p, uint32_t call)
 }
 
 /* A node learns that a server has no room only when calls are late there. If callers give up about
- * as soon, those that it has sent until then are lost. */
+ * as soon, those that it has sent until then are lost. If they cannot even wait for one other call,
+ * that recurs whenever the node tries again whether the server has room. */
 static bool
 is_lost_while_learning(const struct run *mesh, uint32_t call)
 {
@@ -105,7 +121,7 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
     /* A session stays where it has begun. */
     if (p->shape.has_zones && p->shape.rule == RULE_BREAKER)
         return is_early || at_ns < length_ns || p->shape.pace == SESSIONS;
-    return is_early && has_outage(&p->shape);
+    return (is_early || patience_ns < 2 * p->mean_work_ns) && has_outage(&p->shape);
 }
 
 /* Is the call lost as soon as its server is full? */
@@ -114,6 +130,21 @@ cannot_wait(const struct plan *p, uint32_t call)
 {
     return shape_has_no_queue(&p->shape) ||
            patience_of(p, call) <= SHORT_PATIENCE * p->mean_work_ns;
+}
+
+/* Has a call of the control that began at about the same time waited for longer than all tries
+ * together? It may be another call, because the two runs choose different servers. */
+static bool
+control_has_long_queue(const struct run *control, uint32_t call)
+{
+    uint64_t at_ns = control->outcomes[call].began_ns;
+
+    GS_EACH(const struct outcome, o, control->outcomes, control->plan->call_count) {
+        if (o->began_ns < at_ns + PER_TRY_NS && at_ns < o->began_ns + PER_TRY_NS &&
+            o->ended_ns - o->began_ns > ALL_TRIES_NS)
+            return true;
+    }
+    return false;
 }
 
 /* Returns the limit that a call has met, or LIMITS. A queue or a crowd counts only if the control
@@ -131,7 +162,10 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (rule == RULE_RETRIES &&
         (with->work_ns > PER_TRY_NS || (s->pace == POLLS && with->has_queued_in_chain)))
         return LIMIT_LONG_CALL;
-    if (rule == RULE_RETRIES && without->ended_ns - without->began_ns > (RETRIES + 1) * PER_TRY_NS)
+    if (rule == RULE_RETRIES &&
+        (without->ended_ns - without->began_ns > ALL_TRIES_NS ||
+         (with->ended_ns - with->began_ns >= ALL_TRIES_NS && with->arrivals == 1 &&
+          control_has_long_queue(control, call))))
         return LIMIT_LONG_QUEUE;
     if (s->slots > 0 &&
         (s->pace == POLLS || s->errands > 0 || s->trouble == HANGING || s->trouble == DYING))

@@ -118,9 +118,9 @@ compare_with_stat(struct mesh *m, struct run *r)
 
         GS_VEC_EACH_POINTER(const struct tree, row, rows)
             shown += tree_is(row, "direction", "outbound") ? tree_number(row, names[i]) : 0;
-        if (fabs(shown - seen) <= r->miscounted)
+        if (fabs(shown - seen) <= r->miscounted + r->left_early)
             continue;
-        r->miscounted = (uint32_t)fabs(shown - seen);
+        r->miscounted = (uint32_t)fabs(shown - seen) - r->left_early;
         (void)snprintf(r->miscount, sizeof(r->miscount),
                        "stat has %.0f %s, but the clients have seen %.0f", shown, names[i], seen);
     }
