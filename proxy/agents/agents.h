@@ -610,6 +610,12 @@ agents_read_content(const struct exchange *x)
     return x->llm && llm_reads_content(x);
 }
 
+static inline bool
+agents_have_text(const struct exchange *x)
+{
+    return x->llm && llm_has_text(x);
+}
+
 /* Might the request have to try other instances, to find the one that has its task? */
 static inline bool
 agents_may_search(const struct exchange *x)

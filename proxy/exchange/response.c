@@ -145,6 +145,7 @@ static void
 response_data(struct side *to, struct gs_slice bytes)
 {
     struct exchange *x = of_response(to);
+    bool must_forward;
 
     if (x->result.sent < RESULT_FIRST_EVENT_BYTES && x->result.is_event_stream)
         result_first_event(x, bytes);
@@ -152,7 +153,11 @@ response_data(struct side *to, struct gs_slice bytes)
     x->time.moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)
         tunnel_sent(x->tunnel, bytes);
-    if (!agents_on_data(x, bytes)) {
+    must_forward = agents_on_data(x, bytes);
+    if (x->time.content_ns == 0 && x->result.is_event_stream && !x->head.idempotent &&
+        agents_have_text(x))
+        result_on_content(x);
+    if (!must_forward) {
         if (x->socket && !agents_socket_from_model(x, bytes))
             exchange_end_socket(x);
         return;

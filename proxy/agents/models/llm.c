@@ -591,8 +591,6 @@ on_read(struct exchange *x, struct gs_slice bytes, size_t events)
     uint64_t now_ns = x->worker->loop->now_ns;
     struct llm_watch *l = x->llm;
 
-    if (events > 0 && l->text_events == 0 && x->result.is_event_stream && !x->head.idempotent)
-        result_on_content(x);
     for (; events > 0; events--) {
         if (l->model) {
             gs_hist_add(&l->model->times[TIME_GAP], (now_ns - l->token_ns) / 1000);
@@ -910,6 +908,12 @@ bool
 llm_is_answered(const struct exchange *x)
 {
     return x->llm->tokens.is_answered;
+}
+
+bool
+llm_has_text(const struct exchange *x)
+{
+    return is_watching(x) && x->llm->text_events > 0;
 }
 
 bool

@@ -24,6 +24,7 @@ bool llm_on_trailers(struct exchange *x, const struct head *t);
 void llm_before_end(struct exchange *x);
 /* Needs x->llm. Returns false if it has passed the bytes to the caller itself. */
 bool llm_on_data(struct exchange *x, struct gs_slice bytes);
+bool llm_has_text(const struct exchange *x); /* needs x->llm; has an event with text ended? */
 /* Needs x->llm. Call it before reading from the connection. The state of a stream leaves the CPU's
  * cache between two events, so this loads it during the read. */
 void llm_prefetch(const struct exchange *x);

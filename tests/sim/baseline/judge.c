@@ -162,10 +162,9 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (rule == RULE_RETRIES &&
         (with->work_ns > PER_TRY_NS || (s->pace == POLLS && with->has_queued_in_chain)))
         return LIMIT_LONG_CALL;
-    if (rule == RULE_RETRIES &&
-        (without->ended_ns - without->began_ns > ALL_TRIES_NS ||
-         (with->ended_ns - with->began_ns >= ALL_TRIES_NS && with->arrivals == 1 &&
-          control_has_long_queue(control, call))))
+    if (rule == RULE_RETRIES && (without->ended_ns - without->began_ns > ALL_TRIES_NS ||
+                                 (with->ended_ns - with->began_ns >= ALL_TRIES_NS &&
+                                  with->arrivals == 1 && control_has_long_queue(control, call))))
         return LIMIT_LONG_QUEUE;
     if (s->slots > 0 &&
         (s->pace == POLLS || s->errands > 0 || s->trouble == HANGING || s->trouble == DYING))
