@@ -62,7 +62,8 @@ static bool
 has_outage(const struct shape *s)
 {
     bool fails = s->trouble == FAILING || s->trouble == RECOVERING || s->trouble == HANGING ||
-                 s->trouble == DYING || s->trouble == FLAKY || is_too_slow(s);
+                 s->trouble == DYING || s->trouble == FLAKY || s->trouble == CRASHING ||
+                 is_too_slow(s);
 
     /* If all servers fail, only the calls that wait for a slot are worse off. Those in a server's
      * own queue were accepted before the outage. */
@@ -189,6 +190,11 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (is_lost_while_learning(mesh, call))
         return LIMIT_FIRST_CALLS;
     if (has_outage(s) && follows_trouble(mesh, with, RETURN_NS) && cannot_wait(mesh->plan, call))
+        return LIMIT_RETURN;
+    /* Until the node has seen that a server is back, the others have more calls, which their next
+     * crash takes with it. */
+    if (s->trouble == CRASHING && s->troubled > 1 && s->slots == 0 &&
+        mesh->most_crashes <= pow(s->tries, s->services))
         return LIMIT_RETURN;
     if (s->trouble == CRASHING && (s->uses_get || rule == RULE_RETRIES) &&
         mesh->most_crashes <= pow(2 * s->tries, s->services))
