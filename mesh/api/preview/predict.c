@@ -442,3 +442,9 @@ predict_admission_id(struct predictor *p, const struct seen_call *c)
 {
     return place_of(p, c)->admission_id;
 }
+
+const struct authz_ruleset *
+predict_policies(struct predictor *p, const struct seen_call *c)
+{
+    return &place_of(p, c)->before;
+}

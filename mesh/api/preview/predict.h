@@ -60,3 +60,5 @@ bool predict_is_admitted(struct predictor *p, const struct seen_call *c, enum pr
 /* Returns a number that is equal for the endpoints of calls at which the same ALLOW rules apply to
  * the same port, or 0 if no ALLOW policy applies there. The predictor must have no trial. */
 uint64_t predict_admission_id(struct predictor *p, const struct seen_call *c);
+/* Returns the present policies at the endpoint of a call. They live as long as the predictor. */
+const struct authz_ruleset *predict_policies(struct predictor *p, const struct seen_call *c);

@@ -12,6 +12,7 @@
  * no policy, because a part of one would lock out callers. */
 #include <inttypes.h>
 
+#include <gossamer/authz.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
@@ -27,6 +28,7 @@
 #include "mesh/config/config.h"
 #include "mesh/history/history.h"
 #include "mesh/model/admin/effect.h"
+#include "mesh/model/compile/build.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 
@@ -537,6 +539,30 @@ choose_name(struct suggestion *s, const struct callee *to)
     return name;
 }
 
+/* ALLOW policies add up, so the suggested one cannot close what another one allows. choose_name()
+ * reports an earlier suggestion. */
+static void
+note_other_allows(struct suggestion *s, const struct callee *to)
+{
+    const char *own = gs_arena_printf(&s->predictor.arena, "%.*s/allow-%.*s", GS_SLICE_FMT(to->ns),
+                                      GS_SLICE_FMT(to->name));
+
+    GS_VEC_EACH(const struct restricted, r, &s->restricted) {
+        const struct authz_ruleset *all = predict_policies(&s->predictor, &r->at);
+
+        for (uint32_t i = 0; i < all->policy_count; i++) {
+            const struct authz_policy *p = all->policies[i];
+
+            if (p->action == AUTHZ_ALLOW && !p->dry_run && p->rule_count > 0 &&
+                strcmp(p->rules[0].name.policy, own) != 0)
+                note(s,
+                     "Still open, even where a service is called closed: all that %s allows. ALLOW "
+                     "policies add up, so narrow or delete it after you have enforced these.",
+                     p->rules[0].name.policy);
+        }
+    }
+}
+
 /* Finds the permits of a service. Returns false if that takes too much time or memory. */
 static bool
 find_permits(struct suggestion *s, const struct callee *to)
@@ -550,6 +576,7 @@ find_permits(struct suggestion *s, const struct callee *to)
     for (size_t i = 0; i < to->calls.count && !is_exhausted(s); i++)
         add_call(s, to, to->calls.items[i]);
     is_done = !is_exhausted(s);
+    note_other_allows(s, to);
     predict_fini(&s->predictor);
     return is_done;
 }
@@ -624,6 +651,42 @@ is_asked_for(const struct suggestion *s, const struct service *v)
            !cluster_is_pod_service(v->name, v->port);
 }
 
+static bool
+was_called(struct suggestion *s, const struct service *v)
+{
+    GS_ARENA_LOCAL(a, 512);
+    const struct callee *to =
+        v ? gs_map_find(&s->by_name,
+                        GS_ARENA_SLICE(&a, "%.*s/%.*s", GS_SLICE_FMT(v->ns), GS_SLICE_FMT(v->name)))
+          : NULL;
+
+    return to && to->calls.count > 0;
+}
+
+/* A backend with weight 0 gets no calls now, but the next split sends it those of the rule's other
+ * backends. So it must not be closed. If the request is for one service, we lack those calls. */
+static void
+find_standbys(struct suggestion *s, const struct snapshot *root, struct names *out)
+{
+    const struct route_rule *r;
+
+    for (uint32_t id = 0; id < root->vhost_count; id++) {
+        for (size_t at = 0; root->vhosts[id] && (r = rollouts_rule_at(root->vhosts[id], at));
+             at++) {
+            bool is_used = GS_ANY(i, r->backend_count,
+                                  was_called(s, snapshot_service(root, r->backends[i].service)));
+
+            GS_EACH(const struct route_backend, b, r->backends, r->backend_count) {
+                const struct service *v = snapshot_service(root, b->service);
+                bool is_idle = b->weight == 0 && b->subset_name.len == 0 && r->backend_count > 1;
+
+                if (v && (is_used || is_idle) && is_asked_for(s, v))
+                    add_uncalled(s, v->ns, v->name, out);
+            }
+        }
+    }
+}
+
 /* The least policy closes a service that nobody has called. But if records are missing, they may be
  * just the ones of that service. And a limited node could make up a provider with any name. */
 static void
@@ -632,7 +695,9 @@ find_uncalled(struct suggestion *s)
     bool is_complete = s->seen->missing.count + s->seen->left_out == 0;
     struct names open = { NULL }, idle = { NULL }, *usual = is_complete ? &s->closed : &open;
     const struct snapshot *root = snapshot_current(s->node->hub);
+    struct names standby = { NULL };
 
+    find_standbys(s, root, &standby);
     SNAPSHOT_EACH_SERVICE(v, root) {
         if (is_asked_for(s, v) && !GS_ALL(i, v->endpoint_count, v->endpoints[i].is_far))
             add_uncalled(s, v->ns, v->name, name_is_subdomain(v->name) ? usual : &open);
@@ -645,6 +710,8 @@ find_uncalled(struct suggestion *s)
             !gs_map_find(&s->seen->by_account, gs_slice_str(service_text(s, v->ns, v->name))))
             add_uncalled(s, v->ns, v->name, &idle);
     }
+    note_names(s, "Left open, because a split or a rollout may send them the calls of a route",
+               &standby);
     note_names(s, "Left open, because they have no instance now", &idle);
     note_names(s, "Left open, because no call was seen", &open);
     note_names(s, "Closed, because no call was seen", &s->closed);

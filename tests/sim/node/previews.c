@@ -587,6 +587,32 @@ a_suggestion_covers_uncalled_providers(struct mesh *m)
         expect(m, says("Closed, because") && operator_call(&m->nodes[1], "spare") == 403);
 }
 
+static void
+a_suggestion_names_a_wider_allow(struct mesh *m)
+{
+    set_up(m, 1);
+    put(m, POLICY("trial" DRY, ONLY("ann")));
+    put(m, POLICY("nothing", ""));
+    put(m, POLICY("wide", "rules: [{ from: [{ source: { namespaces: [default] } }] }]"));
+    expect(m, suggestion(m, true) && says("all that default/wide allows"));
+    expect(m, !says("default/trial") && !says("default/nothing"));
+}
+
+static void
+a_suggestion_leaves_a_standby_open(struct mesh *m)
+{
+    set_up(m, 0);
+    m->more_services = "- { name: spare, port: 80, instances: [{ address: '127.0.0.1:9100', "
+                       "health: { enabled: false } }] }\n";
+    node_publish(&m->nodes[1]);
+    mesh_run(m, SECOND);
+    expect(m, strstr(suggestion(m, true), "allow-spare"));
+    put(m, "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: both }\n"
+           "spec: { hosts: [both], http: [{ route: [{ destination: { host: tools }, weight: 100 }, "
+           "{ destination: { host: spare }, weight: 0 }] }] }\n");
+    expect(m, !strstr(suggestion(m, true), "allow-spare") && says("of a route: default/spare."));
+}
+
 /* Each decision takes 1 ms, and the service "big" needs 2,000 of them. */
 static void
 a_suggestion_has_a_deadline(struct mesh *m)
@@ -677,6 +703,8 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_suggestion_covers_uncalled_providers, .instances = 2),
     { "preview.a_limited_nodes_provider_is_only_named", a_suggestion_covers_uncalled_providers,
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 1, .limited = 1 } },
+    SCENARIO(a_suggestion_names_a_wider_allow, .instances = 2),
+    SCENARIO(a_suggestion_leaves_a_standby_open, .instances = 2),
     SCENARIO(a_suggestion_has_a_deadline, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
