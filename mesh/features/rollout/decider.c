@@ -37,6 +37,7 @@
 #define ORPHANS_MS 600000
 #define ORPHANS_MAX 64   /* the most orphaned decisions that one change deletes */
 #define TEMPLATES_MAX 16 /* the most pod templates of a canary that are remembered */
+#define RELABELED "an operator has changed the labels of its subsets"
 
 struct watched { /* what this process has seen of a run; all times are monotonic */
     char run[ROLLOUT_RUN_TEXT];
@@ -169,11 +170,20 @@ update_watched(struct decider *d)
     return has_new;
 }
 
+/* Do the run's records lack its labels, or the fact that those have changed? */
+static bool
+lacks_record(const struct decider *d, const struct rollout *r)
+{
+    struct rollout old;
+
+    return progress_lacks_labels(d->node->model, r) ||
+           progress_find_outdated(d->node->model, r, &old);
+}
+
 static bool
 may_need_decision(const struct decider *d, const struct rollout *r)
 {
-    return r->state <= ROLLOUT_RUNNING || progress_is_unsettled(r) ||
-           progress_lacks_labels(d->node->model, r);
+    return r->state <= ROLLOUT_RUNNING || progress_is_unsettled(r) || lacks_record(d, r);
 }
 
 /* Updates how long each watched rollout has had a version without healthy instances, or a route
@@ -198,8 +208,8 @@ observe(struct decider *d, uint64_t tick_ms)
             w->down_ms += passed_ms < tick_ms ? passed_ms : tick_ms;
         track(d, &w->gone_ms, f.health[ROLLOUT_STABLE] != VERSION_HEALTHY);
         track(d, &w->changed_ms, r.state == ROLLOUT_RUNNING && f.has_service && !f.is_in_effect);
-        has_work = has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling ||
-                   progress_lacks_labels(d->node->model, &r);
+        has_work =
+            has_work || r.state <= ROLLOUT_RUNNING || f.needs_settling || lacks_record(d, &r);
     }
     return has_work;
 }
@@ -476,7 +486,7 @@ why_over(const struct decider *d, const struct rollout *r, const struct rollout_
     if (changed_ms < CHANGED_MS)
         return NULL;
     if (progress_is_relabeled(d->node->model, r))
-        return "an operator has changed the labels of its subsets";
+        return RELABELED;
     if (f->has_route && r->labeled && r->labeled->canary_labels.place.given &&
         !progress_subset(d->node->model, r, r->last->canary.text))
         return "an operator has renamed or deleted the canary's subset";
@@ -499,12 +509,21 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
     uint32_t members = members_for(d, r), full = decider_full_members(d->node);
     bool is_informed = 2 * (of->answers - of->limited) > (full < members ? full : members) &&
                        of->decisions == r->decisions;
+    const char *needless = rollout_why_needless(d->node->model, r);
     struct rollout_move move = { ROLLOUT_PENDING };
+    struct rollout old;
 
     GS_ASSERT(of->limited < of->answers);
+    if (is_informed && progress_find_outdated(d->node->model, r, &old))
+        make_move(
+            d, &old,
+            (struct rollout_move){ ROLLOUT_ENDED, .settled = old.settled, .is_outdated = true,
+                                   .reason = old.state == ROLLOUT_RUNNING ? RELABELED : NULL });
     if (f.is_second)
         move = (struct rollout_move){ ROLLOUT_REFUSED,
                                       .reason = "another rollout of this service had not ended" };
+    else if (needless && !f.awaits_subsets && lasted_ms(d, w->step_ms) >= CHANGED_MS)
+        move = (struct rollout_move){ ROLLOUT_ENDED, .reason = needless };
     else if (r->state == ROLLOUT_PENDING && !awaits_commit(d, r, &f) && !runs_await_upgrade(of, r))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };

@@ -324,6 +324,7 @@ struct start {
     struct split_plan promotion;
     /* The route's rules already have both versions, with the weights in `weights`. */
     bool is_routed;
+    bool canary_has_all; /* the route sends all requests to the canary */
 };
 
 static void
@@ -408,6 +409,7 @@ find_stable(struct start *s)
         if (i != canary && own_weight(rule, i) > 0)
             add_present(s, b->subset_name.len > 0 ? b->subset_name : b->host, &count);
     }
+    s->canary_has_all = canary != NONE && count == 0;
     if (from.len > 0 && (!by_version || count == 1)) {
         if (by_version && rollouts_backend(rule, s->of.items[0], from) !=
                               rollouts_backend(rule, s->of.items[0], s->versions[ROLLOUT_STABLE]))
@@ -515,6 +517,18 @@ rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena
     struct start s = { m, r->object, .arena = a, .problems = &problems };
 
     return prepare_start(&s) ? NULL : gs_arena_strdup(a, gs_slice_str(problems.items[0].message));
+}
+
+const char *
+rollout_why_needless(const struct model *m, const struct rollout *r)
+{
+    GS_PROBLEMS_LOCAL(problems);
+    GS_ARENA_LOCAL(a, 4096);
+    struct start s = { m, r->object, .arena = &a, .problems = &problems };
+
+    return r->state == ROLLOUT_PENDING && !prepare_start(&s) && s.canary_has_all
+               ? "the new version already had all requests, so there was nothing to release"
+               : NULL;
 }
 
 static bool
@@ -658,8 +672,27 @@ new_decision(const struct rollout *r, const struct rollout_move *move, struct gs
     if (r->labeled) {
         o->decision.stable_labels = r->labeled->stable_labels;
         o->decision.canary_labels = r->labeled->canary_labels;
+        o->decision.stable_selector = r->labeled->stable_selector;
+        o->decision.canary_selector = r->labeled->canary_selector;
     }
+    if (move->is_outdated)
+        o->decision.outdated = (struct policy_bool){ .place.given = true, .yes = true };
     return o;
+}
+
+/* Stores which versions the run is about, unless an earlier decision has done so. */
+static void
+add_labels(const struct model *m, const struct rollout *r, struct rollout_decision *d,
+           struct gs_arena *a)
+{
+    if (r->state == ROLLOUT_PENDING) /* also if it never starts, so that the next canary does */
+        d->canary = copy_text(a, versions_subset(r->object->rollout.to.text, a));
+    if (r->labeled)
+        return;
+    d->stable_labels = overrides_labels(progress_subset(m, r, d->stable.text));
+    d->canary_labels = overrides_labels(progress_subset(m, r, d->canary.text));
+    d->stable_selector = policy_text(progress_selector(m, r, d->stable.text, a));
+    d->canary_selector = policy_text(progress_selector(m, r, d->canary.text, a));
 }
 
 static void
@@ -738,13 +771,9 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
         if (plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
             *out = (struct model_change){ .force = out->force };
     }
-    if (r->state == ROLLOUT_PENDING) /* also if it never starts, so that the next canary does */
-        d->canary = copy_text(a, versions_subset(r->object->rollout.to.text, a));
-    if (!r->labeled) {
-        d->stable_labels = overrides_labels(progress_subset(m, r, d->stable.text));
-        d->canary_labels = overrides_labels(progress_subset(m, r, d->canary.text));
-    }
-    if (e == GS_E_OK && (move->reason || move->settled > 0 || move->state == ROLLOUT_RUNNING))
+    add_labels(m, r, d, a);
+    if (e == GS_E_OK &&
+        (move->reason || move->settled > 0 || move->state == ROLLOUT_RUNNING || move->is_outdated))
         add_decision(r, o, a, out);
     return e;
 }
@@ -758,6 +787,15 @@ rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slic
     struct rollout_move move = { .settled = ROLLOUT_RELEASED, .node = node };
     struct rollout r;
 
+    /* The deciding node ends such a run too, but this split may be faster. */
+    if (find_first(m, of, &r) && (move.reason = rollout_why_needless(m, &r))) {
+        struct policy_object *o;
+
+        move.state = ROLLOUT_ENDED;
+        o = new_decision(&r, &move, a);
+        add_labels(m, &r, &o->decision, a);
+        add_decision(&r, o, a, c);
+    }
     if (of.count == 0 || !rollouts_current(m, of.items[0], &r))
         return;
     if ((r.state != ROLLOUT_RUNNING && r.state != ROLLOUT_ROLLED_BACK) ||

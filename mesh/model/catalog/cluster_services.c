@@ -132,12 +132,14 @@ gs_err
 model_set_cluster_service(struct model *m, const struct model_cluster_service *from)
 {
     gs_err e = from->port_count > 0 ? check_room(&m->catalog, from) : GS_E_OK;
+    const struct object_index *rollouts = &m->objects.rollouts;
     struct model_cluster_service s = *from;
     struct catalog_offer *removed;
 
     if (e != GS_E_OK)
         s.port_count = 0;
-    if (overrides_has_namespace(&m->objects.overrides.table, s.ns) &&
+    if ((overrides_has_namespace(&m->objects.overrides.table, s.ns) ||
+         GS_ANY(i, rollouts->count, gs_slice_eq(rollouts->items[i].o->ns, s.ns))) &&
         s.selector != catalog_selector_hash(catalog_named(&m->catalog, s.ns, s.name)))
         m->objects.changed = m->objects.must_match = true;
     while ((removed = find_removed(&m->catalog, &s)))

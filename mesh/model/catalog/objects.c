@@ -726,6 +726,10 @@ objects_activate(struct objects *s, uint64_t now_ms)
         if (activate_stages(s, now_ms) > 0)
             (void)overrides_update(s, now_ms);
     }
+    if (s->must_match && s->rollouts.count > 0) {
+        s->activity = true;
+        changed = changed ?: 1; /* another selector may have ended a run, or begun the next one */
+    }
     s->must_match = false;
     forget_transactions(s);
     end_tallies(s);

@@ -9,13 +9,17 @@
  *
  * New labels of the canary start the next *release* of a Rollout, which is a run with its own id.
  * The names of its decisions end with its number, so the latest release follows from the records
- * too. Release 0 has the id and the names that older builds use. */
+ * too. Release 0 has the id and the names that older builds use.
+ *
+ * A pending release has no decision, so it would vanish if a revert brought the former labels back.
+ * The deciding node therefore marks the run before it as outdated. */
 #include "mesh/model/catalog/progress.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "mesh/model/catalog/catalog.h"
+#include "mesh/model/records/host.h"
 #include "mesh/model/records/marks.h"
 
 static uint64_t
@@ -172,7 +176,9 @@ read_release(const struct model *m, const struct object *o, uint32_t release, st
         out->step = higher(out->step, d->step.n < out->step_count ? d->step.n : 0);
         out->pauses = higher(out->pauses, d->pauses.n);
         out->settled = higher(out->settled, d->settled.n);
-        if (d->stable_labels.place.given || d->canary_labels.place.given)
+        out->is_outdated |= d->outdated.yes;
+        if (d->stable_labels.place.given || d->canary_labels.place.given ||
+            d->canary_selector.text.len > 0)
             out->labeled = d;
         if (!outranks(d, time_ms, out))
             continue;
@@ -189,10 +195,41 @@ progress_subset(const struct model *m, const struct rollout *r, struct gs_slice 
                           name);
 }
 
-static bool
-has_other_labels(const struct dr_subset *now, const struct policy_labels *first)
+/* As in `gossamer split`, the version "v2" names the backend "SERVICE-v2" or "v2". */
+struct gs_slice
+progress_selector(const struct model *m, const struct rollout *r, struct gs_slice version,
+                  struct gs_arena *a)
 {
-    return now && first->place.given && !policy_labels_equal(&now->labels, first);
+    struct gs_slice host = r->stored->active->hosts[0], rest = host, ns = r->object->ns, service;
+    struct service_range backend;
+    char text[HOST_TEXT];
+    uint64_t hash;
+
+    if (version.len == 0 || !gs_slice_cut(&rest, '.', &service) ||
+        (objects_of_host(&m->objects.http_routes, host).count == 0 &&
+         objects_of_host(&m->objects.grpc_routes, host).count == 0))
+        return GS_SLICE_NONE;
+    backend =
+        catalog_named(&m->catalog, ns,
+                      GS_ARENA_SLICE(a, "%.*s-%.*s", GS_SLICE_FMT(service), GS_SLICE_FMT(version)));
+    if (backend.count == 0 && host_check(version, NULL) == GS_E_OK)
+        backend = catalog_host(&m->catalog, host_canonical(version, ns, text), ns);
+    hash = catalog_selector_hash(backend);
+    return hash != 0 ? GS_ARENA_SLICE(a, "h%016" PRIx64, hash) : GS_SLICE_NONE;
+}
+
+/* `labels` and `selector` are those that the version had at the start. */
+static bool
+has_other_labels(const struct model *m, const struct rollout *r, struct gs_slice version,
+                 const struct policy_labels *labels, struct gs_slice selector)
+{
+    const struct dr_subset *subset = progress_subset(m, r, version);
+    GS_ARENA_LOCAL(a, 512);
+    struct gs_slice now = selector.len > 0 ? progress_selector(m, r, version, &a) : GS_SLICE_NONE;
+
+    if (now.len > 0)
+        return !gs_slice_eq(now, selector);
+    return subset && labels->place.given && !policy_labels_equal(&subset->labels, labels);
 }
 
 bool
@@ -200,7 +237,8 @@ progress_has_other_canary(const struct model *m, const struct rollout *r)
 {
     const struct rollout_decision *d = r->labeled;
 
-    return d && has_other_labels(progress_subset(m, r, d->canary.text), &d->canary_labels);
+    return r->is_outdated || (d && has_other_labels(m, r, d->canary.text, &d->canary_labels,
+                                                    d->canary_selector.text));
 }
 
 bool
@@ -208,8 +246,9 @@ progress_is_relabeled(const struct model *m, const struct rollout *r)
 {
     const struct rollout_decision *d = r->labeled;
 
-    return d && (has_other_labels(progress_subset(m, r, d->stable.text), &d->stable_labels) ||
-                 progress_has_other_canary(m, r));
+    return d &&
+           (has_other_labels(m, r, d->stable.text, &d->stable_labels, d->stable_selector.text) ||
+            progress_has_other_canary(m, r));
 }
 
 /* A command asks for one run, but a file describes how every new canary is to be released. If both
@@ -217,13 +256,19 @@ progress_is_relabeled(const struct model *m, const struct rollout *r)
 static bool
 needs_next_release(const struct model *m, const struct rollout *r)
 {
-    const struct dr_subset *stable;
+    const struct rollout_decision *d = r->labeled;
+    const struct dr_subset *stable, *canary;
+    struct gs_slice selector;
+    GS_ARENA_LOCAL(a, 512);
 
-    if (!progress_has_other_canary(m, r) || policy_annotation(r->object, SET_GENERATED))
+    if (!d || !progress_has_other_canary(m, r) || policy_annotation(r->object, SET_GENERATED))
         return false;
-    stable = progress_subset(m, r, r->labeled->stable.text);
-    return !stable || !policy_labels_equal(&stable->labels,
-                                           &progress_subset(m, r, r->labeled->canary.text)->labels);
+    selector = progress_selector(m, r, d->canary.text, &a);
+    if (selector.len > 0)
+        return !gs_slice_eq(selector, progress_selector(m, r, d->stable.text, &a));
+    stable = progress_subset(m, r, d->stable.text);
+    canary = progress_subset(m, r, d->canary.text);
+    return !stable || !canary || !policy_labels_equal(&stable->labels, &canary->labels);
 }
 
 void
@@ -235,11 +280,25 @@ progress_read(const struct model *m, const struct object *o, struct rollout *out
 }
 
 bool
+progress_find_outdated(const struct model *m, const struct rollout *r, struct rollout *out)
+{
+    *out = *r;
+    if (r->decisions == 0 && r->release > 0)
+        read_release(m, r->stored, r->release - 1, out);
+    else if (r->state <= ROLLOUT_RUNNING)
+        return false;
+    return !out->is_outdated && progress_has_other_canary(m, out);
+}
+
+bool
 progress_lacks_labels(const struct model *m, const struct rollout *r)
 {
     const struct dr_subset *canary = progress_subset(m, r, r->last->canary.text);
+    GS_ARENA_LOCAL(a, 512);
 
-    return !r->labeled && canary && canary->labels.count > 0;
+    return !r->labeled && ((canary && canary->labels.count > 0) ||
+                           (r->last->stable.text.len > 0 &&
+                            progress_selector(m, r, r->last->canary.text, &a).len > 0));
 }
 
 bool

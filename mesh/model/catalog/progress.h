@@ -34,6 +34,7 @@ struct rollout { /* borrowed until the model changes */
     /* A decision with the labels that the two subsets had at the start, or NULL. Builds that do not
      * know those fields leave them out, so it need not be the last one. */
     const struct rollout_decision *labeled;
+    bool is_outdated; /* one of the decisions has `outdated` */
 };
 
 /* Computes the state of o, which must be an active Rollout. */
@@ -41,11 +42,18 @@ void progress_read(const struct model *m, const struct object *o, struct rollout
 /* Returns the active subset with this name, of the rollout's service, or NULL. */
 const struct dr_subset *progress_subset(const struct model *m, const struct rollout *r,
                                         struct gs_slice name);
+/* If the version is a backend of an HTTPRoute or GRPCRoute, and a Kubernetes Service, returns a hash
+ * of that Service's selector, in the arena. Otherwise the result is empty. */
+struct gs_slice progress_selector(const struct model *m, const struct rollout *r,
+                                  struct gs_slice version, struct gs_arena *a);
 /* Does one of the two subsets have other labels than at the start of the run? The run is then about
  * versions that the route no longer has. */
 bool progress_is_relabeled(const struct model *m, const struct rollout *r);
 /* Like progress_is_relabeled(), but only for the canary. */
 bool progress_has_other_canary(const struct model *m, const struct rollout *r);
+/* Looks for a run whose canary has other labels now, although none of its decisions has `outdated`
+ * yet. That is either r, or the run before it if r is pending. */
+bool progress_find_outdated(const struct model *m, const struct rollout *r, struct rollout *out);
 /* Could the run store the labels of its canary, but has not? An older build may have started it. */
 bool progress_lacks_labels(const struct model *m, const struct rollout *r);
 bool progress_is_same_run(const struct object *o, const struct policy_object *replacement);

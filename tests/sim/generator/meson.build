@@ -38,7 +38,10 @@ if cmocka_dep.found()
         executable('sim_month_releases_bites', 'sim_month_releases_bites.c',
             link_with: month_releases_lib,
             dependencies: [node_dep, cmocka_dep],
-            link_args: '-Wl,--wrap=objects_subset,--wrap=overrides_match,--wrap=overrides_mark_waiting'),
+            link_args: [
+                '-Wl,--wrap=objects_subset,--wrap=overrides_match',
+                '-Wl,--wrap=overrides_mark_waiting,--wrap=rollout_why_needless',
+            ]),
         suite: ['sim', 'oracles'],
         timeout: 600)
 endif

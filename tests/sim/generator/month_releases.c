@@ -545,6 +545,26 @@ start_rollout(void)
     expect(team.mesh, now[team.files.versions[CANARY]] == STEP_PERCENT);
 }
 
+/* The canary has all requests, so the new run has nothing to release, now or after a later split. */
+static void
+edit_rollout(void)
+{
+    uint32_t now[RELEASES] = { 0 };
+
+    read_weights(now);
+    if (team.is_rolling_out || team.runs == 0 || now[team.files.versions[CANARY]] < 100)
+        return;
+    note("edits the Rollout");
+    team.runs++;
+    team.former.route_name = team.files.route_name;
+    team.judged = team.files;
+    begin_change(true);
+    (team.uses_kubectl ? sync_with_kubectl : sync_with_apply)(true);
+    if (!team.uses_kubectl)
+        sync_with_apply(false);
+    end_change();
+}
+
 static void
 decide(const char *what, const char *path, const char *body, uint32_t canary_percent)
 {
@@ -634,9 +654,9 @@ static void
 month(struct mesh *m)
 {
     static void (*const deeds[])(void) = {
-        edit_beside, edit_beside, edit_beside,   edit_beside,     relabel,     relabel,
-        reweigh,     revert,      start_rollout, start_rollout,   end_rollout, end_rollout,
-        end_rollout, split,       split,         replace_machine,
+        edit_beside, edit_beside, edit_beside,   edit_beside,     relabel,      relabel,
+        reweigh,     revert,      start_rollout, start_rollout,   end_rollout,  end_rollout,
+        end_rollout, split,       split,         replace_machine, edit_rollout,
     };
 
     team = (struct team){ .mesh = m, .uses_kubectl = m->setup.seed % 2 == 0 };

@@ -7,12 +7,13 @@
 
 #include <cmocka.h>
 
+#include "mesh/model/admin/rollout.h"
 #include "mesh/model/catalog/catalog.h"
 #include "tests/sim/generator/month_releases.h"
 
 #define SEEDS 20 /* one of them must detect the fault */
 
-enum fault { SOUND, IGNORES_LABELS, FIRST_RULE_ONLY, DOES_NOT_WAIT };
+enum fault { SOUND, IGNORES_LABELS, FIRST_RULE_ONLY, DOES_NOT_WAIT, RUN_STAYS_PENDING };
 
 static const struct bite {
     const char *name;
@@ -22,6 +23,7 @@ static const struct bite {
     { "the next release inherits a promotion", IGNORES_LABELS, "weight:" },
     { "a new rule takes the override", FIRST_RULE_ONLY, "kept:" },
     { "half a commit ends an override", DOES_NOT_WAIT, "weight:" },
+    { "an edited Rollout undoes a rollback", RUN_STAYS_PENDING, "weight:" },
 };
 
 static enum fault fault;
@@ -29,6 +31,7 @@ static enum fault fault;
 __typeof__(objects_subset) __real_objects_subset, __wrap_objects_subset;
 __typeof__(overrides_match) __real_overrides_match, __wrap_overrides_match;
 __typeof__(overrides_mark_waiting) __real_overrides_mark_waiting, __wrap_overrides_mark_waiting;
+__typeof__(rollout_why_needless) __real_rollout_why_needless, __wrap_rollout_why_needless;
 
 const struct dr_subset *
 __wrap_objects_subset(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,
@@ -57,6 +60,12 @@ uint64_t
 __wrap_overrides_mark_waiting(struct objects *s, uint64_t now_ms)
 {
     return fault == DOES_NOT_WAIT ? UINT64_MAX : __real_overrides_mark_waiting(s, now_ms);
+}
+
+const char *
+__wrap_rollout_why_needless(const struct model *m, const struct rollout *r)
+{
+    return fault == RUN_STAYS_PENDING ? NULL : __real_rollout_why_needless(m, r);
 }
 
 static void

@@ -210,6 +210,54 @@ renaming_the_canary_ends_the_run(struct mesh *m)
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "has renamed or deleted"));
 }
 
+static void
+promote_over_a_route(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, COMMAND(m, 0, "promote") == 200);
+    mesh_until(m, are_all(m, ALL, "promoted"));
+}
+
+#define SPLIT(m, version)                                                                          \
+    post(m, 0, "/api/v1/split",                                                                    \
+         "{\"service\":\"tools\",\"weights\":[{\"subset\":\"" version "\",\"weight\":100}]}")
+
+/* An edit of the Rollout makes a run pending. The operator then goes back to v1: with a split that
+ * is faster than the deciding node, or later with other weights in the file. */
+static void
+an_edited_rollout_undoes_no_rollback(struct mesh *m)
+{
+    char text[2048];
+
+    promote_over_a_route(m);
+    (void)snprintf(text, sizeof(text), "%s---\n" ONE_STEP, whole_split(90, 10));
+    expect(m, apply(&m->nodes[0], text) == 200);
+    if (m->setup.seed % 2) {
+        expect(m, SPLIT(m, "v1") == 200);
+    } else {
+        mesh_run(m, 10 * SECOND);
+        expect(m, apply(&m->nodes[0], whole_split(100, 0)) == 200);
+    }
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
+    relabel(m, "tools", "version: v2", "version: v1");
+    mesh_until(m, are_all(m, ALL, "running"));
+}
+
+/* The commit in between starts no run, because its canary has no instance, or is the stable version
+ * too. But it ends the promotion. */
+static void
+a_reverted_canary_is_judged_again(struct mesh *m)
+{
+    promote_over_a_route(m);
+    relabel(m, "tools", "version: v1", m->setup.seed % 2 ? "version: v9" : "version: v1");
+    mesh_run(m, 10 * SECOND);
+    relabel(m, "tools", "version: v1", "version: v2");
+    mesh_until(m, are_all(m, ALL, "running"));
+}
+
 const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
       .seeds = 2 },
@@ -223,5 +271,9 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.new_labels_start_the_next_run", new_labels_start_the_next_run, FIVE },
     { "rollout.a_command_starts_only_one_run", a_command_starts_only_one_run, FIVE },
     { "rollout.renaming_the_canary_ends_the_run", renaming_the_canary_ends_the_run, FIVE },
+    { "rollout.an_edited_rollout_undoes_no_rollback", an_edited_rollout_undoes_no_rollback, FIVE,
+      .seeds = 2 },
+    { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
+      .seeds = 2 },
     { NULL },
 };
