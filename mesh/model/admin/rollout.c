@@ -596,6 +596,48 @@ check_canary(struct start *s, const struct model_change *c)
     (void)check_health(s, ROLLOUT_CANARY);
 }
 
+/* A subset such as `track: canary` keeps its labels from one release to the next, so the next canary
+ * would inherit this one's promotion. We warn if the instances have a better label. */
+static void
+warn_of_lasting_labels(const struct start *s, const struct model_change *c)
+{
+    const struct rollout_spec *spec = &s->o->rollout;
+    struct service_range of = services_of(s->m, spec->host.text, s->o->ns);
+    char text[HOST_TEXT], other[HOST_TEXT];
+    struct gs_slice host = host_canonical(spec->host.text, s->o->ns, text);
+    const struct dr_subset *subset =
+        objects_subset(&s->m->objects.destination_rules, s->o->ns, host, spec->to.text);
+    const struct catalog_offer *offer = NULL;
+    const struct catalog_instance *i;
+
+    for (size_t k = 0; k < c->object_count; k++) {
+        const struct policy_object *o = c->objects[k];
+
+        if (o->kind != POLICY_DESTINATION_RULE ||
+            !gs_slice_eq(host_canonical(o->dr.host.text, o->ns, other), host))
+            continue;
+        GS_VEC_EACH(const struct dr_subset, written, &o->dr.subsets)
+            subset = gs_slice_eq(written->name.text, spec->to.text) ? written : subset;
+    }
+    if (!subset || of.count == 0 || selects_site(subset) ||
+        GS_ANY(k, subset->labels.count,
+               gs_slice_ends(subset->labels.items[k].name, GS_SLICE("version")) ||
+                   gs_slice_ends(subset->labels.items[k].name, GS_SLICE("-hash"))))
+        return;
+    for (struct catalog_cursor at = { 0 }; (i = catalog_next(of.items[0], &at, &offer));) {
+        if (!catalog_in_subset(subset, i) ||
+            !label_find(i->labels, i->label_count, GS_SLICE("version")))
+            continue;
+        GS_PROBLEM(s->problems, GS_SEV_WARNING, CODE_POLICY_ROLLOUT,
+                   "the subset %.*s does not select the label \"version\", so after a promotion, "
+                   "any later version in it gets all requests without being judged",
+                   GS_SLICE_FMT(spec->to.text));
+        gs_problem_hint(s->problems,
+                        "add that label to both subsets, and change it with each release");
+        return;
+    }
+}
+
 /* Returns true if the service of the Rollout o has another rollout that has not ended. There is one
  * exception, so that operators can correct a mistake: o may replace a pending rollout of the same
  * name that cannot start. */
@@ -625,6 +667,7 @@ rollout_check_change(const struct model *m, const struct model_change *c,
 
         if (o->kind != POLICY_ROLLOUT || is_same_run(m, o))
             continue;
+        warn_of_lasting_labels(&s, c);
         if (follows_another(m, c, i) || is_in_the_way(m, o, &a)) {
             refuse(&s, "spec.host", o->rollout.host.place,
                    "another rollout of this service has not ended yet");
@@ -727,9 +770,10 @@ plan_route(const struct model *m, const struct rollout *r, struct rollout_decisi
     gs_err e = split_plan(m, d->host.text, r->object->ns, weights, GS_COUNT(weights), &plan, a, out,
                           problems);
 
-    if (e == GS_E_OK && plan.left_alone && winner == ROLLOUT_CANARY) {
-        const char *reason =
-            gs_arena_printf(a, "%.*s; %s", GS_SLICE_FMT(d->reason.text), plan.left_alone);
+    if (e == GS_E_OK && (plan.left_alone || plan.moved_too) && winner == ROLLOUT_CANARY) {
+        const char *reason = gs_arena_printf(a, "%.*s%s%s%s%s", GS_SLICE_FMT(d->reason.text),
+                                             plan.left_alone ? "; " : "", plan.left_alone ?: "",
+                                             plan.moved_too ? "; " : "", plan.moved_too ?: "");
 
         d->reason = copy_text(a, gs_slice(reason, strnlen(reason, ROLLOUT_REASON_MAX)));
         split_rules_warn(&plan, problems);

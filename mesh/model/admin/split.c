@@ -20,6 +20,8 @@
 #include "mesh/model/records/http_route.h"
 #include "mesh/model/records/override_name.h"
 
+#define MOVED_NAMED_MAX 3 /* the most routes that split_plan.moved_too names */
+
 #define RULE_BYTES_MAX 1000 /* the limit for the example rule in a hint */
 
 struct splitting {
@@ -749,6 +751,19 @@ mark_override(const struct splitting *s, struct policy_object *o)
         *o = marked;
 }
 
+/* Does one split apply to a rule of both routes now? They must have their own weights. */
+static bool
+share_a_split(const struct splitting *s, const struct policy_object *a,
+              const struct policy_object *b)
+{
+    const struct override_table *t = &s->m->objects.overrides.table;
+    struct override_matches x = overrides_match(t, a, s->arena),
+                            y = overrides_match(t, b, s->arena);
+
+    return GS_ANY(i, x.count,
+                  x.items[i].entry && GS_ANY(k, y.count, y.items[k].entry == x.items[i].entry));
+}
+
 /* An override also applies to the other routes of the namespace that have the same rule. So those
  * get their new weights in s->stored, before we look for the rules that keep the former version. */
 static void
@@ -757,12 +772,15 @@ preview_other_routes(struct splitting *s, const struct policy_object *route)
     const struct override_table *present = &s->m->objects.overrides.table;
     struct override_table t = { present->subsets, present->catalog, present->keeps_destinations };
     struct weight_override w = { .splits.count = 0 };
+    const char *names = "";
+    size_t moved = 0;
 
     overrides_describe(&t, own_version(s->m, route), route, s->arena, &w);
     GS_VEC_EACH(const struct override_split, split, &w.splits)
         (void)overrides_add(&t, route->ns, route->name, split, 0);
     overrides_sort(&t);
     GS_VEC_EACH(struct analyze_object, a, &s->stored) {
+        struct gs_slice before;
         const struct policy_object *own;
         struct override_matches matches;
 
@@ -771,9 +789,19 @@ preview_other_routes(struct splitting *s, const struct policy_object *route)
             continue;
         own = own_version(s->m, a->o);
         matches = overrides_match(&t, own, s->arena);
-        if (matches.overridden > 0)
-            a->o = overrides_apply(own, matches, s->arena);
+        if (matches.overridden == 0 && !share_a_split(s, own, own_version(s->m, route)))
+            continue;
+        before = overrides_all_bases(a->o, s->arena);
+        a->o = overrides_apply(own, matches, s->arena);
+        if (!gs_slice_eq(before, overrides_all_bases(a->o, s->arena)) && ++moved <= MOVED_NAMED_MAX)
+            names = gs_arena_printf(s->arena, "%s%s%s %.*s/%.*s", names, moved > 1 ? ", " : "",
+                                    policy_kind_name(own->kind), GS_SLICE_FMT(own->ns),
+                                    GS_SLICE_FMT(own->name));
     }
+    if (moved > 0)
+        s->plan->moved_too =
+            gs_arena_printf(s->arena, "the new weights also apply to the same rule in %s%s", names,
+                            moved > MOVED_NAMED_MAX ? " and in further routes" : "");
     gs_free(t.items);
 }
 

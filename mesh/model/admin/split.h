@@ -12,6 +12,7 @@ struct split_plan {
     /* The split has added a destination to a rule, because that rule lacked one of the versions. */
     bool adds_destinations;
     const char *left_alone; /* names the rules that keep the former version; NULL: none does */
+    const char *moved_too;  /* names the other routes whose weights change; NULL: there are none */
 };
 
 /* Like model_split_change(), but it leaves the warning about `left_alone` to the caller.

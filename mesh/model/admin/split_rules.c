@@ -237,4 +237,8 @@ split_rules_warn(const struct split_plan *plan, struct gs_problems *problems)
         GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_PARTLY, "%s", plan->left_alone);
         gs_problem_hint(problems, "edit each such rule before you stop that version");
     }
+    if (plan->moved_too) {
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_OVERRIDE, "%s", plan->moved_too);
+        gs_problem_hint(problems, "to keep a route apart, give its rule other weights in its file");
+    }
 }

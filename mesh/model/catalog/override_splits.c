@@ -611,7 +611,10 @@ overrides_find_returned(const struct override_split *rule, const struct override
         bool is_listed = false;
 
         GS_VEC_EACH(const struct override_destination, stored, &split->destinations) {
-            if (!is_same_version(d, stored))
+            struct override_destination on_same_port = *d;
+
+            on_same_port.port = stored->port; /* a version is just as bad on another port */
+            if (!is_same_version(&on_same_port, stored))
                 continue;
             is_listed = true;
             weight += stored->weight.n;

@@ -258,6 +258,52 @@ a_reverted_canary_is_judged_again(struct mesh *m)
     mesh_until(m, are_all(m, ALL, "running"));
 }
 
+static bool
+warns(const char *text)
+{
+    return strstr(operator_response(), text) != NULL;
+}
+
+static void
+a_canary_without_a_version_gets_a_warning(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    expect(m, post(m, 0, "/api/v1/apply?dry_run=true", ONE_STEP) == 200 && !warns("being judged"));
+    relabel(m, "tools", "version: v1", "");
+    expect(m, post(m, 0, "/api/v1/apply?dry_run=true", ONE_STEP) == 200 && warns("being judged"));
+}
+
+static void
+a_split_names_the_other_routes_that_move(struct mesh *m)
+{
+    char text[1024];
+
+    promote_over_a_route(m);
+    (void)snprintf(text, sizeof(text), "%s", strstr(whole_split(90, 10), "---"));
+    memcpy(strstr(text, "name: tools"), "name: other", strlen("name: other"));
+    memcpy(strstr(text, "[tools]"), "[other]", strlen("[other]"));
+    expect(m, apply(&m->nodes[0], text) == 200);
+    expect(m, SPLIT(m, "v1") == 200 && warns("same rule in VirtualService default/other"));
+    expect(m, SPLIT(m, "v1") == 200 && !warns("same rule in"));
+}
+
+static void
+adding_a_port_warns_of_the_version_that_returns(struct mesh *m)
+{
+    promote_over_a_route(m);
+    expect(
+        m,
+        post(
+            m, 0, "/api/v1/apply",
+            "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
+            "metadata: { name: tools }\nspec:\n  hosts: [tools]\n  http:\n  - route:\n"
+            "    - { destination: { host: tools, port: { number: 80 }, subset: v1 }, weight: 90 }\n"
+            "    - { destination: { host: tools, port: { number: 80 }, subset: v2 }, weight: 10 "
+            "}\n") == 200);
+    expect(m, warns("v1 gets requests again"));
+}
+
 const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
       .seeds = 2 },
@@ -275,5 +321,11 @@ const struct scenario_of_path rollout_change_scenarios[] = {
       .seeds = 2 },
     { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
       .seeds = 2 },
+    { "rollout.a_canary_without_a_version_gets_a_warning",
+      a_canary_without_a_version_gets_a_warning, FIVE },
+    { "rollout.a_split_names_the_other_routes_that_move", a_split_names_the_other_routes_that_move,
+      FIVE },
+    { "rollout.adding_a_port_warns_of_the_version_that_returns",
+      adding_a_port_warns_of_the_version_that_returns, FIVE },
     { NULL },
 };
