@@ -10,7 +10,7 @@
  * Three rules prevent that. An error never lowers the latency. An endpoint's chance to be the first
  * of the two that are drawn is proportional to its success rate. And the second endpoint is never
  * chosen over a first one that has fewer errors. So an endpoint with more errors than the others
- * gets less than an equal share of the requests.
+ * gets less than an equal share of the requests, unless those have a queue (balance_relieves()).
  *
  * That success rate covers about 8 attempts, so it hardly shows an endpoint that fails one request
  * in 20. A second average, the lasting rate, covers 128 attempts; see balance_reliability().
@@ -41,6 +41,7 @@
 #define RATE_KEPT_MS 120000  /* an error rate expires after this time without an attempt */
 #define SCORE_MIN (1.0 / 64) /* a broken endpoint gets a few requests, which detect its repair */
 #define SIMILAR_SCORE 0.9    /* scores within this ratio count as equal */
+#define RELIEF_SCORE 0.3     /* an endpoint with a lower score is no help to one that has a queue */
 #define LASTING_STEP (1.0 / 128) /* the weight of the last attempt in the lasting rate */
 #define LASTING_MIN 0.001        /* a lower lasting rate counts as none */
 #define LASTING_MAX (1.0 / 16) /* a higher one would only delay the return of a repaired endpoint */
@@ -157,6 +158,21 @@ bool
 balance_may_replace(struct worker *w, const struct endpoint *first, const struct endpoint *other)
 {
     return score_of(w, other) >= SIMILAR_SCORE * score_of(w, first);
+}
+
+/* Suppose that two instances run at 80 % load, and one fails three calls in ten. If the other gets
+ * most calls, its queue grows for a minute before they count as late, and callers that retry then
+ * make it collapse. So as soon as a queue forms, the loads decide again. Errors are quick, so the
+ * load of `other` counts for more the more often it fails. */
+bool
+balance_relieves(struct worker *w, const struct endpoint *queued, const struct endpoint *other)
+{
+    double score = score_of(w, other);
+
+    return score >= RELIEF_SCORE && judgement_has_queue(worker_endpoint(w, queued)->evidence) &&
+           !judgement_has_queue(worker_endpoint(w, other)->evidence) &&
+           worker_active(w, other) + 1.0 < score * worker_active(w, queued) &&
+           !w->root->settings.is_unprotected;
 }
 
 /* A 429 of an instance is a failure, because the instance sheds load. A 429 of a provider is not:
@@ -441,6 +457,8 @@ balance_better(struct worker *w, const struct subset *s, const struct endpoint *
     if (!costs_less(w, &load_other, &load_first))
         return first;
     if (!worker_endpoint(w, other)->has_errors)
+        return other;
+    if (balance_relieves(w, first, other))
         return other;
     /* An unreliable endpoint has little load because it is rarely drawn first. That must not win it
      * the requests back, but it may still replace an endpoint that is far slower. */

@@ -121,6 +121,9 @@ double balance_reliability(struct worker *w, const struct subset *s, const struc
  * proved slower. It is 1 if they are similar or faster, and now and then by chance. */
 double balance_slowness(struct worker *w, const struct tracker_evidence *e,
                         const struct tracker_evidence *other);
+/* Should `other` take a call of `queued` despite its errors, because a queue forms at `queued`? */
+bool balance_relieves(struct worker *w, const struct endpoint *queued,
+                      const struct endpoint *other);
 /* May `other` get the request instead of `first`? Not if it has more errors: failures are fast, so
  * its lower load must not attract requests. */
 bool balance_may_replace(struct worker *w, const struct endpoint *first,

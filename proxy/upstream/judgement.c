@@ -16,6 +16,8 @@
  * a row are enough. It also holds for errors, because a server that refuses calls is never late. */
 #define STRAINED 0.3f
 #define REST_PATIENCES 4 /* the longest rest after a collapse, in units of the callers' patience */
+#define QUEUED_RATIO                                                                               \
+    1.5 /* a call that takes this many times as long as a calm one may have waited */
 #define QUICKER_RATIO 10 /* a kind of call that is this much quicker probably has no queue */
 #define TOGETHER_MS 3000 /* calls that begin within this time may be one batch */
 #define PEERS_MAX 16     /* of a larger subset, we compare only a sample */
@@ -135,6 +137,17 @@ judgement_add_loss(struct judgement_record *r, const struct pace_record *pace, u
     r->patience_ms = waited_ms;
 }
 
+/* A single long answer may belong to a hard question, so the mean must have risen too. */
+bool
+judgement_has_queue(const struct tracker_evidence *endpoint)
+{
+    const struct pace_record *p = &endpoint->pace;
+    double calm_ms = p->calm_ms;
+
+    return calm_ms > 0 && p->mean_ms > calm_ms &&
+           p->last_ms > fmax(QUEUED_RATIO * calm_ms, JUDGEMENT_LATE_MIN_MS);
+}
+
 /* All calls of a burst arrive before the first one can be late. So an endpoint whose calls are long
  * also counts as strained at a load far above any that it has been seen to handle. If it has been
  * strained a few minutes ago, that load is probably its limit, and finding that out again would
@@ -146,7 +159,7 @@ judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t load, ui
     double calm_ms = endpoint->pace.calm_ms;
 
     if ((r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_SPILL_MS) ||
-        judgement_is_full(r, now_ms))
+        judgement_is_full(r, now_ms) || (load > 1 && judgement_has_queue(endpoint)))
         return true;
     if (r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_FULL_MAX_MS && r->proven_load > 0)
         return load >= r->proven_load;

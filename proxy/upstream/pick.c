@@ -381,6 +381,8 @@ is_broken(struct worker *w, const struct endpoint *other, const struct tracker_e
 
 /* Returns NULL if no endpoint can be reached.
  *
+ * Equal turns would keep a queue for minutes, so an endpoint without one takes those turns.
+ *
  * An endpoint that has collapsed would need minutes to work off its queue beside its share of new
  * calls, and those would all be lost. They are no worse off at a broken endpoint. So if there is
  * one, it gets those turns, until the collapsed one answers again or has no open call. */
@@ -393,6 +395,12 @@ next_in_turn(struct worker *w, const struct subset *s, const struct tried *tried
     for (uint32_t i = 0; !e && i < DRAWS_MAX; i++) {
         e = peers.endpoints[index_in_turn(&peers, worker_usage(w, s)->turn++)];
         e = tried_has(tried, e) || tracker_is_unreachable(worker_tracker(w, e)) ? NULL : e;
+    }
+    for (uint32_t i = 0; e && i < GS_MIN(peers.count, (uint32_t)DRAWS_MAX); i++) {
+        const struct endpoint *other = peers.endpoints[(e->tracker + i) % peers.count];
+
+        if (balance_relieves(w, e, other) && balance_may_use(w, other, tried))
+            return other;
     }
     if (!e || worker_active(w, e) == 0 ||
         !judgement_needs_rest(worker_endpoint(w, e)->evidence, w->loop->now_ms))
