@@ -15,6 +15,7 @@
 #define RETRY_AFTER_NS (30 * SECOND) /* of a throttled server */
 #define SPEED_NS (60 * SECOND)       /* a node believes for so long that a server is quicker */
 #define SHORT_PATIENCE 5             /* times the work of a call */
+#define LATE_RATIO 3                 /* a call is late after so many times its work */
 #define LEARNING_PATIENCES 5
 #define RETURN_NS (60 * SECOND) /* until an ejected instance has its full share again */
 #define NEARLY_FULL 0.9
@@ -45,6 +46,18 @@ follows_trouble(const struct run *mesh, const struct outcome *o, uint64_t length
     if (at_ns < until_ns)
         return o->has_queued_in_chain && o->ended_ns - mesh->start_ns >= until_ns;
     return at_ns - until_ns < length_ns;
+}
+
+/* Does the call begin while one is still open that a cool-down has sent to the other servers? */
+static bool
+meets_queue_of_cool_down(const struct run *mesh, const struct outcome *call)
+{
+    GS_EACH(const struct outcome, o, mesh->outcomes, mesh->plan->call_count) {
+        if (follows_trouble(mesh, o, RETRY_AFTER_NS) && o->began_ns <= call->began_ns &&
+            call->began_ns <= o->ended_ns)
+            return true;
+    }
+    return false;
 }
 
 /* Does a slow server need so long that its calls are lost, as if it hung? */
@@ -119,9 +132,11 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
     if (shape_has_no_queue(&p->shape) ||
         patience_ns > (1 + (p->shape.when_full == SHARES)) * SHORT_PATIENCE * p->mean_work_ns)
         return false;
-    /* A session stays where it has begun. */
+    /* A session stays where it has begun. And if callers give up before a call is even late, their
+     * retries can keep that first queue alive. */
     if (p->shape.has_zones && p->shape.rule == RULE_BREAKER)
-        return is_early || at_ns < length_ns || p->shape.pace == SESSIONS;
+        return is_early || at_ns < length_ns || p->shape.pace == SESSIONS ||
+               (patience_ns <= LATE_RATIO * p->mean_work_ns && p->shape.load * p->shape.tries > 1);
     return (is_early || patience_ns < 2 * p->mean_work_ns) && has_outage(&p->shape);
 }
 
@@ -172,7 +187,7 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
         return LIMIT_SLOTS;
     if (s->slots > 0 && s->cancels && mesh->plan->has_hopeless_calls)
         return LIMIT_NEWEST_FIRST;
-    if (s->trouble == THROTTLED && follows_trouble(mesh, with, RETRY_AFTER_NS))
+    if (s->trouble == THROTTLED && meets_queue_of_cool_down(mesh, with))
         return LIMIT_RETRY_AFTER;
     /* The limit is for each second of the clock, so `Retry-After: 1` is nearly always too long. */
     if (s->trouble == LIMITED && rule != RULE_RETRIES && is_series(s) && s->pause < 1 &&
