@@ -175,7 +175,7 @@ a_pod_is_named_after_its_controller(void **state)
         { "ReplicaSet", "web-own", "web-own" },
         { "StatefulSet", "db-main", "db-main" },
         { "Job", "backup-29384756", "backup" },
-        { "Job", "migrate", "migrate" },
+        { "Job", "research-kqoxa", "agent" },
         { "Node", "n1", "a" },
         { "Job", "s3-copy-29384756", "s3-copy" },
         { "StatefulSet", "pg-16", "pg-16" },

@@ -432,22 +432,13 @@ read_slice(struct kube_object *o, const struct tree *t)
 
 /* ---- Pods ---- */
 
-/* Does the name of a Job seem to be made for one run? A pod does not show its owner's generateName.
- * But that adds five characters without vowels, and programs add a counter, a time or a UUID. */
-static bool
-is_generated(struct gs_slice name)
-{
-    return strpbrk(name.ptr, "0123456789") ||
-           (name.len > 5 && strspn(name.ptr + name.len - 5, "bcdfghjklmnpqrstvwxz") == 5);
-}
-
 /* The name of the pod's workload, under which its calls are counted and charged. It must be the
  * same for each run, or else an agent would get a new budget each time.
  *
  * It is the name of the pod's controller, without the template's hash that a Deployment adds to its
- * ReplicaSets, and without the eight digits of minutes that a CronJob adds to its Jobs. If there
- * is no such lasting name, it is the service account. Argo's Workflows, Tekton's TaskRuns and the
- * Sandboxes of agent-sandbox are treated like Jobs. */
+ * ReplicaSets, and without the eight digits of minutes that a CronJob adds to its Jobs. Any other
+ * Job may have a new name for each run, so it gets that of its service account. Argo's Workflows,
+ * Tekton's TaskRuns and the Sandboxes of agent-sandbox are treated like Jobs. */
 static const char *
 workload_of(struct kube_object *o, const struct tree *t)
 {
@@ -467,7 +458,7 @@ workload_of(struct kube_object *o, const struct tree *t)
                     : strcmp(last, metadata(t, "labels", "pod-template-hash")) == 0 ||
                           strcmp(last, metadata(t, "labels", "rollouts-pod-template-hash")) == 0))
             name.len = (size_t)dash;
-        else if (is_run && is_generated(name))
+        else if (is_run)
             break;
         return gs_arena_strdup(&o->arena, name);
     }
