@@ -526,6 +526,8 @@ struct route_rollout {                   /* a Rollout has set the weights of a r
      * (proxy/exchange/canary.h). */
     uint32_t braked[ROLLOUT_ROLES];
     bool has_fallback; /* while a version has no usable endpoint, the other gets its requests */
+    /* The run has not started. The weights are the route's own, and only the canary falls back. */
+    bool is_pending;
     /* The rollout was rolled back, so even the sessions that were tied to the canary go to the
      * stable version. */
     bool is_rolled_back;

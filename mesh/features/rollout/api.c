@@ -337,10 +337,11 @@ plan_command(struct edit *e)
     }
     if (o->command <= RESUME && progress_is_paused(&r) == (o->command == PAUSE))
         return;
-    move.corrects_route = o->command == ABORT && r.last->canary_weight.n > 0;
+    move.corrects_route =
+        o->command == ABORT && (r.last->canary_weight.n > 0 || r.state == ROLLOUT_PENDING);
     if (r.state == ROLLOUT_PENDING) {
         move.state = ROLLOUT_ENDED;
-        move.reason = "an operator has aborted it before it began, so no weight was changed";
+        move.reason = "an operator has aborted it before it began";
     }
     move.pauses = o->command <= RESUME ? r.pauses + 1 : 0;
     if (rollout_plan(e->node->model, &r, &move, &e->arena, &change, &e->problems) == GS_E_OK)

@@ -289,7 +289,7 @@ write_rule(const struct snapshot *s, const struct route_rule *r, uint32_t index,
     json_ku64(j, "index", index);
     json_kslice_optional(j, "name", r->name);
     json_kslice_optional(j, "origin", r->origin);
-    if (r->rollout)
+    if (r->rollout && !r->rollout->is_pending)
         json_kbool(j, "rollout", true);
     write_matches(r, j);
     if (r->timeout_ms > 0)

@@ -229,10 +229,12 @@ rollout_facts(const struct model *m, const struct rollout *r)
     }
     is_current = rollouts_current(m, of.items[0], &first) && first.stored == r->stored;
     for (struct rule_cursor at = { 0 }; is_current && (rule = next_rule(m, of, &at));) {
+        bool is_set = rule->rollout && !rule->rollout->is_pending;
+
         f.has_route = true;
-        f.is_in_effect = f.is_in_effect || rule->rollout;
-        f.routes_to_canary |= rule->rollout && rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
-        has_changed |= !rule->rollout && rollouts_backend(rule, of.items[0], stable) != NONE &&
+        f.is_in_effect |= is_set;
+        f.routes_to_canary |= is_set && rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
+        has_changed |= !is_set && rollouts_backend(rule, of.items[0], stable) != NONE &&
                        rollouts_backend(rule, of.items[0], canary) != NONE;
     }
     f.needs_settling = f.is_in_effect && progress_is_unsettled(r) &&
@@ -531,6 +533,20 @@ rollout_why_needless(const struct model *m, const struct rollout *r)
                : NULL;
 }
 
+/* Does the route divide its requests between a stable version and the canary of r, although r is
+ * pending? If so, *s has those versions. */
+static bool
+is_exposed(const struct model *m, const struct rollout *r, struct gs_arena *a, struct start *s)
+{
+    GS_PROBLEMS_LOCAL(ignored);
+
+    *s = (struct start){ m, r->object, .arena = a, .problems = &ignored };
+    if (r->state == ROLLOUT_PENDING)
+        (void)prepare_start(s);
+    s->problems = NULL;
+    return s->is_routed && s->weights[ROLLOUT_CANARY] > 0;
+}
+
 static bool
 is_same_run(const struct model *m, const struct policy_object *o)
 {
@@ -596,8 +612,8 @@ check_canary(struct start *s, const struct model_change *c)
     (void)check_health(s, ROLLOUT_CANARY);
 }
 
-/* A subset such as `track: canary` keeps its labels from one release to the next, so the next canary
- * would inherit this one's promotion. We warn if the instances have a better label. */
+/* A subset such as `track: canary` keeps its labels from one release to the next, so the next
+ * canary would inherit this one's promotion. We warn if the instances have a better label. */
 static void
 warn_of_lasting_labels(const struct start *s, const struct model_change *c)
 {
@@ -781,6 +797,22 @@ plan_route(const struct model *m, const struct rollout *r, struct rollout_decisi
     return e;
 }
 
+/* A user of kubectl does not see the warning of `apply`, but gets the reason of a start as an
+ * Event. */
+static void
+add_warning(const struct start *s, struct rollout_decision *d)
+{
+    GS_PROBLEMS_LOCAL(found);
+    struct start quiet = *s;
+
+    quiet.problems = &found;
+    warn_of_lasting_labels(&quiet, &(struct model_change){ 0 });
+    if (found.count > 0)
+        d->reason = copy_text(s->arena,
+                              GS_ARENA_SLICE(s->arena, "%.*s; but %.400s",
+                                             GS_SLICE_FMT(d->reason.text), found.items[0].message));
+}
+
 gs_err
 rollout_plan(const struct model *m, const struct rollout *r, const struct rollout_move *move,
              struct gs_arena *a, struct model_change *out, struct gs_problems *problems)
@@ -805,6 +837,7 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
         d->stable_weight = policy_int(s.weights[ROLLOUT_STABLE]);
         d->canary_weight = policy_int(s.weights[ROLLOUT_CANARY]);
         d->members = policy_int(move->members);
+        add_warning(&s, d);
         if (!s.is_routed)
             e = plan_route(m, r, d, ROLLOUT_STABLE, a, out, problems);
     } else if (move->state == ROLLOUT_PROMOTED || move->state == ROLLOUT_KEPT) {
@@ -812,7 +845,12 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
     } else if (move->corrects_route) {
         GS_PROBLEMS_LOCAL(ignored); /* nothing may prevent a rollback */
 
-        if (plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
+        if (is_exposed(m, r, a, &s)) {
+            d->stable = copy_text(a, s.versions[ROLLOUT_STABLE]);
+            d->canary = copy_text(a, s.versions[ROLLOUT_CANARY]);
+        }
+        if (d->stable.text.len > 0 &&
+            plan_route(m, r, d, ROLLOUT_STABLE, a, out, &ignored) != GS_E_OK)
             *out = (struct model_change){ .force = out->force };
     }
     add_labels(m, r, d, a);
@@ -830,12 +868,16 @@ rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slic
     struct service_range of = services_of(m, host, ns);
     struct rollout_move move = { .settled = ROLLOUT_RELEASED, .node = node };
     struct rollout r;
+    struct start s;
 
-    /* The deciding node ends such a run too, but this split may be faster. */
-    if (find_first(m, of, &r) && (move.reason = rollout_why_needless(m, &r))) {
+    /* A pending run would undo this split as soon as it can start. But it may also be waiting for
+     * the split, which then gives it a stable version. */
+    if (find_first(m, of, &r) &&
+        ((move.reason = rollout_why_needless(m, &r)) || is_exposed(m, &r, a, &s))) {
         struct policy_object *o;
 
         move.state = ROLLOUT_ENDED;
+        move.reason = move.reason ?: "an operator has changed the weights";
         o = new_decision(&r, &move, a);
         add_labels(m, &r, &o->decision, a);
         add_decision(&r, o, a, c);

@@ -40,11 +40,29 @@ rollouts_current(const struct model *m, const struct catalog_service *s, struct 
     return found;
 }
 
+/* Returns the canary of a run that has not started yet, or an empty text. */
+static struct gs_slice
+pending_canary(const struct model *m, const struct catalog_service *s)
+{
+    struct object_list all = { 0 };
+    struct gs_slice canary = GS_SLICE_NONE;
+    struct rollout r;
+
+    rollouts_of(m, s, &all);
+    for (size_t i = 0; i < all.count && canary.len == 0; i++) {
+        progress_read(m, all.items[i], &r);
+        canary = r.state == ROLLOUT_PENDING ? r.object->rollout.to.text : canary;
+    }
+    gs_free(all.items);
+    return canary;
+}
+
 void
 rollouts_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
     struct rollout r;
 
+    (void)gs_buf_printf(out, "%.*s ", GS_SLICE_FMT(pending_canary(m, s)));
     if (rollouts_current(m, s, &r) && !progress_is_relabeled(m, &r))
         (void)gs_buf_printf(out, "%s %d %u %u %u %u %u %.*s %.*s", r.run, r.state, r.step,
                             r.settled, r.promotions, r.last->stable_weight.n,
@@ -156,9 +174,36 @@ copy_rules(const struct route_table *tables, uint32_t count, struct gs_arena *a)
     }
 }
 
-void
-rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
-               struct virtual_host *out)
+/* A run waits until its canary is healthy, which one with a bad image never is. Meanwhile the route
+ * may give it a tenth of the requests, so the rule's other version stands in for it. */
+static void
+guard_pending(const struct catalog_service *s, struct gs_slice version, struct gs_arena *a,
+              struct virtual_host *out)
+{
+    copy_rules(out->tables, out->table_count, a);
+    copy_rules(out->connection_tables, out->connection_table_count, a);
+    for (size_t i = 0; rollouts_rule_at(out, i); i++) {
+        struct route_rule *rule = (struct route_rule *)(uintptr_t)rollouts_rule_at(out, i);
+        uint32_t canary = rollouts_backend(rule, s, version);
+        struct route_rollout with = { .stats = { NO_ID, NO_ID },
+                                      .braked = { NO_ID, NO_ID },
+                                      .has_fallback = true,
+                                      .is_pending = true };
+
+        if (rule->rollout || rule->backend_count != 2 || canary == UINT32_MAX ||
+            rule->backends[0].weight == 0 || rule->backends[1].weight == 0)
+            continue;
+        with.backends[ROLLOUT_CANARY] = canary;
+        with.backends[ROLLOUT_STABLE] = 1 - canary;
+        for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++)
+            with.own_weights[k] = rule->backends[with.backends[k]].weight;
+        rule->rollout = memcpy(gs_arena_alloc(a, sizeof(with)), &with, sizeof(with));
+    }
+}
+
+static void
+set_weights(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
+            struct virtual_host *out)
 {
     struct route_rollout with;
     struct rollout r;
@@ -187,4 +232,15 @@ rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs
         rule->weight_total = 100;
         out->rollout = rule->rollout = memcpy(gs_arena_alloc(a, sizeof(with)), &with, sizeof(with));
     }
+}
+
+void
+rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
+               struct virtual_host *out)
+{
+    struct gs_slice canary = pending_canary(m, s);
+
+    set_weights(m, s, a, out);
+    if (canary.len > 0)
+        guard_pending(s, canary, a, out);
 }

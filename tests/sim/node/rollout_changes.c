@@ -258,6 +258,23 @@ a_reverted_canary_is_judged_again(struct mesh *m)
     mesh_until(m, are_all(m, ALL, "running"));
 }
 
+/* The next canary has no instance, so its run is pending while the route gives it 10 %. */
+static void
+a_pending_canary_fails_no_request(struct mesh *m)
+{
+    promote_over_a_route(m);
+    relabel(m, "tools", "version: v1", "version: v9");
+    mesh_run(m, 5 * SECOND);
+    expect(m, are_all(m, ALL, "pending"));
+    for (int i = 0; i < 60; i++)
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 200);
+    expect(m, (m->setup.seed % 2 ? COMMAND(m, 0, "abort") : SPLIT(m, "v1")) == 200);
+    mesh_run(m, 5 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
+    for (int i = 0; i < 60; i++)
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 200);
+}
+
 static bool
 warns(const char *text)
 {
@@ -272,6 +289,8 @@ a_canary_without_a_version_gets_a_warning(struct mesh *m)
     expect(m, post(m, 0, "/api/v1/apply?dry_run=true", ONE_STEP) == 200 && !warns("being judged"));
     relabel(m, "tools", "version: v1", "");
     expect(m, post(m, 0, "/api/v1/apply?dry_run=true", ONE_STEP) == 200 && warns("being judged"));
+    start_rollout(m, ONE_STEP);
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "being judged"));
 }
 
 static void
@@ -320,6 +339,8 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.an_edited_rollout_undoes_no_rollback", an_edited_rollout_undoes_no_rollback, FIVE,
       .seeds = 2 },
     { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
+      .seeds = 2 },
+    { "rollout.a_pending_canary_fails_no_request", a_pending_canary_fails_no_request, FIVE,
       .seeds = 2 },
     { "rollout.a_canary_without_a_version_gets_a_warning",
       a_canary_without_a_version_gets_a_warning, FIVE },
