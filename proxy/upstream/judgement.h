@@ -73,7 +73,7 @@ judgement_is_doubtful(const struct judgement_record *r, uint64_t now_ms)
            r->refused >= JUDGEMENT_OFTEN || (r->collapsed_ms != 0 && judgement_is_full(r, now_ms));
 }
 
-/* Does a queue seem to form there? This is true well before calls are late, and more often wrong. */
+/* Does a queue seem to form there? That shows before calls are late, but less surely. */
 bool judgement_has_queue(const struct tracker_evidence *endpoint);
 /* Does the endpoint, with this load, seem to have no room for more calls? */
 bool judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t load, uint64_t now_ms);

@@ -741,6 +741,27 @@ def test_an_override_ends_with_the_selector_of_its_service(mesh, api):
     assert not is_overridden()
 
 
+def test_a_new_selector_of_either_service_starts_the_next_run(mesh, api):
+    def release(name, version):
+        return kube_service(name, selector={"version": version}), endpoint_slice(name, (apps[version].host, "far"))
+
+    def running():
+        return [r["run"] for r in node.api("GET", "rollouts")["rollouts"] if r["state"] == "running"]
+
+    apps, runs = {v: mesh.app(v) for v in ("v1", "v2", "v3", "v4")}, []
+    api.put(
+        kube_node("n1"), *release("web", "v1"), *release("web-stable", "v1"), backends_of("web", stable=1, canary=0)
+    )
+    api.put(manifest("Rollout", "web", {"host": "web", "to": "canary", "steps": [50], "stepTime": "1h"}))
+    node = mesh.node(kubernetes=api.config())
+    for name, version, wanted in (("canary", "v2", b"v1 v2"), ("stable", "v3", b"v3 v2"), ("canary", "v4", b"v3 v4")):
+        api.put(*release("web-" + name, version))
+        runs += wait_for("the next run", lambda: set(running()) - set(runs))
+        assert {node.ask(target="/", host="web").body for _ in range(40)} == set(wanted.split())
+    node.cli("rollout", "abort", "web")
+    assert {node.ask(target="/", host="web").body for _ in range(20)} == {b"v3"}
+
+
 def test_a_split_waits_for_the_labels_that_kubectl_has_written(mesh, api):
     def release(stable, canary):
         named = [{"name": n, "labels": {"version": v}} for n, v in (("stable", stable), ("canary", canary))]

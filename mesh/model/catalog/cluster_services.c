@@ -128,20 +128,39 @@ catalog_selector_hash(struct service_range ports)
     return offer ? offer->selector : 0;
 }
 
+/* The Service may be a version in an override, or in a rollout of another Service. */
+static void
+on_new_selector(struct model *m, struct gs_slice ns)
+{
+    const struct object_index *rollouts = &m->objects.rollouts;
+    bool matters = overrides_has_namespace(&m->objects.overrides.table, ns);
+
+    for (size_t i = 0; i < rollouts->count; i++) {
+        const struct object *o = rollouts->items[i].o;
+        struct service_range of;
+
+        if (!gs_slice_eq(o->ns, ns))
+            continue;
+        matters = true;
+        of = catalog_host(&m->catalog, o->active->hosts[0], ns);
+        for (size_t k = 0; k < of.count; k++)
+            catalog_touch(&m->catalog, of.items[k]);
+    }
+    if (matters)
+        m->objects.changed = m->objects.must_match = true;
+}
+
 gs_err
 model_set_cluster_service(struct model *m, const struct model_cluster_service *from)
 {
     gs_err e = from->port_count > 0 ? check_room(&m->catalog, from) : GS_E_OK;
-    const struct object_index *rollouts = &m->objects.rollouts;
     struct model_cluster_service s = *from;
     struct catalog_offer *removed;
 
     if (e != GS_E_OK)
         s.port_count = 0;
-    if ((overrides_has_namespace(&m->objects.overrides.table, s.ns) ||
-         GS_ANY(i, rollouts->count, gs_slice_eq(rollouts->items[i].o->ns, s.ns))) &&
-        s.selector != catalog_selector_hash(catalog_named(&m->catalog, s.ns, s.name)))
-        m->objects.changed = m->objects.must_match = true;
+    if (s.selector != catalog_selector_hash(catalog_named(&m->catalog, s.ns, s.name)))
+        on_new_selector(m, s.ns);
     while ((removed = find_removed(&m->catalog, &s)))
         offers_remove(&m->catalog, removed);
     for (size_t i = 0; i < s.port_count; i++)

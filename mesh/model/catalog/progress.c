@@ -7,9 +7,9 @@
  * A run usually skips states: for example, it goes from running straight to promoted. Among running
  * decisions, the later step wins, and then the higher number of pauses.
  *
- * New labels of the canary start the next *release* of a Rollout, which is a run with its own id.
- * The names of its decisions end with its number, so the latest release follows from the records
- * too. Release 0 has the id and the names that older builds use.
+ * New labels of either version start the next *release* of a Rollout, which is a run with its own
+ * id. The names of its decisions end with its number, so the latest release follows from the
+ * records too. Release 0 has the id and the names that older builds use.
  *
  * A pending release has no decision, so it would vanish if a revert brought the former labels back.
  * The deciding node therefore marks the run before it as outdated. */
@@ -251,8 +251,10 @@ progress_is_relabeled(const struct model *m, const struct rollout *r)
             progress_has_other_canary(m, r));
 }
 
-/* A command asks for one run, but a file describes how every new canary is to be released. If both
- * subsets have the same labels, as they may between two releases, there is nothing to compare. */
+/* A command asks for one run, but a file describes how every new canary is to be released. A new
+ * stable version also needs a run, because it ends the override that has held the canary back. If
+ * both subsets have the same labels, as they may between two releases, there is nothing to
+ * compare. */
 static bool
 needs_next_release(const struct model *m, const struct rollout *r)
 {
@@ -261,7 +263,7 @@ needs_next_release(const struct model *m, const struct rollout *r)
     struct gs_slice selector;
     GS_ARENA_LOCAL(a, 512);
 
-    if (!d || !progress_has_other_canary(m, r) || policy_annotation(r->object, SET_GENERATED))
+    if (!progress_is_relabeled(m, r) || policy_annotation(r->object, SET_GENERATED))
         return false;
     selector = progress_selector(m, r, d->canary.text, &a);
     if (selector.len > 0)
@@ -283,11 +285,10 @@ bool
 progress_find_outdated(const struct model *m, const struct rollout *r, struct rollout *out)
 {
     *out = *r;
-    if (r->decisions == 0 && r->release > 0)
-        read_release(m, r->stored, r->release - 1, out);
-    else if (r->state <= ROLLOUT_RUNNING)
-        return false;
-    return !out->is_outdated && progress_has_other_canary(m, out);
+    if (r->decisions > 0 || r->release == 0)
+        return r->state > ROLLOUT_RUNNING && !r->is_outdated && progress_has_other_canary(m, r);
+    read_release(m, r->stored, r->release - 1, out);
+    return !out->is_outdated;
 }
 
 bool

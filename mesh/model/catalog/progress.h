@@ -42,8 +42,8 @@ void progress_read(const struct model *m, const struct object *o, struct rollout
 /* Returns the active subset with this name, of the rollout's service, or NULL. */
 const struct dr_subset *progress_subset(const struct model *m, const struct rollout *r,
                                         struct gs_slice name);
-/* If the version is a backend of an HTTPRoute or GRPCRoute, and a Kubernetes Service, returns a hash
- * of that Service's selector, in the arena. Otherwise the result is empty. */
+/* If the version is a backend of an HTTPRoute or GRPCRoute, and a Kubernetes Service, returns a
+ * hash of that Service's selector, in the arena. Otherwise the result is empty. */
 struct gs_slice progress_selector(const struct model *m, const struct rollout *r,
                                   struct gs_slice version, struct gs_arena *a);
 /* Does one of the two subsets have other labels than at the start of the run? The run is then about

@@ -47,6 +47,7 @@ static struct team {
     struct files judged;        /* the commit with which the last run started */
     uint32_t runs;
     bool is_rolling_out;
+    bool has_edited_rollout;     /* that run has never started, so it has no stable version */
     uint32_t granted[RELEASES];  /* in percent, by an operator or a rollout */
     uint32_t before[RELEASES];   /* what each version had before the change that is on its way */
     uint32_t at_start[RELEASES]; /* what each version had when the last rollout started */
@@ -414,7 +415,8 @@ static bool
 restarts_rollout(const struct files *next)
 {
     return team.runs > 0 && next->subset_names == team.judged.subset_names &&
-           next->versions[CANARY] != team.judged.versions[CANARY];
+           (next->versions[CANARY] != team.judged.versions[CANARY] ||
+            (next->versions[STABLE] != team.judged.versions[STABLE] && !team.has_edited_rollout));
 }
 
 static void
@@ -451,6 +453,7 @@ commit(const char *what, struct files next, bool has_rollout)
     if (!has_rollout)
         memset(team.at_start, 0, sizeof(team.at_start));
     team.judged = next;
+    team.has_edited_rollout = false;
     team.is_rolling_out = true;
     release_counts.rollouts++;
 }
@@ -511,6 +514,17 @@ relabel(void)
 }
 
 static void
+fix_stable(void)
+{
+    struct files next = team.files;
+
+    while (next.versions[STABLE] == team.files.versions[STABLE] ||
+           next.versions[STABLE] == team.files.versions[CANARY])
+        next.versions[STABLE] = below(RELEASES);
+    commit("replaces the stable version", next, false);
+}
+
+static void
 reweigh(void)
 {
     commit("changes the weights", with_other_weights(team.files), false);
@@ -545,7 +559,8 @@ start_rollout(void)
     expect(team.mesh, now[team.files.versions[CANARY]] == STEP_PERCENT);
 }
 
-/* The canary has all requests, so the new run has nothing to release, now or after a later split. */
+/* The canary has all requests, so the new run has nothing to release, now or after a later
+ * split. */
 static void
 edit_rollout(void)
 {
@@ -558,6 +573,7 @@ edit_rollout(void)
     team.runs++;
     team.former.route_name = team.files.route_name;
     team.judged = team.files;
+    team.has_edited_rollout = true;
     begin_change(true);
     (team.uses_kubectl ? sync_with_kubectl : sync_with_apply)(true);
     if (!team.uses_kubectl)
@@ -656,7 +672,7 @@ month(struct mesh *m)
     static void (*const deeds[])(void) = {
         edit_beside, edit_beside, edit_beside,   edit_beside,     relabel,      relabel,
         reweigh,     revert,      start_rollout, start_rollout,   end_rollout,  end_rollout,
-        end_rollout, split,       split,         replace_machine, edit_rollout,
+        end_rollout, split,       split,         replace_machine, edit_rollout, fix_stable,
     };
 
     team = (struct team){ .mesh = m, .uses_kubectl = m->setup.seed % 2 == 0 };
