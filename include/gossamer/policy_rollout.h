@@ -8,8 +8,16 @@
 #define ROLLOUT_STEPS_MAX 16
 #define ROLLOUT_REASON_MAX 400
 /* Giving this annotation a new value runs an unchanged Rollout again. `rollout start` sets it to
- * the time, and nodes on Kubernetes set it to the object's uid and generation. */
+ * the time. Nodes on Kubernetes make it from the object's uid and generation, and from the value
+ * that the object has there. */
 #define ROLLOUT_RUN "gossamer.dev/run"
+/* These annotations steer a Rollout without starting a new run, as a change of its spec would. The
+ * first is "true" or "false". The other two name a run by its id, because nobody removes them
+ * afterwards, and they must not promote or abort the next release. */
+#define ROLLOUT_PAUSED "gossamer.dev/paused"
+#define ROLLOUT_PROMOTE "gossamer.dev/promote"
+#define ROLLOUT_ABORT "gossamer.dev/abort"
+#define ROLLOUT_RUN_TEXT 17 /* the id of a run has 16 hex digits */
 
 struct rollout_spec {
     struct policy_place place;

@@ -688,6 +688,59 @@ a_refused_policy_names_its_field_and_opens_nothing(void **state)
     }
 }
 
+/* Returns the value of an annotation in the model's version of a Rollout, or "" if it has none. The
+ * object goes through the view, which keeps only the annotations that it knows. */
+static const char *
+kept_annotation(const char *metadata, const char *name)
+{
+    struct kube_object *o;
+    struct policy_object *decoded;
+    const struct policy_pair *p;
+    enum kube_kind kind = KUBE_POLICY;
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
+    GS_BUF_LOCAL(why, 1000);
+
+    while (kube_resources[kind].policy != POLICY_ROLLOUT)
+        kind++;
+    o = kube_object_new(kind, json(TEXT("{'metadata':{'name':'a','namespace':'default','uid':'u',"
+                                        "%s},'spec':{'host':'a','to':'v2'}}",
+                                        metadata)));
+    assert_int_equal(
+        kube_translate(POLICY_ROLLOUT, tree_from_json(o->text, &arena), NULL, &value, &why),
+        GS_E_OK);
+    kube_object_free(o);
+    assert_int_equal(policy_decode(GS_SLICE("Rollout/default/a"),
+                                   gs_arena_copy(&arena, gs_buf_slice(&value)), &arena, &decoded,
+                                   NULL),
+                     GS_E_OK);
+    p = policy_annotation(decoded, name);
+    return p ? TEXT("%.*s", GS_SLICE_FMT(p->value)) : "";
+}
+
+static void
+only_the_annotation_run_repeats_a_rollout(void **state)
+{
+    const char *steered = "'generation':1,'annotations':{'" ROLLOUT_PAUSED "':'true',"
+                          "'" ROLLOUT_PROMOTE "':'0123456789abcdef',"
+                          "'" ROLLOUT_ABORT "':'fedcba9876543210'}";
+    const char *runs[] = {
+        kept_annotation("'generation':1", ROLLOUT_RUN),
+        kept_annotation("'generation':2", ROLLOUT_RUN),
+        kept_annotation("'generation':1,'annotations':{'" ROLLOUT_RUN "':'a'}", ROLLOUT_RUN),
+        kept_annotation("'generation':1,'annotations':{'" ROLLOUT_RUN "':'b'}", ROLLOUT_RUN),
+        kept_annotation("'generation':2,'annotations':{'" ROLLOUT_RUN "':'b'}", ROLLOUT_RUN),
+    };
+
+    (void)state;
+    assert_string_equal(runs[0], "u-1"); /* as in older builds, so an upgrade starts no run */
+    for (size_t i = 0; i < GS_COUNT(runs); i++)
+        assert_false(GS_ANY(k, i, strcmp(runs[k], runs[i]) == 0));
+    assert_string_equal(kept_annotation(steered, ROLLOUT_RUN), runs[0]);
+    assert_string_equal(kept_annotation(steered, ROLLOUT_PAUSED), "true");
+    assert_string_equal(kept_annotation(steered, ROLLOUT_PROMOTE), "0123456789abcdef");
+    assert_string_equal(kept_annotation(steered, ROLLOUT_ABORT), "fedcba9876543210");
+}
+
 static void
 a_wrong_annotation_keeps_the_scope(void **state)
 {
@@ -760,6 +813,7 @@ main(void)
         cmocka_unit_test(a_tenant_cannot_move_an_address_into_the_cluster),
         cmocka_unit_test(a_new_pod_waits_for_its_namespace),
         cmocka_unit_test(a_refused_policy_names_its_field_and_opens_nothing),
+        cmocka_unit_test(only_the_annotation_run_repeats_a_rollout),
         cmocka_unit_test(a_wrong_annotation_keeps_the_scope),
         cmocka_unit_test(defaults_of_real_schemas_are_accepted),
     };

@@ -54,8 +54,8 @@ put_metrics(const struct node *n, struct gs_buf *out)
         metrics_label(out, ",namespace", r.object->ns);
         metrics_label(out, ",service", r.object->rollout.host.text);
         metrics_label(out, ",version", r.object->rollout.to.text);
-        (void)gs_buf_printf(out, ",state=\"%s\"} %" PRIu64 "\n",
-                            progress_state_text(r.state, r.pauses), r.decided_ms / 1000);
+        (void)gs_buf_printf(out, ",state=\"%s\"} %" PRIu64 "\n", progress_text(&r),
+                            r.decided_ms / 1000);
     }
 }
 
@@ -177,7 +177,7 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     json_kslice(j, "namespace", f.ns);
     json_kslice(j, "service", f.service);
     json_kstr(j, "run", r->run);
-    json_kstr(j, "state", progress_state_text(r->state, r->pauses));
+    json_kstr(j, "state", progress_text(r));
     json_kslice(j, "stable", r->last->stable.text);
     json_kslice(j, "canary", r->last->canary.place.given ? r->last->canary.text : spec->to.text);
     if (progress_sets_percent(r))
@@ -293,37 +293,38 @@ struct order {
     struct gs_slice service, ns;
 };
 
+static enum rollout_state
+end_of(enum command command)
+{
+    return command == PROMOTE ? ROLLOUT_PROMOTED : ROLLOUT_ROLLED_BACK;
+}
+
 /* Returns why the command is not possible; NULL: it is. */
 static const char *
 why_not(struct edit *e, const struct rollout *r, enum command command)
 {
-    struct rollout_facts f = rollout_facts(e->node->model, r);
-    enum rollout_role to = command == PROMOTE ? ROLLOUT_CANARY : ROLLOUT_STABLE;
+    const char *why;
 
     if (r->state > ROLLOUT_RUNNING)
         return gs_arena_printf(&e->arena, "the rollout is over: its state is %s",
                                progress_state_text(r->state, 0));
     if (r->state == ROLLOUT_PENDING)
         return command == ABORT ? NULL : "the rollout has not started yet";
-    if (command >= PROMOTE && f.health[to] != VERSION_HEALTHY && !e->force)
-        return gs_arena_printf(
-            &e->arena, "version %.*s has no healthy instance; --force ignores that",
-            GS_SLICE_FMT((to == ROLLOUT_CANARY ? r->last->canary : r->last->stable).text));
+    if (command == RESUME && r->is_held)
+        return "the annotation " ROLLOUT_PAUSED " of its Rollout pauses it, so remove that";
+    if (command >= PROMOTE && !e->force &&
+        (why = rollout_why_unsafe(e->node->model, r, end_of(command), &e->arena)))
+        return gs_arena_printf(&e->arena, "%s; --force ignores that", why);
     return NULL;
 }
 
 static void
 plan_command(struct edit *e)
 {
-    static const char *const reasons[COMMANDS] = { "an operator has paused it",
-                                                   "an operator has resumed it",
-                                                   "an operator has promoted it",
-                                                   "an operator has aborted it" };
-    static const enum rollout_state states[COMMANDS] = { ROLLOUT_RUNNING, ROLLOUT_RUNNING,
-                                                         ROLLOUT_PROMOTED, ROLLOUT_ROLLED_BACK };
+    static const char *const reasons[] = { "an operator has paused it",
+                                           "an operator has resumed it" };
     const struct order *o = e->plan_arg;
-    struct rollout_move move = { states[o->command], .reason = reasons[o->command],
-                                 .node = e->node->config->node };
+    struct rollout_move move;
     struct model_change change = { .force = e->force };
     const char *why = "the service has no rollout";
     struct rollout r;
@@ -335,15 +336,14 @@ plan_command(struct edit *e)
         gs_problem_hint(&e->problems, "gossamer rollout status");
         return;
     }
-    if (o->command <= RESUME && progress_is_paused(&r) == (o->command == PAUSE))
+    if (o->command <= RESUME && (r.pauses % 2 == 1) == (o->command == PAUSE))
         return;
-    move.corrects_route =
-        o->command == ABORT && (r.last->canary_weight.n > 0 || r.state == ROLLOUT_PENDING);
-    if (r.state == ROLLOUT_PENDING) {
-        move.state = ROLLOUT_ENDED;
-        move.reason = "an operator has aborted it before it began";
-    }
-    move.pauses = o->command <= RESUME ? r.pauses + 1 : 0;
+    if (o->command <= RESUME)
+        move = (struct rollout_move){ ROLLOUT_RUNNING, .pauses = r.pauses + 1,
+                                      .reason = reasons[o->command] };
+    else
+        move = rollout_end_move(&r, end_of(o->command));
+    move.node = e->node->config->node;
     if (rollout_plan(e->node->model, &r, &move, &e->arena, &change, &e->problems) == GS_E_OK)
         edit_set_change(e, &change);
 }

@@ -42,7 +42,8 @@
 struct watched { /* what this process has seen of a run; all times are monotonic */
     char run[ROLLOUT_RUN_TEXT];
     enum rollout_state state;
-    uint32_t step, pauses;
+    uint32_t step;
+    bool is_paused, is_held;
     uint64_t step_ms; /* when this process first saw this state and step, or a new pod template */
     uint64_t templates[TEMPLATES_MAX]; /* the revisions of the canary's pods that it has seen */
     size_t template_count;
@@ -119,12 +120,15 @@ log_progress(const struct decider *d, const struct rollout *r, const struct watc
                                           "rollout.promoted" };
     struct rollout_facts f = rollout_facts(d->node->model, r);
     const char *event = events[r->state];
+    bool is_by_annotation =
+        r->state == before->state && r->step == before->step && r->is_held != before->is_held;
     const struct journal_field fields[] = {
         journal_text("service", f.service),
         journal_text("ns", f.ns),
         journal_text("version", r->object->rollout.to.text),
         journal_text("by", r->last->node.text),
-        journal_text("why", r->last->reason.text),
+        journal_text("why", is_by_annotation ? GS_SLICE("the annotation " ROLLOUT_PAUSED)
+                                             : r->last->reason.text),
         journal_number("percent", progress_percent(r)),
     };
 
@@ -151,10 +155,11 @@ update_watched(struct decider *d)
     for (size_t at = 0; progress_next(d->node->model, &at, &r);) {
         const struct watched *known = find(&d->watched, r.run);
         size_t place = position(&now, r.run);
-        struct watched w = known ? *known : (struct watched){ .state = r.state, r.step, r.pauses };
+        bool is_paused = progress_is_paused(&r);
+        struct watched w = known ? *known : (struct watched){ .state = r.state, r.step, is_paused };
         bool has_moved = w.state != r.state || (r.state == ROLLOUT_RUNNING && w.step != r.step);
 
-        if (has_moved || (r.state == ROLLOUT_RUNNING && w.pauses != r.pauses))
+        if (has_moved || w.is_paused != is_paused)
             log_progress(d, &r, &w);
         if (has_moved || !known)
             w.step_ms = d->node->loop->now_ms;
@@ -162,7 +167,8 @@ update_watched(struct decider *d)
         memcpy(w.run, r.run, sizeof(w.run));
         w.state = r.state;
         w.step = r.step;
-        w.pauses = r.pauses;
+        w.is_paused = is_paused;
+        w.is_held = r.is_held;
         *GS_VEC_INSERT(&now, place) = w;
     }
     gs_free(d->watched.items);
@@ -495,11 +501,25 @@ why_over(const struct decider *d, const struct rollout *r, const struct rollout_
     return changed_ms >= OVERRIDE_UNUSED_MS ? "an operator has deleted its route" : NULL;
 }
 
+/* Can the end that an annotation asks for be carried out now? Otherwise the request stays, so a
+ * pending rollout is promoted once it has started. */
+static bool
+may_end_as_requested(const struct decider *d, const struct rollout *r,
+                     const struct rollout_facts *f)
+{
+    GS_ARENA_LOCAL(arena, 512);
+
+    if (r->state == ROLLOUT_PENDING)
+        return r->requested == ROLLOUT_ROLLED_BACK;
+    return r->requested != ROLLOUT_PENDING && r->state == ROLLOUT_RUNNING && f->is_in_effect &&
+           !rollout_why_unsafe(d->node->model, r, r->requested, &arena);
+}
+
 /* Makes the next decision about one rollout, if there is one. A node that was away may have an old
  * view of the rollout, and must not change a route because of that. So a node decides only if it is
  * *informed*: most full nodes have responded to its survey, and none of them has seen more
- * decisions about this rollout. The one exception is a rollback because the judge has found
- * harm. */
+ * decisions about this rollout. The exception is a rollback, because the judge has found harm or
+ * an annotation asks for it. */
 static void
 decide(struct decider *d, const struct rollout *r, const struct runs *c)
 {
@@ -510,6 +530,8 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
     bool is_informed = 2 * (of->answers - of->limited) > (full < members ? full : members) &&
                        of->decisions == r->decisions;
     const char *needless = rollout_why_needless(d->node->model, r);
+    bool is_aborted = r->state == ROLLOUT_RUNNING && r->requested == ROLLOUT_ROLLED_BACK &&
+                      of->decisions == r->decisions;
     struct rollout_move move = { ROLLOUT_PENDING };
     struct rollout old;
 
@@ -524,6 +546,8 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
                                       .reason = "another rollout of this service had not ended" };
     else if (needless && !f.awaits_subsets && lasted_ms(d, w->step_ms) >= CHANGED_MS)
         move = (struct rollout_move){ ROLLOUT_ENDED, .reason = needless };
+    else if (may_end_as_requested(d, r, &f) && (is_informed || is_aborted))
+        move = rollout_end_move(r, r->requested);
     else if (r->state == ROLLOUT_PENDING && !awaits_commit(d, r, &f) && !runs_await_upgrade(of, r))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
@@ -541,7 +565,9 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
         move = (struct rollout_move){ ROLLOUT_KEPT,
                                       .reason = "another node has rolled it back at the same time, "
                                                 "but the old version has no healthy instance" };
-    if (move.state != ROLLOUT_PENDING && is_informed)
+    move.corrects_route &= is_informed;
+    if (move.state != ROLLOUT_PENDING &&
+        (is_informed || (is_aborted && move.state == ROLLOUT_ROLLED_BACK)))
         make_move(d, r, move);
 }
 

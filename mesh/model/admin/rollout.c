@@ -699,6 +699,30 @@ rollout_check_change(const struct model *m, const struct model_change *c,
 
 /* ---- decisions ---- */
 
+const char *
+rollout_why_unsafe(const struct model *m, const struct rollout *r, enum rollout_state end,
+                   struct gs_arena *a)
+{
+    enum rollout_role to = end == ROLLOUT_PROMOTED ? ROLLOUT_CANARY : ROLLOUT_STABLE;
+    struct gs_slice version = (to == ROLLOUT_CANARY ? r->last->canary : r->last->stable).text;
+
+    if (rollout_facts(m, r).health[to] == VERSION_HEALTHY)
+        return NULL;
+    return gs_arena_printf(a, "version %.*s has no healthy instance", GS_SLICE_FMT(version));
+}
+
+struct rollout_move
+rollout_end_move(const struct rollout *r, enum rollout_state end)
+{
+    if (end == ROLLOUT_PROMOTED)
+        return (struct rollout_move){ end, .reason = "an operator has promoted it" };
+    if (r->state == ROLLOUT_PENDING)
+        return (struct rollout_move){ ROLLOUT_ENDED, .corrects_route = true,
+                                      .reason = "an operator has aborted it before it began" };
+    return (struct rollout_move){ end, .corrects_route = r->last->canary_weight.n > 0,
+                                  .reason = "an operator has aborted it" };
+}
+
 static struct policy_text
 copy_text(struct gs_arena *a, struct gs_slice text)
 {

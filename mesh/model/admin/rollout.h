@@ -57,6 +57,10 @@ const char *rollout_obstacle(const struct model *m, const struct rollout *r, str
  * run must end. Otherwise it would start as soon as an operator goes back to v1, and promote v2
  * again. Returns the reason for ending r if it is such a run, or NULL. */
 const char *rollout_why_needless(const struct model *m, const struct rollout *r);
+/* An operator wants to end a running rollout as ROLLOUT_PROMOTED or ROLLOUT_ROLLED_BACK. Returns
+ * why that would fail requests, or NULL if it is safe. The text is in the arena. */
+const char *rollout_why_unsafe(const struct model *m, const struct rollout *r,
+                               enum rollout_state end, struct gs_arena *a);
 /* Adds an error for each new Rollout in the change c that would not be able to start. */
 void rollout_check_change(const struct model *m, const struct model_change *c,
                           struct gs_problems *problems);
@@ -77,6 +81,8 @@ struct rollout_move { /* a decision to make */
      * without a reason only stores the labels of the subsets, also in a run that is over. */
     const char *reason, *node;
 };
+/* Returns the move by which an operator promotes or aborts a rollout. */
+struct rollout_move rollout_end_move(const struct rollout *r, enum rollout_state end);
 /* Plans the objects that carry out `move`, and allocates them in the arena. *out gets the changed
  * route, if one is needed, followed by the RolloutDecision. The caller must write the decision in a
  * separate transaction. Otherwise a node that does not know the kind RolloutDecision would keep the

@@ -150,6 +150,14 @@ higher(uint32_t a, uint32_t b)
     return a > b ? a : b;
 }
 
+static bool
+is_annotated(const struct rollout *r, const char *name, const char *value)
+{
+    const struct policy_pair *p = policy_annotation(r->object, name);
+
+    return p && gs_slice_eq(p->value, gs_slice_str(value));
+}
+
 static void
 read_release(const struct model *m, const struct object *o, uint32_t release, struct rollout *out)
 {
@@ -168,6 +176,10 @@ read_release(const struct model *m, const struct object *o, uint32_t release, st
                           .step_ms = spec->step_time.ms ?: ROLLOUT_DEFAULT_STEP_MS,
                           .last = &none };
     name_run(o, release, out->run);
+    out->is_held = is_annotated(out, ROLLOUT_PAUSED, "true");
+    out->requested = is_annotated(out, ROLLOUT_ABORT, out->run)     ? ROLLOUT_ROLLED_BACK
+                     : is_annotated(out, ROLLOUT_PROMOTE, out->run) ? ROLLOUT_PROMOTED
+                                                                    : ROLLOUT_PENDING;
     for (size_t i = 0; i < spec->steps.count; i++)
         out->steps[i] = spec->steps.items[i].n;
     for (size_t at = 0; (d = progress_next_decision(m, out, &at, &time_ms));) {
@@ -363,4 +375,10 @@ progress_state_text(enum rollout_state s, uint32_t pauses)
                                          "promoted", "rolled-back", "promoted" };
 
     return s == ROLLOUT_RUNNING && pauses % 2 == 1 ? "paused" : texts[s];
+}
+
+const char *
+progress_text(const struct rollout *r)
+{
+    return progress_is_paused(r) ? "paused" : progress_state_text(r->state, 0);
 }

@@ -4,7 +4,6 @@
 
 #include <gossamer/model.h>
 
-#define ROLLOUT_RUN_TEXT 17
 /* The defaults of a Rollout: the canary's percentage at each step, and the length of a step. */
 #define ROLLOUT_DEFAULT_STEPS 5, 25, 50
 #define ROLLOUT_DEFAULT_STEP_COUNT 3
@@ -21,6 +20,10 @@ struct rollout { /* borrowed until the model changes */
     /* The steps in percent and the time for each, with the defaults filled in. */
     uint32_t steps[ROLLOUT_STEPS_MAX], step_count;
     uint64_t step_ms;
+    bool is_held; /* the annotation ROLLOUT_PAUSED is "true" */
+    /* ROLLOUT_PROMOTED or ROLLOUT_ROLLED_BACK if an annotation asks for that end of this run, and
+     * otherwise ROLLOUT_PENDING. */
+    enum rollout_state requested;
 
     enum rollout_state state;
     /* For each of these fields of struct rollout_decision, the highest value among all decisions of
@@ -78,7 +81,7 @@ size_t progress_orphans(const struct model *m, struct orphan *out,
 static inline bool
 progress_is_paused(const struct rollout *r)
 {
-    return r->state == ROLLOUT_RUNNING && r->pauses % 2 == 1;
+    return r->state == ROLLOUT_RUNNING && (r->pauses % 2 == 1 || r->is_held);
 }
 /* Returns true if the rollout was rolled back, but the weights in the stored route may still send
  * requests to the canary, and so may need to be corrected. */
@@ -96,3 +99,4 @@ progress_sets_percent(const struct rollout *r)
 }
 /* "pending", "running", "paused", "refused", "ended", "promoted" or "rolled-back" */
 const char *progress_state_text(enum rollout_state s, uint32_t pauses);
+const char *progress_text(const struct rollout *r); /* the same for its present state */

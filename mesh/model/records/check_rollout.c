@@ -36,11 +36,38 @@ check_steps(struct reader *r, const struct rollout_spec *spec)
     }
 }
 
+static bool
+is_run_id(struct gs_slice text)
+{
+    return text.len == ROLLOUT_RUN_TEXT - 1 &&
+           !GS_ANY(i, text.len, !memchr("0123456789abcdef", text.ptr[i], 16));
+}
+
+static void
+check_annotations(const struct reader *spec, const struct policy_object *o)
+{
+    static const char *const ends[] = { ROLLOUT_PROMOTE, ROLLOUT_ABORT };
+    struct reader r = { .file = spec->file, .problems = spec->problems };
+    const struct policy_pair *p = policy_annotation(o, ROLLOUT_PAUSED);
+
+    (void)reader_enter(&r, GS_SLICE("metadata.annotations"));
+    if (p)
+        reader_require(&r, gs_slice_among(p->value, "true false"), ROLLOUT_PAUSED, p->place,
+                       "must be \"true\" or \"false\"");
+    for (size_t i = 0; i < GS_COUNT(ends); i++) {
+        if ((p = policy_annotation(o, ends[i])))
+            reader_require(
+                &r, is_run_id(p->value), ends[i], p->place,
+                "must be the id of a run, which has 16 hex digits; the status shows it as `run`");
+    }
+}
+
 void
 check_rollout(struct reader *r, const struct policy_object *o)
 {
     const struct rollout_spec *spec = &o->rollout;
 
+    check_annotations(r, o);
     check_host(r, "host", &spec->host);
     (void)reader_missing(r, "to", spec->to.place, "the new version is required, such as v2");
     check_version(r, "to", &spec->to);

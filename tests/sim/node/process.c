@@ -433,7 +433,7 @@ process_rollout(const struct process *p, uint32_t *percent)
         return "";
     if (percent)
         *percent = progress_percent(&r);
-    return progress_state_text(r.state, r.pauses);
+    return progress_text(&r);
 }
 
 uint64_t

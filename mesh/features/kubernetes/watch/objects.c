@@ -26,8 +26,9 @@
     "{name,ports{name,containerPort,protocol},livenessProbe" PROBE ",readinessProbe" PROBE         \
     ",startupProbe" PROBE ",lifecycle{postStart" PROBE ",preStop" PROBE "}}"
 #define POLICY                                                                                     \
-    "metadata{name,namespace,uid,generation,creationTimestamp,annotations{istio.io/dry-run}},"     \
-    "spec,tooLarge"
+    "metadata{name,namespace,uid,generation,creationTimestamp,annotations{istio.io/"               \
+    "dry-run," ROLLOUT_RUN "," ROLLOUT_PAUSED "," ROLLOUT_PROMOTE "," ROLLOUT_ABORT                \
+    "}},spec,tooLarge"
 
 const struct kube_resource kube_resources[KUBE_KINDS] = {
     { "namespaces", "api/v1",

@@ -2,7 +2,6 @@
  * manifest, and validates that like a file of `gossamer apply`. A security policy that is refused
  * is replaced with a strict one, so that a mistake in it opens no access. */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include <gossamer/base/json_out.h>
 
@@ -23,6 +22,21 @@ is_trusted(const struct config_names *trusted, const struct tree *t)
     return false;
 }
 
+/* Each new object, each new spec and each new value of the user's own annotation ROLLOUT_RUN starts
+ * a new run. */
+static void
+write_run(struct json_out *j, const struct tree *t, const struct tree *annotations)
+{
+    const struct tree *own = annotations ? tree_find(annotations, ROLLOUT_RUN) : NULL;
+    GS_BUF_LOCAL(run, 128);
+
+    (void)gs_buf_printf(&run, "%.60s-%" PRIu64, kube_text(t, "metadata.uid"),
+                        kube_number(t, "metadata.generation"));
+    if (own && own->text.len > 0)
+        (void)gs_buf_printf(&run, "-%" PRIx64, gs_hash(own->text.ptr, own->text.len, 0));
+    json_kslice(j, ROLLOUT_RUN, gs_buf_slice(&run));
+}
+
 /* Writes a manifest up to the end of its metadata. An object of a trusted namespace is marked with
  * an annotation, so that VMs do not need their own list of the trusted namespaces. `trusted` and
  * `annotations` may be NULL. */
@@ -40,15 +54,13 @@ begin_manifest(struct json_out *j, enum policy_kind kind, const struct tree *t, 
     json_kstr(j, POLICY_SOURCE, source);
     if (is_trusted(trusted, t) && !policy_kind_is_security(kind))
         json_kstr(j, POLICY_TRUSTED, "true");
-    if (kind == POLICY_ROLLOUT) {
-        char run[96];
-
-        (void)snprintf(run, sizeof(run), "%.60s-%" PRIu64, kube_text(t, "metadata.uid"),
-                       kube_number(t, "metadata.generation"));
-        json_kstr(j, ROLLOUT_RUN, run);
+    if (kind == POLICY_ROLLOUT)
+        write_run(j, t, annotations);
+    for (size_t i = 0; annotations && annotations->kind == TREE_MAP && i < annotations->count;
+         i++) {
+        if (strcmp(annotations->pairs[i].key.ptr, ROLLOUT_RUN) != 0)
+            json_kslice(j, annotations->pairs[i].key.ptr, annotations->pairs[i].value->text);
     }
-    for (size_t i = 0; annotations && annotations->kind == TREE_MAP && i < annotations->count; i++)
-        json_kslice(j, annotations->pairs[i].key.ptr, annotations->pairs[i].value->text);
     json_obj_end(j);
     json_obj_end(j);
 }
