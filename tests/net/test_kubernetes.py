@@ -12,8 +12,10 @@ from lib.gossamer import manifest, note, route, routes, service, subsets
 from lib.kube import OWN_NAMESPACE, ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod
 from lib.tokens import Key, bearer, key_set
 from lib.wait import wait_for
+from test_cost import SMALL, ask, billing
 from test_providers import Corporate
 from test_tokens import KeyServer, key_server
+from test_usage import external
 
 
 @pytest.fixture
@@ -602,6 +604,22 @@ def test_a_tenant_takes_no_calls_of_other_namespaces(mesh, api):
     assert (confined, rule, route[0]) == (("Confined", "evil"), ("LeftOut", "shop"), "LeftOut")
     (finding,) = (x["message"] for x in node.api("GET", "check")["check"] if x["name"] == "left-out")
     assert f"VirtualService {route[1]}/full.example (full.example has 63 other" in finding
+
+
+def test_prices_come_from_the_own_namespace_and_not_from_tenants(mesh, api):
+    def prices(ns, model):
+        o = manifest("Pricing", ns, {"models": [model]}, ns)
+        o["metadata"]["annotations"] = {"gossamer.dev/trusted": "true"}  # a tenant may try that
+        return o
+
+    api.put(kube_node("n1"), prices(OWN_NAMESPACE, SMALL), prices("a-tenant", {**SMALL, "input": 0, "output": 0}))
+    node = external(mesh, billing(mesh), kubernetes=api.config(), access_log={"format": "json"})
+    vm = mesh.node()
+    wait_for("the copies", lambda: len(objects(vm)) == 2)
+    for n in (node, vm):
+        assert {name: o["state"] for name, o in objects(n).items()} == {OWN_NAMESPACE: "active", "a-tenant": "inactive"}
+    assert ask(node, "small").status == 200
+    wait_for("the cost", lambda: '"cost":0.005' in node.log_file.read_text())
 
 
 def test_budgets_without_room_are_reported(mesh, api):

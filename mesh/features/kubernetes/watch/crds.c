@@ -184,6 +184,19 @@ key_of(enum kube_kind kind, const struct kube_object *o, char out[POLICY_KEY_TEX
         policy_key(kube_resources[kind].policy, gs_slice_str(o->ns), gs_slice_str(o->name), out));
 }
 
+/* Prices apply to all callers, so a tenant cannot set them. A new cluster has no root namespace, so
+ * gossamer's own namespace counts too. Whoever may write there controls the DaemonSet anyway. */
+static const struct config_names *
+trusted_for(const struct kube *k, enum kube_kind kind, const struct kube_object *o)
+{
+    static const char *const star[] = { "*" };
+    static const struct config_names all = { star, 1 };
+
+    if (kube_resources[kind].policy == POLICY_PRICING && strcmp(o->ns, k->client.ns) == 0)
+        return &all;
+    return &k->node->config->kubernetes.trusted_namespaces;
+}
+
 void
 kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o)
 {
@@ -206,9 +219,8 @@ kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o
                 &arena, "{\"metadata\":{\"name\":\"%s\",\"namespace\":\"%s\"},\"tooLarge\":true}",
                 o->name, o->ns),
             &arena);
-    if (kube_translate(kube_resources[kind].policy, t,
-                       &k->node->config->kubernetes.trusted_namespaces, &value,
-                       &refusal) == GS_E_NOT_FOUND) {
+    if (kube_translate(kube_resources[kind].policy, t, trusted_for(k, kind, o), &value, &refusal) ==
+        GS_E_NOT_FOUND) {
         kube_delete_policy(k, kind, o);
     } else {
         struct kube_policy *p = get(k, kind, subject.key);
