@@ -461,12 +461,71 @@ def as_yaml(mapping, indent):
     )
 
 
+def text_field(description, most):
+    return {"description": description, "type": "string", "maxLength": most}
+
+
+def status_of(kind):
+    """The schema of what mesh/features/kubernetes/watch/status.c writes. Any Node may write it, so all sizes are limited."""
+    generation = {"description": "The `metadata.generation` that this is about.", "type": "integer", "format": "int64"}
+    condition = {
+        "type": text_field("`Ready`, `Reconciling` or `Stalled`.", 32),
+        "status": text_field("`True` or `False`.", 8),
+        "reason": text_field("The phase.", 32),
+        "message": text_field("Why the object is in that phase.", 1024),
+        "observedGeneration": generation,
+        "lastTransitionTime": text_field("When `status` last changed.", 40),
+    }
+    phases = "`Active`, `Inactive`, `Pending` or `Refused`."
+    of_run = {}
+    if kind.name == "Rollout":
+        phases = "`Pending`, `Running`, `Paused`, `Promoted`, `RolledBack`, `Ended`, `Refused` or `Idle`."
+        of_run = {
+            "run": text_field("The id of this run, for `gossamer.dev/promote` and `gossamer.dev/abort`.", 16),
+            "weights": text_field("The percentage of each version, such as `v1=75 v2=25`.", 600),
+            "canaryWeight": {"description": "The percentage of the new version.", "type": "integer"},
+        }
+    return {
+        "description": f"What the nodes report about the {kind.name}. No node acts on it.",
+        "type": "object",
+        "default": {"observedGeneration": -1},  # otherwise Flux takes a new object for ready
+        "properties": {
+            "observedGeneration": generation,
+            "phase": text_field(phases, 32),
+            **of_run,
+            "conditions": {
+                "description": "Exactly one is true: `Ready`, `Reconciling` while the result is open, or `Stalled` after a failure.",
+                "type": "array",
+                "maxItems": 8,
+                "items": {"type": "object", "properties": condition},
+            },
+        },
+    }
+
+
+def columns_of(kind):
+    columns = {
+        **({} if kind.name == "Pricing" else {"Host": ".spec.host"}),
+        "Phase": ".status.phase",
+        **({"Weights": ".status.weights", "Run": ".status.run"} if kind.name == "Rollout" else {}),
+        "Age": ".metadata.creationTimestamp",
+        "Reason": '.status.conditions[?(@.type=="Ready")].message',
+    }
+    return "".join(
+        f"        - {{ name: {name}, type: {'date' if name == 'Age' else 'string'}, jsonPath: '{path}' }}\n"
+        for name, path in columns.items()
+    )
+
+
 def crd_of(kind):
     schema = {
         "description": ABOUT[kind.spec],
         "type": "object",
         "x-kubernetes-preserve-unknown-fields": True,
-        "properties": {"spec": {"description": f"The settings of the {kind.name}.", **schema_of(kind.spec)}},
+        "properties": {
+            "spec": {"description": f"The settings of the {kind.name}.", **schema_of(kind.spec)},
+            "status": status_of(kind),
+        },
     }
     return f"""apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -482,7 +541,8 @@ spec:
       served: true
       storage: true
       subresources: {{ status: {{}} }}
-      schema:
+      additionalPrinterColumns:
+{columns_of(kind)}      schema:
         openAPIV3Schema:
 """ + as_yaml(schema, " " * 10)
 

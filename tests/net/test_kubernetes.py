@@ -824,6 +824,28 @@ def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api
     assert "override" in findings(node)
 
 
+def test_a_rollout_has_a_status_and_follows_its_annotations(mesh, api):
+    def status(phase):
+        def current():
+            found = api.all("rollouts")[0].get("status", {})
+            return found.get("phase") == phase and found
+
+        return wait_for(phase, current)
+
+    rollout = manifest("Rollout", "web", {"host": "web", "to": "v2", "steps": [25]})
+    api.put(kube_node("n1"), subsets("web", "v1", "v2"), routes("web", v1=100), rollout)
+    node = mesh.node(kubernetes=api.config())
+    status("Pending")
+    mesh.node([service("web", v1=mesh.app("one"), v2=mesh.app("two"))])
+    running = status("Running")
+    assert running["weights"] == "v1=75 v2=25"
+    rollout["metadata"]["annotations"] = {"gossamer.dev/promote": running["run"]}
+    api.put(rollout)
+    conditions = {c["type"]: c["status"] for c in status("Promoted")["conditions"]}
+    assert conditions == {"Ready": "True", "Reconciling": "False", "Stalled": "False"}
+    answers(node, "web", "two")
+
+
 def test_check_names_a_failing_service_once(mesh, api):
     node = mesh.node(
         [service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],

@@ -100,6 +100,30 @@ an_object_beyond_a_limit_keeps_its_name(void **state)
                             quoted("{" META ",'tooLarge':true} {} {'items':[]} "));
 }
 
+/* Otherwise a stolen Node could turn any RateLimit off by writing its status. */
+static void
+a_bad_status_leaves_the_spec(void **state)
+{
+    const char *statuses[] = { TEXT("'%s'", repeat("x", TREE_TEXT_MAX)), "10000000000000000000" };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(statuses); i++) {
+        struct gs_slice bytes =
+            gs_slice_str(quoted(TEXT("{'items':[{'apiVersion':'gossamer.dev/v1'," META
+                                     ",'spec':{'host':'a'},'status':{'x':%s}}]}",
+                                     statuses[i])));
+        const struct tree *t;
+        struct items s;
+
+        items_init(&s);
+        assert_int_equal(items_feed(&s, &bytes), ITEMS_ITEM);
+        t = kube_parse_item(&s, &arena);
+        assert_string_equal(kube_text(t, "spec.host"), "a");
+        assert_null(tree_find(t, "tooLarge"));
+        items_fini(&s);
+    }
+}
+
 static void
 no_object_stops_a_watch_or_hides(void **state)
 {
@@ -805,6 +829,7 @@ main(void)
                                         world_teardown),
         cmocka_unit_test_setup_teardown(hints_are_used_as_by_kube_proxy, world_setup,
                                         world_teardown),
+        cmocka_unit_test(a_bad_status_leaves_the_spec),
         cmocka_unit_test(no_object_stops_a_watch_or_hides),
         cmocka_unit_test(a_large_pod_takes_little_memory),
         cmocka_unit_test_setup_teardown(a_namespace_leaves_room_for_others, world_setup,

@@ -159,6 +159,11 @@ spec:
       served: true
       storage: true
       subresources: { status: {} }
+      additionalPrinterColumns:
+        - { name: Host, type: string, jsonPath: '.spec.host' }
+        - { name: Phase, type: string, jsonPath: '.status.phase' }
+        - { name: Age, type: date, jsonPath: '.metadata.creationTimestamp' }
+        - { name: Reason, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message' }
       schema:
         openAPIV3Schema:
           description: "A RateLimit limits what callers may send to a host. It has either rates, such as 100 requests a second, or budgets, such as 2 million model tokens a day. The caller's node responds with 429 to a request over a limit."
@@ -431,6 +436,51 @@ spec:
                         description: "Only for a budget: the money until the next `reset`, such as 20 or 0.5. It needs a Pricing object, and is in the currency of its prices. Default: none."
                         type: number
                         nullable: true
+            status:
+              description: "What the nodes report about the RateLimit. No node acts on it."
+              type: object
+              default:
+                observedGeneration: -1
+              properties:
+                observedGeneration:
+                  description: "The `metadata.generation` that this is about."
+                  type: integer
+                  format: "int64"
+                phase:
+                  description: "`Active`, `Inactive`, `Pending` or `Refused`."
+                  type: string
+                  maxLength: 32
+                conditions:
+                  description: "Exactly one is true: `Ready`, `Reconciling` while the result is open, or `Stalled` after a failure."
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    properties:
+                      type:
+                        description: "`Ready`, `Reconciling` or `Stalled`."
+                        type: string
+                        maxLength: 32
+                      status:
+                        description: "`True` or `False`."
+                        type: string
+                        maxLength: 8
+                      reason:
+                        description: "The phase."
+                        type: string
+                        maxLength: 32
+                      message:
+                        description: "Why the object is in that phase."
+                        type: string
+                        maxLength: 1024
+                      observedGeneration:
+                        description: "The `metadata.generation` that this is about."
+                        type: integer
+                        format: "int64"
+                      lastTransitionTime:
+                        description: "When `status` last changed."
+                        type: string
+                        maxLength: 40
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -446,6 +496,10 @@ spec:
       served: true
       storage: true
       subresources: { status: {} }
+      additionalPrinterColumns:
+        - { name: Phase, type: string, jsonPath: '.status.phase' }
+        - { name: Age, type: date, jsonPath: '.metadata.creationTimestamp' }
+        - { name: Reason, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message' }
       schema:
         openAPIV3Schema:
           description: "A Pricing object has the prices of language models. The nodes use them for `gossamer cost`, and for budgets of money. Use any currency, but the same one everywhere."
@@ -524,6 +578,51 @@ spec:
                   description: "The code that is shown after each amount, such as `USD` or `EUR`. Nothing is converted. Default: none."
                   type: string
                   nullable: true
+            status:
+              description: "What the nodes report about the Pricing. No node acts on it."
+              type: object
+              default:
+                observedGeneration: -1
+              properties:
+                observedGeneration:
+                  description: "The `metadata.generation` that this is about."
+                  type: integer
+                  format: "int64"
+                phase:
+                  description: "`Active`, `Inactive`, `Pending` or `Refused`."
+                  type: string
+                  maxLength: 32
+                conditions:
+                  description: "Exactly one is true: `Ready`, `Reconciling` while the result is open, or `Stalled` after a failure."
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    properties:
+                      type:
+                        description: "`Ready`, `Reconciling` or `Stalled`."
+                        type: string
+                        maxLength: 32
+                      status:
+                        description: "`True` or `False`."
+                        type: string
+                        maxLength: 8
+                      reason:
+                        description: "The phase."
+                        type: string
+                        maxLength: 32
+                      message:
+                        description: "Why the object is in that phase."
+                        type: string
+                        maxLength: 1024
+                      observedGeneration:
+                        description: "The `metadata.generation` that this is about."
+                        type: integer
+                        format: "int64"
+                      lastTransitionTime:
+                        description: "When `status` last changed."
+                        type: string
+                        maxLength: 40
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -539,6 +638,13 @@ spec:
       served: true
       storage: true
       subresources: { status: {} }
+      additionalPrinterColumns:
+        - { name: Host, type: string, jsonPath: '.spec.host' }
+        - { name: Phase, type: string, jsonPath: '.status.phase' }
+        - { name: Weights, type: string, jsonPath: '.status.weights' }
+        - { name: Run, type: string, jsonPath: '.status.run' }
+        - { name: Age, type: date, jsonPath: '.metadata.creationTimestamp' }
+        - { name: Reason, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].message' }
       schema:
         openAPIV3Schema:
           description: "A Rollout moves the requests of a service to a new version in steps. The nodes compare the new version with the stable one, roll it back if it is clearly worse, and promote it after the last step. Each change of the `spec` starts a new run."
@@ -578,3 +684,59 @@ spec:
                   description: "Also roll back if more than 5 % of the new version's requests take longer than this, and that happens more often than with the stable version. Default: no limit."
                   type: string
                   nullable: true
+            status:
+              description: "What the nodes report about the Rollout. No node acts on it."
+              type: object
+              default:
+                observedGeneration: -1
+              properties:
+                observedGeneration:
+                  description: "The `metadata.generation` that this is about."
+                  type: integer
+                  format: "int64"
+                phase:
+                  description: "`Pending`, `Running`, `Paused`, `Promoted`, `RolledBack`, `Ended`, `Refused` or `Idle`."
+                  type: string
+                  maxLength: 32
+                run:
+                  description: "The id of this run, for `gossamer.dev/promote` and `gossamer.dev/abort`."
+                  type: string
+                  maxLength: 16
+                weights:
+                  description: "The percentage of each version, such as `v1=75 v2=25`."
+                  type: string
+                  maxLength: 600
+                canaryWeight:
+                  description: "The percentage of the new version."
+                  type: integer
+                conditions:
+                  description: "Exactly one is true: `Ready`, `Reconciling` while the result is open, or `Stalled` after a failure."
+                  type: array
+                  maxItems: 8
+                  items:
+                    type: object
+                    properties:
+                      type:
+                        description: "`Ready`, `Reconciling` or `Stalled`."
+                        type: string
+                        maxLength: 32
+                      status:
+                        description: "`True` or `False`."
+                        type: string
+                        maxLength: 8
+                      reason:
+                        description: "The phase."
+                        type: string
+                        maxLength: 32
+                      message:
+                        description: "Why the object is in that phase."
+                        type: string
+                        maxLength: 1024
+                      observedGeneration:
+                        description: "The `metadata.generation` that this is about."
+                        type: integer
+                        format: "int64"
+                      lastTransitionTime:
+                        description: "When `status` last changed."
+                        type: string
+                        maxLength: 40

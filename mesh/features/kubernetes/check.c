@@ -59,6 +59,8 @@ put_watches(struct check_lines *l, const struct kube *k)
         check_names_add(&all.forbidden, "update secrets");
     if (k->reported && k->event.status == 403 && k->event.lacks_permission)
         check_names_add(&all.forbidden, "create events");
+    if (kube_now_ms(k) < k->status.paused_ms)
+        check_names_add(&all.forbidden, "patch the status of gossamer's own kinds");
     if (all.forbidden.count > 0)
         check_put(l, GROUP, "permissions", CHECK_ERROR, "apply the manifests or the chart again",
                   "the service account may not %s", check_names_text(&all.forbidden));

@@ -12,6 +12,11 @@ struct effect {
 /* The state of an object as users see it. An inactive one becomes active by itself, for example
  * when its service appears. */
 struct effect effect_of(const struct model *m, const struct model_object *o);
+static inline bool
+effect_is_inactive(const struct effect *e)
+{
+    return strcmp(e->state, "inactive") == 0;
+}
 /* Returns why an object, or one of its subsets, is left out because one of its services has reached
  * a limit on such objects or on subsets. Returns NULL if nothing is left out. */
 const char *effect_why_left_out(const struct model *m, enum policy_kind kind, struct gs_slice ns,

@@ -521,14 +521,20 @@ rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena
     return prepare_start(&s) ? NULL : gs_arena_strdup(a, gs_slice_str(problems.items[0].message));
 }
 
-const char *
-rollout_why_needless(const struct model *m, const struct rollout *r)
+bool
+rollout_canary_has_all(const struct model *m, const struct rollout *r)
 {
     GS_PROBLEMS_LOCAL(problems);
     GS_ARENA_LOCAL(a, 4096);
     struct start s = { m, r->object, .arena = &a, .problems = &problems };
 
-    return r->state == ROLLOUT_PENDING && !prepare_start(&s) && s.canary_has_all
+    return !prepare_start(&s) && s.canary_has_all;
+}
+
+const char *
+rollout_why_needless(const struct model *m, const struct rollout *r)
+{
+    return r->state == ROLLOUT_PENDING && rollout_canary_has_all(m, r)
                ? "the new version already had all requests, so there was nothing to release"
                : NULL;
 }

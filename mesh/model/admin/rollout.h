@@ -53,6 +53,8 @@ bool rollout_find(const struct model *m, struct gs_slice host, struct gs_slice n
                   struct rollout *out);
 /* Returns why a pending rollout cannot start, or NULL if it can. The text is in the arena. */
 const char *rollout_obstacle(const struct model *m, const struct rollout *r, struct gs_arena *a);
+/* Does the route send all requests to the new version, although r is not running? */
+bool rollout_canary_has_all(const struct model *m, const struct rollout *r);
 /* Suppose that v2 was promoted, and that an edit of the Rollout has made a new run pending. That
  * run must end. Otherwise it would start as soon as an operator goes back to v1, and promote v2
  * again. Returns the reason for ending r if it is such a run, or NULL. */

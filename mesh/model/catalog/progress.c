@@ -304,6 +304,16 @@ progress_find_outdated(const struct model *m, const struct rollout *r, struct ro
 }
 
 bool
+progress_find(const struct model *m, struct gs_slice ns, struct gs_slice name, struct rollout *out)
+{
+    const struct object *o = objects_named(&m->objects, POLICY_ROLLOUT, ns, name);
+
+    if (o && o->active)
+        progress_read(m, o, out);
+    return o && o->active;
+}
+
+bool
 progress_lacks_labels(const struct model *m, const struct rollout *r)
 {
     const struct dr_subset *canary = progress_subset(m, r, r->last->canary.text);

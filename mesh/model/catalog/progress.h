@@ -42,6 +42,9 @@ struct rollout { /* borrowed until the model changes */
 
 /* Computes the state of o, which must be an active Rollout. */
 void progress_read(const struct model *m, const struct object *o, struct rollout *out);
+/* Like progress_read(), for the Rollout with this name. Returns false if none is active. */
+bool progress_find(const struct model *m, struct gs_slice ns, struct gs_slice name,
+                   struct rollout *out);
 /* Returns the active subset with this name, of the rollout's service, or NULL. */
 const struct dr_subset *progress_subset(const struct model *m, const struct rollout *r,
                                         struct gs_slice name);

@@ -66,6 +66,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def serve(self):
         api, url = self.server.api, urllib.parse.urlsplit(self.path)
         parts, self.query = url.path.split("/"), dict(urllib.parse.parse_qsl(url.query))
+        is_status = parts[-1] == "status"
+        parts = parts[:-1] if is_status else parts
         self.plural = parts[-2] if self.command in ("PUT", "PATCH") else parts[-1]
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         if parts[1] == "apis" and len(parts) <= 4:
@@ -75,7 +77,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             code = api.refusal(self.plural, parts[3], self.headers["Authorization"])
             if not code and self.command == "PATCH":
                 assert self.headers["Content-Type"] == "application/json-patch+json"
-                return self.reply(*api.patch((self.plural, "", parts[-1]), json.loads(body)))
+                key = (self.plural, parts[-3] if is_status else "", parts[-1])
+                return self.reply(*api.patch(key, json.loads(body)))
             if not code and self.command != "GET":
                 code, document = api.write(self.command, self.plural, parts[4], json.loads(body))
                 return self.reply(code, document)
@@ -200,10 +203,12 @@ class ApiServer:
     def put(self, *objects):
         with self.changed:
             for o in map(copy.deepcopy, objects):
-                before = self.objects.get(key_of(o), {}).get("metadata", {})
+                former = self.objects.get(key_of(o), {})
+                before = former.get("metadata", {})
+                keeps_spec = o.get("apiVersion") == "gossamer.dev/v1" and o["spec"] == former.get("spec")
                 o["metadata"].update(
                     uid=o["metadata"].get("uid") or before.get("uid") or str(uuid.uuid4()),
-                    generation=before.get("generation", 0) + 1,
+                    generation=before.get("generation", 0) + (not keeps_spec),
                     creationTimestamp=o["metadata"].get("creationTimestamp", "2020-01-01T00:00:00Z"),
                     resourceVersion=str(self.version + 1),
                     managedFields=[{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}],
@@ -259,6 +264,8 @@ class ApiServer:
         return 201 if method == "POST" else 200, o
 
     def patch(self, key, operations):
+        if key not in self.objects:
+            return 404, status(404)
         o = copy.deepcopy(self.objects[key])
         for op in operations:
             *path, last = [int(part) if part.isdigit() else part for part in op["path"].split("/")[1:]]

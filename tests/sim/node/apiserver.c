@@ -5,6 +5,10 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/json_out.h>
+
+#include "mesh/config/json.h"
+#include "mesh/features/kubernetes/watch/client.h"
 
 #define TEXT_MAX (8u << 20)
 /* The oracle for busy loops. A missing CRD needs up to 3 requests for each of about 8 attempts. */
@@ -212,11 +216,18 @@ is_served(unsigned kind, const char *url)
 }
 
 /* The token of each node is its index. */
+static unsigned
+node_of(const struct server_conn *c)
+{
+    struct gs_slice token = message_field(&c->request, "authorization");
+
+    return (unsigned)(token.ptr[token.len - 1] - '0');
+}
+
 static void
 count_request(struct server_conn *c)
 {
-    struct gs_slice token = message_field(&c->request, "authorization");
-    unsigned node = (unsigned)(token.ptr[token.len - 1] - '0');
+    unsigned node = node_of(c);
     struct api_window *w = &api.windows[node][c->kind];
 
     api.requests[c->kind]++;
@@ -225,6 +236,31 @@ count_request(struct server_conn *c)
     if (++w->requests > WINDOW_REQUESTS)
         mesh_fail(api.mesh, PATH_BUSY, "n%u sent %u requests for %s within 10 s", node, w->requests,
                   plural_of(c->kind));
+}
+
+/* The patch must test the resourceVersion, and then add the status. path: that of the object. */
+static void
+patch_status(struct server_conn *c, struct gs_slice path)
+{
+    GS_ARENA_LOCAL(arena, 8192);
+    GS_BUF_LOCAL(status, 8192);
+    const struct tree *ops = tree_from_json(gs_slice_str(c->body), &arena);
+    const char *name = strrchr(gs_arena_strdup(&arena, path), '/') + 1;
+    const struct api_version *v =
+        apiserver_find(kind_of(gs_slice_head(path, path.len - strlen(name) - 1)), name);
+    struct json_out j = { &status };
+
+    api.patches++;
+    api.last_patcher = node_of(c);
+    GS_ASSERT(ops && ops->count == 2 && kube_is(ops->items[0], "op", "test"));
+    if (!v || strtoull(kube_text(ops->items[0], "value"), NULL, 10) !=
+                  (uint64_t)(v - api.versions.items) + 1) {
+        send_status(c, v ? 422 : 404);
+        return;
+    }
+    json_tree(&j, tree_find(ops->items[1], "value"));
+    apiserver_set_status(v->kind, name, gs_buf_cstr(&status));
+    send_status(c, 200);
 }
 
 static void
@@ -244,6 +280,8 @@ on_request(struct server_conn *c)
         strike(c, api.faults[c->kind]);
     } else if (!is_served(c->kind, url)) {
         send_status(c, 404);
+    } else if (gs_slice_ends(gs_slice_str(url), GS_SLICE("/status"))) {
+        patch_status(c, gs_slice(url, strlen(url) - strlen("/status")));
     } else if (c->kind == API_OTHER) {
         server_head(c, is_write ? 201 : 200, "");
         send_text(c, GS_SLICE("{}"));
@@ -280,32 +318,69 @@ apiserver_find(unsigned kind, const char *name)
     return find(kind, name);
 }
 
+/* Copies the texts of v, and makes it the latest version of its object. */
+static void
+store(struct api_version v)
+{
+    struct api_version *former = find(v.kind, v.name);
+    uint64_t version = api.versions.count + 1;
+    GS_BUF_LOCAL(text, TEXT_MAX);
+
+    if (former)
+        former->replaced = version;
+    gs_buf_printf(&text, "{\"metadata\":{\"name\":\"%s\",", v.name);
+    if (v.kind > KUBE_NODE)
+        gs_buf_printf(&text, "\"namespace\":\"%s\",", api.ns);
+    if (v.annotations[0])
+        gs_buf_printf(&text, "\"annotations\":{%s},", v.annotations);
+    gs_buf_printf(&text,
+                  "\"uid\":\"0-%" PRIu64 "\",\"generation\":%" PRIu64 ","
+                  "\"resourceVersion\":\"%" PRIu64 "\","
+                  "\"creationTimestamp\":\"2020-01-01T00:00:00Z\",\"labels\":{%s}},%s%s%s}",
+                  v.uid, v.generation, version, v.labels, v.body, v.status ? ",\"status\":" : "",
+                  v.status ?: "");
+    v.text = gs_slice_dup(gs_buf_slice(&text));
+    v.body = gs_arena_strdup(&api.arena, gs_slice_str(v.body));
+    v.status = v.status ? gs_arena_strdup(&api.arena, gs_slice_str(v.status)) : NULL;
+    *GS_VEC_PUSH(&api.versions) = v;
+    machine_trace(&machines.at[0], NULL, v.type, v.kind, version);
+    EACH_WATCH(c)
+    catch_up(c);
+}
+
 static void
 add_version(unsigned kind, const char *name, const char *type, const char *labels, const char *body)
 {
-    struct api_version *former = find(kind, name), v = { kind, .type = former ? type : "ADDED" };
-    uint64_t version = api.versions.count + 1;
-    struct gs_buf text;
+    const struct api_version *former = find(kind, name);
+    struct api_version v =
+        former ? *former : (struct api_version){ kind, .uid = api.versions.count + 1 };
 
     (void)snprintf(v.name, sizeof(v.name), "%s", name);
     (void)snprintf(v.labels, sizeof(v.labels), "%s", labels);
-    v.uid = former ? former->uid : version;
-    v.generation = former ? former->generation + 1 : 1;
-    if (former)
-        former->replaced = version;
-    gs_buf_init(&text, TEXT_MAX);
-    gs_buf_printf(&text,
-                  "{\"metadata\":{\"name\":\"%s\",%s\"uid\":\"0-%" PRIu64 "\","
-                  "\"generation\":%" PRIu64 ",\"resourceVersion\":\"%" PRIu64 "\","
-                  "\"creationTimestamp\":\"2020-01-01T00:00:00Z\",\"labels\":{%s}},%s}",
-                  name, kind > KUBE_NODE ? "\"namespace\":\"shop\"," : "", v.uid, v.generation,
-                  version, labels, body);
-    v.text = gs_slice_dup(gs_buf_slice(&text));
-    gs_buf_fini(&text);
-    *GS_VEC_PUSH(&api.versions) = v;
-    machine_trace(&machines.at[0], NULL, v.type, kind, version);
-    EACH_WATCH(c)
-    catch_up(c);
+    v.type = former ? type : "ADDED";
+    v.body = body;
+    v.generation++;
+    store(v);
+}
+
+void
+apiserver_annotate(unsigned kind, const char *name, const char *annotations)
+{
+    struct api_version v = *find(kind, name);
+
+    (void)snprintf(v.annotations, sizeof(v.annotations), "%s", annotations);
+    v.type = "MODIFIED";
+    store(v);
+}
+
+void
+apiserver_set_status(unsigned kind, const char *name, const char *status)
+{
+    struct api_version v = *find(kind, name);
+
+    v.status = status;
+    v.type = "MODIFIED";
+    store(v);
 }
 
 void
@@ -377,7 +452,8 @@ void
 apiserver_init(struct mesh *m)
 {
     GS_ASSERT(m->node_count <= API_NODES_MAX);
-    api = (struct api){ .mesh = m, .fault_percent = 100, .page_objects = 500 };
+    api = (struct api){ .mesh = m, .ns = "shop", .fault_percent = 100, .page_objects = 500 };
+    gs_arena_init(&api.arena, NULL, 0, 4096);
     gs_list_init(&api.server.conns);
     for (enum kube_kind kind = KUBE_POLICY; kind < KUBE_KINDS; kind++)
         api.served[kind] = strchr(policy_kind_api(kube_resources[kind].policy), '/') + 1;
@@ -389,5 +465,6 @@ apiserver_fini(void)
     server_stop(&api.server);
     for (size_t i = 0; i < api.versions.count; i++)
         gs_free(api.versions.items[i].text);
+    gs_arena_fini(&api.arena);
     gs_free(api.versions.items);
 }

@@ -14,10 +14,12 @@
 
 struct api_version { /* of an object; its resourceVersion is its index plus 1 */
     unsigned kind;
-    char name[32], labels[80];
+    char name[32], labels[80], annotations[160];
     char *text;
-    const char *type;  /* of its event */
-    uint64_t replaced; /* by this resourceVersion; 0: it is the latest one */
+    const char *body;
+    const char *status; /* NULL: no node has written one */
+    const char *type;   /* of its event */
+    uint64_t replaced;  /* by this resourceVersion; 0: it is the latest one */
     uint64_t uid, generation;
 };
 
@@ -36,7 +38,9 @@ enum api_fault {
 struct api {
     struct server server;
     struct mesh *mesh;
+    const char *ns; /* of all objects that have one; by default "shop", which is the nodes' own */
     GS_VEC(struct api_version) versions;
+    struct gs_arena arena;          /* for their bodies and statuses */
     uint64_t compacted;             /* older resourceVersions get 410 Gone */
     const char *served[KUBE_KINDS]; /* the version of each CRD; NULL: it is missing */
     enum api_fault faults[API_KINDS];
@@ -45,6 +49,7 @@ struct api {
     uint32_t expiry_percent; /* of the pages after which the server compacts */
     /* What has happened. */
     uint32_t requests[API_KINDS], lists[API_KINDS], writes;
+    uint32_t patches, last_patcher; /* of statuses, also refused ones; the index of a node */
     uint32_t struck[API_FAULTS], gone_watches, gone_pages, bookmarks;
     struct api_window {
         uint64_t since_ns;
@@ -58,9 +63,12 @@ extern struct api api;
 void apiserver_init(struct mesh *m); /* with all CRDs; the server is stopped */
 void apiserver_fini(void);
 void apiserver_start(void); /* stop it with server_stop() */
-/* All objects are in the namespace "shop", if they have one.
- * labels: the members of a JSON object. body: those that follow the metadata. */
+/* labels: the members of a JSON object. body: those that follow the metadata. */
 void apiserver_put(unsigned kind, const char *name, const char *labels, const char *body);
+/* These change an existing object, but not its generation. annotations: the members of a JSON
+ * object, which replace the former ones. */
+void apiserver_annotate(unsigned kind, const char *name, const char *annotations);
+void apiserver_set_status(unsigned kind, const char *name, const char *status);
 void apiserver_delete(unsigned kind, const char *name); /* it need not exist */
 const struct api_version *apiserver_find(unsigned kind,
                                          const char *name); /* NULL: it does not exist */

@@ -112,7 +112,7 @@ is_in_model(const struct process *p, const struct api_version *v, bool exists)
 {
     struct model_object o;
 
-    if (!model_find_object(process_model(p), kube_resources[v->kind].policy, GS_SLICE("shop"),
+    if (!model_find_object(process_model(p), kube_resources[v->kind].policy, gs_slice_str(api.ns),
                            gs_slice_str(v->name), &o))
         return !exists;
     return exists && o.version.generation == v->generation;

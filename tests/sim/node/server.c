@@ -31,7 +31,14 @@ on_data(void *sink, struct gs_slice bytes)
     struct server_conn *c = sink;
 
     while (bytes.len > 0 && c->request.state != MESSAGE_WHOLE) {
-        bytes = gs_slice_from(bytes, message_feed(&c->request, bytes));
+        uint64_t before = c->request.length;
+        size_t used = message_feed(&c->request, bytes), added = c->request.length - before;
+
+        if (c->request.length < sizeof(c->body)) {
+            memcpy(c->body + before, bytes.ptr + used - added, added);
+            c->body[c->request.length] = '\0';
+        }
+        bytes = gs_slice_from(bytes, used);
         GS_ASSERT(c->request.state != MESSAGE_WRONG);
         if (c->request.state == MESSAGE_WHOLE)
             c->server->on_request(c);

@@ -11,6 +11,7 @@ struct server_conn {
     struct server *server;
     struct stream *stream;
     struct message request;
+    char body[8192]; /* of the request, if it has a Content-Length and fits */
     struct gs_defer deferred_free;
     /* For the handler; 0 at first. */
     bool is_watch;

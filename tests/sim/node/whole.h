@@ -51,10 +51,10 @@ extern const struct scenario_of_path basic_scenarios[], external_scenarios[], ba
     rollout_change_scenarios[], site_scenarios[], provider_scenarios[], kubernetes_scenarios[],
     trace_scenarios[], budget_scenarios[], long_budget_scenarios[], tool_rule_scenarios[],
     token_scenarios[], contained_scenarios[], api_only_scenarios[], steering_scenarios[],
-    pause_scenarios[], slot_scenarios[], bid_scenarios[], meeting_scenarios[], wait_scenarios[],
-    model_scenarios[], gray_scenarios[], session_scenarios[], work_scenarios[], crowd_scenarios[],
-    keeper_scenarios[], lasting_scenarios[], long_keeper_scenarios[], whole_chaos_scenarios[],
-    churn_scenarios[], thief_scenarios[], pace_scenarios[], overload_scenarios[],
-    preview_scenarios[];
+    status_scenarios[], pause_scenarios[], slot_scenarios[], bid_scenarios[], meeting_scenarios[],
+    wait_scenarios[], model_scenarios[], gray_scenarios[], session_scenarios[], work_scenarios[],
+    crowd_scenarios[], keeper_scenarios[], lasting_scenarios[], long_keeper_scenarios[],
+    whole_chaos_scenarios[], churn_scenarios[], thief_scenarios[], pace_scenarios[],
+    overload_scenarios[], preview_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */

@@ -35,6 +35,9 @@ rules:
   - apiGroups: [""]
     resources: [events]
     verbs: [create]
+  - apiGroups: [gossamer.dev]
+    resources: [pricings/status, ratelimits/status, rollouts/status]
+    verbs: [patch]
   {{- if .Values.cni.removeStartupTaint }}
   - apiGroups: [""]
     resources: [nodes]

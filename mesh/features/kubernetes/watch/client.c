@@ -66,10 +66,10 @@ kube_parse_item(struct items *s, struct gs_arena *arena)
 {
     struct tree *t = tree_from_json(gs_buf_slice(&s->item), arena);
 
-    if (t)
-        return t;
-    items_shorten(s);
-    t = tree_from_json(gs_buf_slice(&s->item), arena);
+    for (int i = 0; !t && i < 2; i++) {
+        items_shorten(s);
+        t = tree_from_json(gs_buf_slice(&s->item), arena);
+    }
     return t ? t : tree_from_json(GS_SLICE("{}"), arena);
 }
 

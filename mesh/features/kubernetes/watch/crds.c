@@ -86,6 +86,8 @@ drop_if_gone(struct kube *k, struct kube_policy *p)
         return;
     if (k->reported == &p->report)
         k->reported = NULL;
+    if (k->status.of == p)
+        k->status.of = NULL;
     GS_VEC_REMOVE(&k->policies, lower_bound(k, p->key));
     policy_free(p);
 }

@@ -12,6 +12,8 @@
  * fill the item's buffer before the name is read. */
 #define PART_BYTES_MAX (128 * 1024)
 #define TOO_LARGE "\"tooLarge\":true}"
+/* The server sorts the members of a custom object, so `status` is the last one that matters. */
+#define OWN_KIND "{\"apiVersion\":\"gossamer.dev/"
 
 void
 items_init(struct items *s)
@@ -44,6 +46,12 @@ is_unneeded(const struct items *s)
 void
 items_shorten(struct items *s)
 {
+    if (s->status_at > 0 && gs_slice_starts(gs_buf_slice(&s->item), GS_SLICE(OWN_KIND))) {
+        s->item.len = s->status_at;
+        s->status_at = 0;
+        (void)gs_buf_put_str(&s->item, "{}}");
+        return;
+    }
     s->item.len = s->metadata_end;
     (void)gs_buf_put_str(&s->item, s->metadata_end > 0 ? "," TOO_LARGE : "{" TOO_LARGE);
 }
@@ -90,7 +98,7 @@ open_value(struct items *s, char c)
             put(s, '0');
         gs_buf_clear(&s->item);
         s->item_depth = s->depth + 1;
-        s->values = s->escape_at = s->metadata_end = 0;
+        s->values = s->escape_at = s->metadata_end = s->status_at = 0;
         s->is_too_large = s->in_metadata = false;
     }
     s->depth++;
@@ -144,6 +152,8 @@ read_byte(struct items *s, char c)
         put(s, c);
     s->values += c == ',' && s->skip_depth == 0;
     s->in_string = c == '"';
+    if (c == ':' && s->depth == s->item_depth && follows(s, "status") && !s->is_too_large)
+        s->status_at = s->item.len;
     if (c != ':')
         s->name_len = 0;
     return ITEMS_MORE;

@@ -7,7 +7,10 @@
  * The JSON that surrounds the items is called the envelope. Each item is edited so that
  * tree_parse_json() accepts it. Large lists that the mesh does not need are emptied, and so is any
  * map or list in `metadata` that is too large. A NUL becomes U+FFFD. An item that still exceeds a
- * limit of the parser is cut off after its `metadata`. */
+ * limit of the parser is cut off after its `metadata`.
+ *
+ * Any Node may write the status of gossamer's own kinds, and older CRDs do not limit its size. That
+ * must not disable a RateLimit, so if the status is at fault, such an item loses only that. */
 #pragma once
 
 #include <gossamer/base/buf.h>
@@ -21,6 +24,7 @@ struct items {
     bool in_metadata;
     size_t part_at;      /* where the content of the current map or list of `metadata` begins */
     size_t metadata_end; /* length of the item to the end of `metadata`; 0: not read yet */
+    size_t status_at;    /* where the value of `status` begins; 0: not read yet */
     size_t escape_at;    /* the position of the last backslash in the item */
     size_t values;       /* how many JSON values the item has so far */
     char name[16];       /* the start of the last string */
@@ -38,5 +42,6 @@ enum items_result {
 void items_init(struct items *s);
 void items_fini(struct items *s);
 enum items_result items_feed(struct items *s, struct gs_slice *bytes); /* consumes from *bytes */
-/* Cuts a complete item off after its `metadata`, and adds the member "tooLarge". */
+/* Cuts a complete item off after its `metadata`, and adds the member "tooLarge". For gossamer's own
+ * kinds, the first call only drops the status, if there is one. */
 void items_shorten(struct items *s);

@@ -681,6 +681,13 @@ read_pod(struct kube_object *o, const struct tree *t)
 
 /* ---- any kind ---- */
 
+bool
+kube_has_status(enum kube_kind kind)
+{
+    return kind >= KUBE_POLICY &&
+           strcmp(policy_kind_api(kube_resources[kind].policy), "gossamer.dev/v1") == 0;
+}
+
 struct kube_object *
 kube_object_new(enum kube_kind kind, const struct tree *t)
 {
@@ -715,6 +722,8 @@ kube_object_new(enum kube_kind kind, const struct tree *t)
     o->text = gs_arena_copy(&o->arena, gs_buf_slice(&text));
     if (kind < KUBE_POLICY)
         readers[kind](o, t);
+    else if (kube_has_status(kind))
+        o->status = kube_status_read(t);
     return o;
 }
 
@@ -722,6 +731,7 @@ struct kube_object *
 kube_object_shortened(enum kube_kind kind, const struct tree *t)
 {
     const struct tree *shortened;
+    struct kube_object *o;
     GS_ARENA_LOCAL(arena, 4096);
     GS_BUF_LOCAL(text, TREE_TEXT_MAX);
 
@@ -734,7 +744,10 @@ kube_object_shortened(enum kube_kind kind, const struct tree *t)
     json_kbool(&j, "tooLarge", true);
     json_obj_end(&j);
     shortened = tree_from_json(gs_buf_slice(&text), &arena);
-    return shortened ? kube_object_new(kind, shortened) : NULL;
+    o = shortened ? kube_object_new(kind, shortened) : NULL;
+    if (o && kube_has_status(kind))
+        o->status = kube_status_read(t);
+    return o;
 }
 
 void

@@ -6,6 +6,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/features/kubernetes/pods.h"
+#include "mesh/features/kubernetes/watch/conditions.h"
 
 #define KUBE_MESH_LABEL "gossamer.dev/mesh"
 #define KUBE_UNINSTALL_LABEL "gossamer.dev/uninstall"
@@ -151,6 +152,8 @@ struct kube_pod {
     uint64_t leave_ms;
 };
 
+bool kube_has_status(enum kube_kind kind); /* is it one of gossamer's own kinds? */
+
 /* An object of the API. Its arena holds all its data, including the items of its vectors. */
 struct kube_object {
     struct gs_arena arena;
@@ -165,13 +168,14 @@ struct kube_object {
     /* The value of kube_watch.epoch when the object was last listed or changed. An object with an
      * older epoch is removed after a new list. */
     uint32_t epoch;
-    /* The decoded fields, by `kind`. A policy object uses none of these, and has only `text`. */
+    /* The decoded fields, by `kind`. The content of a policy object is only in `text`. */
     union {
         struct kube_namespace namespace;
         struct kube_node node;
         struct kube_service service;
         struct kube_slice slice;
         struct kube_pod *pod;
+        struct kube_status status;
     };
 };
 

@@ -27,6 +27,19 @@ struct kube_report {
     uint64_t due_ms;
 };
 
+struct kube_status_job { /* the state of writing one status; see status.c */
+    uint64_t wanted;     /* the hash of the status that the object should have */
+    uint64_t due_ms;
+    /* The hash of the status that the last write has replaced, until the watch shows the new one.
+     * If it never does, as when a CRD drops a field, writing again would not help. */
+    uint64_t replaced;
+    /* A hash of the resourceVersion in the last patch. After a conflict, the node tries again as
+     * soon as its watch shows another version. */
+    uint64_t version;
+    bool has_conflict;
+    bool is_done; /* the wanted status was written, or was seen in the API */
+};
+
 /* A policy object. It exists in the Kubernetes API, or only as the copy that gossip carries for
  * VMs. */
 struct kube_policy {
@@ -37,7 +50,7 @@ struct kube_policy {
      * the same name. */
     bool was_deleted;
     bool only_audits; /* the newest version has the action AUDIT */
-    char uid[40];
+    char uid[KUBE_UID_TEXT];
     uint64_t generation, born_hlc;
     /* Both are encoded as in a record, and may be empty. `value` is the version that is in effect,
      * and `copy` is the one in gossip. */
@@ -55,6 +68,7 @@ struct kube_policy {
     /* If the record in gossip is a deletion, its time since 1970; otherwise 0. */
     uint64_t deleted_ms;
     struct kube_report report;
+    struct kube_status_job status;
     char key_bytes[];
 };
 
@@ -152,6 +166,14 @@ struct kube {
     struct kube_request event;
     /* The report that `event` is sending. NULL if it has changed or was deleted meanwhile. */
     struct kube_report *reported;
+    struct {
+        struct kube_request request;
+        struct kube_policy *of; /* whose status is being written; NULL if it was deleted */
+        uint64_t replaces;      /* the hash of the status that it had before */
+        uint64_t paused_ms;     /* until when the node does not try, after a 403 */
+        size_t next;            /* where to go on in `policies` */
+        unsigned rank;
+    } status;
     struct kube_request untaint;
     /* The earliest time for the next attempt to remove the Node's startup taint. */
     uint64_t untaint_ms;
@@ -271,8 +293,26 @@ bool kube_ignored_matters(const struct kube *k, const struct kube_other *kind,
 
 /* ---- writer.c: the duties of one node for the whole mesh ---- */
 
+/* Up to three nodes, in the order of their ids, act as writers for the whole mesh. Each waits this
+ * much longer than the one before it. */
+#define KUBE_TURN_MS UINT64_C(5000)
+
 void kube_writer_init(struct kube *k);
 void kube_writer_run(struct kube *k);
+
+/* ---- status.c ---- */
+
+#define KUBE_IDLE_WHY                                                                              \
+    "the canary has the labels of the stable version, so there is nothing to release"
+
+void kube_status_init(struct kube *k);
+/* Writes the statuses that are due. rank: this node's place among the writers, from 0. */
+void kube_status_run(struct kube *k, unsigned rank);
+/* These return the sentence that follows the reason, in a status and in an Event. The first is for
+ * an object that is refused or pending, and the second for an inactive one. */
+const char *kube_outcome_of(const struct kube_policy *p);
+const char *kube_inactive_advice(const struct kube *k, const struct kube_policy *p,
+                                 struct gs_arena *a);
 
 /* ---- taint.c: a Node that has just joined the cluster ---- */
 

@@ -149,6 +149,8 @@ view_put(struct view *v, enum kube_kind kind, const struct tree *t, uint32_t epo
     if (before && gs_slice_eq(before->text, o->text)) {
         before->epoch = epoch;
         before->wanted_len = wanted_len;
+        if (kube_has_status(kind))
+            before->status = o->status;
         kube_object_free(o);
         return;
     }

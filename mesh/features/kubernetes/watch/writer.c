@@ -1,5 +1,6 @@
 /* writer.c - what one node does for the whole mesh: it copies policy into gossip for VMs, reports
- * problems and the results of rollouts as Events, and removes the members of deleted Nodes.
+ * problems and the results of rollouts as Events, writes statuses (status.c), and removes the
+ * members of deleted Nodes.
  *
  * That node, the writer, is the live member with the lowest id that is a Node of this cluster. The
  * writer's watch may be stale, so the next two such members, by id, do whatever is still undone
@@ -23,9 +24,6 @@
 #include "mesh/peers/roster.h"
 
 #define WRITERS 3
-/* Up to WRITERS nodes, in the order of their ids, act as writers for the whole mesh. Each waits
- * this much longer than the one before it. */
-#define TURN_MS 5000
 /* If a policy object is pending, its Event is sent only after this time. kubectl applies a route
  * and the subsets that it needs one after the other, so a route is often pending for a moment. */
 #define PENDING_MS 3000
@@ -135,7 +133,7 @@ needs_copy(struct kube *k, const struct kube_policy *p, uint64_t cluster, uint64
 {
     uint64_t since_ms = p->copy_ms > p->changed_ms ? p->copy_ms : p->changed_ms;
     bool was_just_written =
-        p->written_ms > p->changed_ms && kube_now_ms(k) < p->written_ms + TURN_MS;
+        p->written_ms > p->changed_ms && kube_now_ms(k) < p->written_ms + KUBE_TURN_MS;
 
     if (k->sources[p->kind].follows_copies || is_copy_current(p, cluster))
         return false;
@@ -185,20 +183,6 @@ write_copies(struct kube *k, uint64_t wait_ms)
 
 /* ---- Events ---- */
 
-static const char *
-outcome_of(const struct kube_policy *p)
-{
-    if (!p->refusal)
-        return "This version takes effect when that is resolved.";
-    if (p->value.len == 0 || (p->value_closes && p->only_audits))
-        return "The object has no effect.";
-    if (!p->value_closes)
-        return "The last good version stays in effect.";
-    return kube_resources[p->kind].policy != POLICY_PEER_AUTHENTICATION
-               ? "Until it is fixed, what it selects is closed."
-               : "Until it is fixed, what it selects is STRICT.";
-}
-
 struct event {
     const char *reason, *why, *effect; /* why is NULL if there is nothing to report */
     bool is_normal, is_pending;
@@ -216,16 +200,17 @@ rollout_event(const struct model *m, const struct kube_policy *p, struct gs_aren
         [ROLLOUT_ROLLED_BACK] = { "RolledBack", NULL, "The stable version gets all requests." },
         [ROLLOUT_KEPT] = { "Promoted", NULL, "The new version gets all requests." },
     };
-    struct event e = { NULL };
+    struct event e;
     struct rollout r;
 
-    for (size_t at = 0; progress_next(m, &at, &r);) {
-        if (r.state == ROLLOUT_RUNNING || !gs_slice_eq(r.object->ns, p->ns) ||
-            !gs_slice_eq(r.object->name, p->name))
-            continue;
-        e = events[r.state];
-        e.why = e.is_pending ? rollout_obstacle(m, &r, a) : gs_arena_strdup(a, r.last->reason.text);
-    }
+    if (!progress_find(m, p->ns, p->name, &r) || r.state == ROLLOUT_RUNNING)
+        return (struct event){ NULL };
+    if (progress_has_other_canary(m, &r))
+        return (struct event){ "Idle", KUBE_IDLE_WHY, "New labels start the next run.", true };
+    e = events[r.state];
+    if (r.state == ROLLOUT_ENDED && rollout_canary_has_all(m, &r))
+        e = (struct event){ "Ended", NULL, "The new version gets all requests.", true };
+    e.why = e.is_pending ? rollout_obstacle(m, &r, a) : gs_arena_strdup(a, r.last->reason.text);
     return e;
 }
 
@@ -259,11 +244,11 @@ event_of(const struct kube *k, const struct kube_policy *p, struct gs_arena *a)
     struct model_object o;
 
     if (p->refusal)
-        return (struct event){ "Refused", p->refusal, outcome_of(p) };
+        return (struct event){ "Refused", p->refusal, kube_outcome_of(p) };
     if (model_find_object(m, kind, p->ns, p->name, &o) && o.why && !o.awaits_commit)
         return (struct event){ "Pending", o.why,
                                o.state == MODEL_PENDING ? PENDING_EFFECT
-                               : o.active               ? outcome_of(p)
+                               : o.active               ? kube_outcome_of(p)
                                                         : "The object has no effect.",
                                .is_pending = true };
     if (undefined)
@@ -448,18 +433,20 @@ kube_writer_run(struct kube *k)
         k->reported = NULL; /* this node is no writer, so other nodes send the Events */
         return;
     }
-    write_copies(k, (uint64_t)rank * TURN_MS);
+    write_copies(k, rank * KUBE_TURN_MS);
     (void)node_records_flush(k->node->records);
+    kube_status_run(k, rank);
     GS_VEC_EACH_POINTER(struct kube_policy, p, &k->policies) {
         if (p->exists)
-            report_policy(k, p, &arena, (uint64_t)rank * TURN_MS);
+            report_policy(k, p, &arena, rank * KUBE_TURN_MS);
     }
     for (size_t i = 0; i < k->discovery.kinds.count; i++)
-        report_ignored(k, k->discovery.kinds.items[i], &arena, (uint64_t)rank * TURN_MS);
+        report_ignored(k, k->discovery.kinds.items[i], &arena, rank * KUBE_TURN_MS);
 }
 
 void
 kube_writer_init(struct kube *k)
 {
     k->event = (struct kube_request){ &k->client, .done = on_reported };
+    kube_status_init(k);
 }

@@ -1,0 +1,287 @@
+/* statuses.c - what the nodes write into the status of gossamer's own kinds. The objects are in the
+ * namespace "default", where the service `tools` is. */
+#include <stdio.h>
+
+#include "mesh/config/json.h"
+#include "mesh/features/kubernetes/watch/client.h"
+#include "tests/sim/node/cluster.h"
+#include "tests/sim/node/operator.h"
+#include "tests/sim/node/process.h"
+
+#define NODES 3
+#define SUBSETS(stable, canary)                                                                    \
+    "\"spec\":{\"host\":\"tools\",\"subsets\":["                                                   \
+    "{\"name\":\"stable\",\"labels\":{\"version\":\"" stable "\"}},"                               \
+    "{\"name\":\"canary\",\"labels\":{\"version\":\"" canary "\"}}]}"
+#define ROUTE(stable, canary)                                                                      \
+    "\"spec\":{\"hosts\":[\"tools\"],\"http\":[{\"route\":["                                       \
+    "{\"destination\":{\"host\":\"tools\",\"subset\":\"stable\"},\"weight\":" #stable "},"         \
+    "{\"destination\":{\"host\":\"tools\",\"subset\":\"canary\"},\"weight\":" #canary "}]}]}"
+#define ROLLOUT(steps) "\"spec\":{\"host\":\"tools\",\"to\":\"canary\",\"steps\":[" steps "]}"
+#define LIMIT(host, more) "\"spec\":{\"host\":\"" host "\",\"limits\":[{\"requests\":5" more "}]}"
+
+static unsigned
+kind_of(enum policy_kind policy)
+{
+    unsigned kind = KUBE_POLICY;
+
+    while (kube_resources[kind].policy != policy)
+        kind++;
+    return kind;
+}
+
+static void
+put(enum policy_kind kind, const char *body)
+{
+    apiserver_put(kind_of(kind), "tools", "", body);
+}
+
+static void
+start(struct mesh *m)
+{
+    apiserver_init(m);
+    api.ns = "default";
+    cluster_start(m, "");
+    cluster_converge_within(m, 20 * SECOND);
+    cluster_run(m, 5 * SECOND);
+}
+
+static const char *
+status_of(enum policy_kind kind)
+{
+    return apiserver_find(kind_of(kind), "tools")->status ?: "";
+}
+
+/* Is the status about the latest generation, and does it have this phase and only this
+ * condition? */
+static bool
+has_status(enum policy_kind kind, const char *phase, const char *condition)
+{
+    GS_ARENA_LOCAL(arena, 8192);
+    const struct tree *t = tree_from_json(gs_slice_str(status_of(kind)), &arena);
+    uint64_t generation = apiserver_find(kind_of(kind), "tools")->generation;
+    bool is_right = t && kube_is(t, "phase", phase) && kube_list(t, "conditions")->count == 3 &&
+                    kube_number(t, "observedGeneration") == generation;
+
+    if (!is_right)
+        return false;
+    KUBE_EACH(c, t, "conditions") {
+        is_right = is_right && kube_number(*c, "observedGeneration") == generation &&
+                   kube_is(*c, "status", kube_is(*c, "type", condition) ? "True" : "False");
+    }
+    return is_right;
+}
+
+static void
+await_status(struct mesh *m, enum policy_kind kind, const char *phase, const char *condition)
+{
+    for (int i = 0; i < 300 && !has_status(kind, phase, condition); i++)
+        cluster_run(m, 100 * MS);
+    if (!has_status(kind, phase, condition))
+        mesh_fail(m, PATH_DIVERGED, "the status is not %s and %s: %s", phase, condition,
+                  status_of(kind));
+}
+
+/* Annotates the Rollout with the id of the run that its status shows. */
+static void
+request_end(const char *annotation)
+{
+    const char *run = strstr(status_of(POLICY_ROLLOUT), "\"run\":\"");
+    char text[80];
+
+    (void)snprintf(text, sizeof(text), "\"%s\":\"%.16s\"", annotation,
+                   run ? run + strlen("\"run\":\"") : "");
+    apiserver_annotate(kind_of(POLICY_ROLLOUT), "tools", text);
+}
+
+static void
+start_rollout(struct mesh *m)
+{
+    start(m);
+    m->has_rollout = true;
+    put(POLICY_ROLLOUT, ROLLOUT("25,50"));
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v9"));
+    put(POLICY_VIRTUAL_SERVICE, ROUTE(100, 0));
+    await_status(m, POLICY_ROLLOUT, "Pending", "Reconciling");
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v2"));
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    expect(m, strstr(status_of(POLICY_ROLLOUT), "\"weights\":\"stable=75 canary=25\""));
+}
+
+/* The index of the node that writes, which is the one with the lowest id. */
+static uint32_t
+writer(struct mesh *m)
+{
+    uint32_t before = api.patches;
+
+    apiserver_set_status(kind_of(POLICY_RATE_LIMIT), "tools", "{}");
+    cluster_until(m, api.patches > before);
+    return api.last_patcher;
+}
+
+/* ---- scenarios ---- */
+
+static void
+a_rollout_is_steered_with_kubectl(struct mesh *m)
+{
+    unsigned rollouts = kind_of(POLICY_ROLLOUT);
+
+    start_rollout(m);
+    apiserver_annotate(rollouts, "tools", "\"" ROLLOUT_PAUSED "\":\"true\"");
+    await_status(m, POLICY_ROLLOUT, "Paused", "Reconciling");
+    apiserver_annotate(rollouts, "tools", "\"" ROLLOUT_ABORT "\":\"true\"");
+    await_status(m, POLICY_ROLLOUT, "Refused", "Stalled");
+    request_end(ROLLOUT_ABORT);
+    await_status(m, POLICY_ROLLOUT, "RolledBack", "Stalled");
+    expect(m, strstr(status_of(POLICY_ROLLOUT), "stable=100 canary=0"));
+    apiserver_annotate(rollouts, "tools", "\"" ROLLOUT_RUN "\":\"2\"");
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    apiserver_fini();
+}
+
+/* Argo CD and Flux must not report a failure between two releases. */
+static void
+a_finished_release_stays_ready(struct mesh *m)
+{
+    start_rollout(m);
+    request_end(ROLLOUT_PROMOTE);
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    expect(m, strstr(status_of(POLICY_ROLLOUT), "stable=0 canary=100"));
+    put(POLICY_ROLLOUT, ROLLOUT("10"));
+    await_status(m, POLICY_ROLLOUT, "Ended", "Ready");
+    apiserver_fini();
+}
+
+static void
+a_revert_ends_the_failure(struct mesh *m)
+{
+    start_rollout(m);
+    request_end(ROLLOUT_ABORT);
+    await_status(m, POLICY_ROLLOUT, "RolledBack", "Stalled");
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v1"));
+    await_status(m, POLICY_ROLLOUT, "Idle", "Ready");
+    cluster_run(m, 5 * SECOND); /* until the deciding node has recorded that */
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v2"));
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    put(POLICY_VIRTUAL_SERVICE, ROUTE(90, 10));
+    await_status(m, POLICY_ROLLOUT, "Ended", "Stalled");
+    apiserver_fini();
+}
+
+static void
+one_node_writes_each_change_once(struct mesh *m)
+{
+    start(m);
+    put(POLICY_RATE_LIMIT, LIMIT("typo", ""));
+    await_status(m, POLICY_RATE_LIMIT, "Inactive", "Reconciling");
+    put(POLICY_RATE_LIMIT, LIMIT("tools", ""));
+    await_status(m, POLICY_RATE_LIMIT, "Active", "Ready");
+    put(POLICY_RATE_LIMIT, LIMIT("tools", ",\"peroid\":\"1s\""));
+    await_status(m, POLICY_RATE_LIMIT, "Refused", "Stalled");
+    expect(m, strstr(status_of(POLICY_RATE_LIMIT), "last good version stays"));
+    put(POLICY_PRICING, "\"spec\":{\"models\":[{\"names\":[\"a\"],\"input\":1,\"output\":1}]}");
+    await_status(m, POLICY_PRICING, "Inactive", "Stalled");
+    expect(m, strstr(status_of(POLICY_PRICING), "the namespace shop"));
+    put(POLICY_VIRTUAL_SERVICE, ROUTE(100, 0)); /* another controller owns its status */
+    for (uint32_t i = 0; i < NODES; i++) {
+        whole_restart(&m->nodes[i]);
+        cluster_run(m, 30 * SECOND);
+    }
+    expect(m, api.patches == 4);
+    apiserver_fini();
+}
+
+static void
+a_forged_status_changes_nothing(struct mesh *m)
+{
+    start_rollout(m);
+    apiserver_set_status(kind_of(POLICY_ROLLOUT), "tools",
+                         "{\"phase\":\"Promoted\",\"canaryWeight\":100,\"conditions\":[1,{}]}");
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    for (uint32_t i = 0; i < NODES; i++)
+        expect(m, strcmp(process_rollout(m->nodes[i].process, NULL), "running") == 0);
+    apiserver_fini();
+}
+
+static void
+another_node_takes_over(struct mesh *m)
+{
+    uint32_t first;
+
+    start(m);
+    put(POLICY_RATE_LIMIT, LIMIT("tools", ""));
+    await_status(m, POLICY_RATE_LIMIT, "Active", "Ready");
+    first = writer(m);
+    node_kill(&m->nodes[first]);
+    put(POLICY_RATE_LIMIT, LIMIT("typo", ""));
+    await_status(m, POLICY_RATE_LIMIT, "Inactive", "Reconciling");
+    expect(m, api.last_patcher != first);
+    node_start(&m->nodes[first]);
+    cluster_converge_within(m, 20 * SECOND);
+    apiserver_fini();
+}
+
+/* The nodes miss the second version. So their status is about the first one, and the server refuses
+ * it. The oracle for busy loops would only notice 4 attempts a second. */
+static void
+a_stale_node_writes_nothing(struct mesh *m)
+{
+    start(m);
+    api.faults[API_OTHER] = API_BROKEN;
+    put(POLICY_RATE_LIMIT, LIMIT("tools", ""));
+    cluster_run(m, 2 * SECOND);
+    apiserver_strike(kind_of(POLICY_RATE_LIMIT), API_HANGS);
+    put(POLICY_RATE_LIMIT, LIMIT("typo", ""));
+    api.faults[API_OTHER] = API_NO_FAULT;
+    cluster_run(m, 60 * SECOND);
+    expect(m, !status_of(POLICY_RATE_LIMIT)[0]);
+    expect(m, api.patches > 0 && api.patches <= 4 * NODES);
+    cluster_converge_within(m, 180 * SECOND);
+    await_status(m, POLICY_RATE_LIMIT, "Inactive", "Reconciling");
+    apiserver_fini();
+}
+
+static bool
+lacks_permission(struct mesh *m)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (strstr(operator_get(&m->nodes[i], "/api/v1/check"), "may not patch the status"))
+            return true;
+    }
+    return false;
+}
+
+static void
+a_missing_permission_is_reported(struct mesh *m)
+{
+    start(m);
+    api.faults[API_OTHER] = API_FORBIDDEN;
+    put(POLICY_RATE_LIMIT, LIMIT("tools", ""));
+    cluster_run(m, 30 * SECOND);
+    expect(m, lacks_permission(m) && api.writes <= NODES);
+    api.faults[API_OTHER] = API_NO_FAULT;
+    cluster_run(m, 50 * SECOND);
+    expect(m, has_status(POLICY_RATE_LIMIT, "Active", "Ready") && !lacks_permission(m));
+    apiserver_fini();
+}
+
+#define SCENARIO(name)                                                                             \
+    {                                                                                              \
+        "statuses." #name, name, .where = ONLY_EVERYWHERE, .seeds = 1, .setup = {                  \
+            WHOLE,                                                                                 \
+            .nodes = NODES,                                                                        \
+            .instances = 2 * NODES                                                                 \
+        }                                                                                          \
+    }
+
+const struct scenario_of_path status_scenarios[] = {
+    SCENARIO(a_rollout_is_steered_with_kubectl),
+    SCENARIO(a_finished_release_stays_ready),
+    SCENARIO(a_revert_ends_the_failure),
+    SCENARIO(one_node_writes_each_change_once),
+    SCENARIO(a_forged_status_changes_nothing),
+    SCENARIO(another_node_takes_over),
+    SCENARIO(a_stale_node_writes_nothing),
+    SCENARIO(a_missing_permission_is_reported),
+    { NULL },
+};
