@@ -12,7 +12,7 @@ from lib.gossamer import manifest, note, route, routes, service, subsets
 from lib.kube import OWN_NAMESPACE, ApiServer, endpoint_slice, key_secret, kube_node, kube_service, namespace, pod
 from lib.tokens import Key, bearer, key_set
 from lib.wait import wait_for
-from test_cost import SMALL, ask, billing
+from test_cost import SMALL, ask, billing, budgets, pricing
 from test_providers import Corporate
 from test_tokens import KeyServer, key_server
 from test_usage import external
@@ -855,6 +855,17 @@ def test_check_names_a_failing_service_once(mesh, api):
     (found,) = (c for c in node.api("GET", "check")["check"] if c["name"] == "services")
     assert found["message"].count("has no healthy instance") == 1
     assert "systemctl" not in node.cli("capture", "show")[0]
+
+
+def test_a_used_up_budget_and_a_tenants_prices_get_events(mesh, api):
+    api.put(kube_node("n1"), direct("web", 200), budgets({"name": "all", "requests": 1}, host="web"), pricing(SMALL))
+    node = mesh.node(kubernetes=api.config())
+    answers(node, "web", status=429)
+
+    def reported():
+        return {(e["reason"], e["involvedObject"]["kind"]) for e in api.all("events")}
+
+    wait_for("the Events", lambda: reported() >= {("BudgetUsedUp", "RateLimit"), ("Inactive", "Pricing")})
 
 
 def test_only_a_refusal_by_rbac_is_a_missing_permission(mesh, api):

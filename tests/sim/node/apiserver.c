@@ -263,6 +263,18 @@ patch_status(struct server_conn *c, struct gs_slice path)
     send_status(c, 200);
 }
 
+/* The body starts with the Event's name, which is followed by the first brace. */
+static void
+create_event(struct server_conn *c)
+{
+    size_t name_end = strcspn(c->body, "}");
+    bool exists = GS_ANY(i, api.events.count, strncmp(api.events.items[i], c->body, name_end) == 0);
+
+    if (!exists)
+        *GS_VEC_PUSH(&api.events) = gs_arena_strdup(&api.arena, gs_slice_str(c->body));
+    send_status(c, exists ? 409 : 201);
+}
+
 static void
 on_request(struct server_conn *c)
 {
@@ -282,6 +294,8 @@ on_request(struct server_conn *c)
         send_status(c, 404);
     } else if (gs_slice_ends(gs_slice_str(url), GS_SLICE("/status"))) {
         patch_status(c, gs_slice(url, strlen(url) - strlen("/status")));
+    } else if (gs_slice_ends(gs_slice_str(url), GS_SLICE("/events"))) {
+        create_event(c);
     } else if (c->kind == API_OTHER) {
         server_head(c, is_write ? 201 : 200, "");
         send_text(c, GS_SLICE("{}"));
@@ -465,6 +479,7 @@ apiserver_fini(void)
     server_stop(&api.server);
     for (size_t i = 0; i < api.versions.count; i++)
         gs_free(api.versions.items[i].text);
+    gs_free(api.events.items);
     gs_arena_fini(&api.arena);
     gs_free(api.versions.items);
 }

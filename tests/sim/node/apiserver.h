@@ -40,7 +40,7 @@ struct api {
     struct mesh *mesh;
     const char *ns; /* of all objects that have one; by default "shop", which is the nodes' own */
     GS_VEC(struct api_version) versions;
-    struct gs_arena arena;          /* for their bodies and statuses */
+    struct gs_arena arena;          /* for their bodies and statuses, and for Events */
     uint64_t compacted;             /* older resourceVersions get 410 Gone */
     const char *served[KUBE_KINDS]; /* the version of each CRD; NULL: it is missing */
     enum api_fault faults[API_KINDS];
@@ -50,6 +50,7 @@ struct api {
     /* What has happened. */
     uint32_t requests[API_KINDS], lists[API_KINDS], writes;
     uint32_t patches, last_patcher; /* of statuses, also refused ones; the index of a node */
+    GS_VEC(const char *) events;    /* the JSON of each, without duplicates */
     uint32_t struck[API_FAULTS], gone_watches, gone_pages, bookmarks;
     struct api_window {
         uint64_t since_ns;

@@ -1,5 +1,6 @@
-/* statuses.c - what the nodes write into the status of gossamer's own kinds. The objects are in the
- * namespace "default", where the service `tools` is. */
+/* statuses.c - what the nodes write into the status of gossamer's own kinds, and their Events
+ * about inactive objects and budgets. The objects are in the namespace "default", where the service
+ * `tools` is. */
 #include <stdio.h>
 
 #include "mesh/config/json.h"
@@ -19,6 +20,10 @@
     "{\"destination\":{\"host\":\"tools\",\"subset\":\"canary\"},\"weight\":" #canary "}]}]}"
 #define ROLLOUT(steps) "\"spec\":{\"host\":\"tools\",\"to\":\"canary\",\"steps\":[" steps "]}"
 #define LIMIT(host, more) "\"spec\":{\"host\":\"" host "\",\"limits\":[{\"requests\":5" more "}]}"
+#define INACTIVE "\"reason\":\"Inactive\""
+#define BUDGET(more)                                                                               \
+    "\"spec\":{\"host\":\"tools\",\"scope\":\"mesh\",\"limits\":[{\"name\":\"all\","               \
+    "\"requests\":2,\"reset\":\"monthly\"" more "}]}"
 
 static unsigned
 kind_of(enum policy_kind policy)
@@ -265,6 +270,68 @@ a_missing_permission_is_reported(struct mesh *m)
     apiserver_fini();
 }
 
+/* ---- Events ---- */
+
+static size_t
+events_with(const char *text)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < api.events.count; i++)
+        count += strstr(api.events.items[i], text) != NULL;
+    return count;
+}
+
+static void
+an_inactive_object_gets_an_event(struct mesh *m)
+{
+    start(m);
+    put(POLICY_RATE_LIMIT, LIMIT("typo", "")); /* like one that comes before its Service */
+    put(POLICY_PRICING, "\"spec\":{\"models\":[{\"names\":[\"a\"],\"input\":1,\"output\":1}]}");
+    put(POLICY_AUTHORIZATION, "\"spec\":{\"selector\":{\"matchLabels\":{\"app\":\"typo\"}}}");
+    put(POLICY_DESTINATION_RULE, "\"spec\":{\"host\":\"tools\"}");
+    cluster_run(m, 10 * SECOND);
+    expect(m,
+           events_with(INACTIVE) == 1 && events_with("Move the object to the namespace shop") == 1);
+    put(POLICY_RATE_LIMIT, LIMIT("tools", ""));
+    cluster_run(m, 60 * SECOND);
+    expect(m, events_with(INACTIVE) == 3);
+    expect(m, events_with("it selects no instance") == 1 && events_with("neither subsets") == 1);
+    expect(m, events_with("Pods without a Service were not examined") == 1);
+    apiserver_fini();
+}
+
+static void
+a_used_up_budget_gets_an_event(struct mesh *m)
+{
+    start(m);
+    put(POLICY_RATE_LIMIT, BUDGET(""));
+    cluster_run(m, 5 * SECOND);
+    expect(m, ask(m, &(struct ask){ NULL })->status == 200);
+    cluster_run(m, 20 * SECOND);
+    expect(m, api.events.count == 0);
+    expect(m, ask(m, &(struct ask){ NULL })->status == 200);
+    cluster_run(m, 60 * SECOND);
+    expect(m, api.events.count == 1 && events_with("the budget all (requests: 2) is used up") == 1);
+    apiserver_fini();
+}
+
+static void
+users_share_an_event_without_their_names(struct mesh *m)
+{
+    static const char *const users[] = { "x-user: ann\r\n", "x-user: bob\r\n" };
+
+    start(m);
+    put(POLICY_RATE_LIMIT, BUDGET(",\"per\":{\"header\":\"x-user\"}"));
+    cluster_run(m, 5 * SECOND);
+    for (uint32_t i = 0; i < 4; i++)
+        (void)ask(m, &(struct ask){ .node = &m->nodes[i / 2], .fields = users[i / 2] });
+    cluster_run(m, 60 * SECOND);
+    expect(m, api.events.count == 1 && events_with("for at least one user") == 1);
+    expect(m, events_with("ann") + events_with("bob") == 0);
+    apiserver_fini();
+}
+
 #define SCENARIO(name)                                                                             \
     {                                                                                              \
         "statuses." #name, name, .where = ONLY_EVERYWHERE, .seeds = 1, .setup = {                  \
@@ -283,5 +350,8 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(another_node_takes_over),
     SCENARIO(a_stale_node_writes_nothing),
     SCENARIO(a_missing_permission_is_reported),
+    SCENARIO(an_inactive_object_gets_an_event),
+    SCENARIO(a_used_up_budget_gets_an_event),
+    SCENARIO(users_share_an_event_without_their_names),
     { NULL },
 };

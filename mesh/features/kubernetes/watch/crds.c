@@ -43,8 +43,8 @@ lower_bound(const struct kube *k, struct gs_slice key)
     return GS_VEC_LOWER_BOUND(&k->policies, p, gs_slice_cmp((*p)->key, key) < 0);
 }
 
-static struct kube_policy *
-find(const struct kube *k, struct gs_slice key)
+struct kube_policy *
+kube_find_policy(const struct kube *k, struct gs_slice key)
 {
     size_t at = lower_bound(k, key);
 
@@ -57,7 +57,7 @@ find(const struct kube *k, struct gs_slice key)
 static struct kube_policy *
 get(struct kube *k, enum kube_kind kind, struct gs_slice key)
 {
-    struct kube_policy *p = find(k, key);
+    struct kube_policy *p = kube_find_policy(k, key);
     size_t at = lower_bound(k, key);
     enum policy_kind parsed;
 
@@ -76,6 +76,7 @@ policy_free(struct kube_policy *p)
     gs_buf_fini(&p->value);
     gs_buf_fini(&p->copy);
     gs_free(p->refusal);
+    gs_free(p->inactive);
     gs_free(p);
 }
 
@@ -84,7 +85,7 @@ drop_if_gone(struct kube *k, struct kube_policy *p)
 {
     if (p->exists || p->copy.len > 0)
         return;
-    if (k->reported == &p->report)
+    if (k->reported == &p->report || k->reported == &p->inactive_report)
         k->reported = NULL;
     if (k->status.of == p)
         k->status.of = NULL;
@@ -237,7 +238,7 @@ void
 kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o)
 {
     char key[POLICY_KEY_TEXT];
-    struct kube_policy *p = find(k, key_of(kind, o, key));
+    struct kube_policy *p = kube_find_policy(k, key_of(kind, o, key));
 
     if (!p || !p->exists)
         return;
@@ -272,7 +273,7 @@ kube_sync_policies(struct kube *k, enum kube_kind kind)
 
     k->sources[kind].follows_copies = !is_current;
     for (size_t i = 0; i < all->count; i++) {
-        const struct kube_policy *p = find(k, key_of(kind, all->items[i], key));
+        const struct kube_policy *p = kube_find_policy(k, key_of(kind, all->items[i], key));
 
         if (is_current || !p || kube_is_foreign(k, p->copy_cluster) ||
             was_created_again(p, all->items[i]))
@@ -298,7 +299,7 @@ kube_drop_restored_policies(struct kube *k)
         struct model_record r = { (uint16_t)o.kind,
                                   gs_slice_str(policy_key(o.kind, o.ns, o.name, key)),
                                   .deleted = true };
-        const struct kube_policy *p = find(k, r.key);
+        const struct kube_policy *p = kube_find_policy(k, r.key);
 
         if (!(p && p->exists) && (o.from_cluster || !policy_kind_sets_weights(o.kind)))
             (void)model_on_record(k->node->model, &r, NULL);
@@ -341,7 +342,7 @@ is_restored_deletion(const struct kube *k, const struct model_record *r)
 static bool
 track_copy(struct kube *k, const struct model_record *r)
 {
-    struct kube_policy *p = find(k, r->key);
+    struct kube_policy *p = kube_find_policy(k, r->key);
     enum kube_kind kind = KUBE_POLICY;
     uint64_t deleter = r->deleted ? model_node_cluster(k->node->model, &r->version.writer) : 0;
     bool closes = false, copied, hidden, is_view_current;

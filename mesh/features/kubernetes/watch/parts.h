@@ -67,7 +67,10 @@ struct kube_policy {
     uint64_t changed_ms, copy_ms, written_ms;
     /* If the record in gossip is a deletion, its time since 1970; otherwise 0. */
     uint64_t deleted_ms;
-    struct kube_report report;
+    /* Why the object was inactive when the writer last examined it; NULL: it was not. That has an
+     * Event of its own, because it may come on top of another problem. */
+    char *inactive;
+    struct kube_report report, inactive_report;
     struct kube_status_job status;
     char key_bytes[];
 };
@@ -166,6 +169,11 @@ struct kube {
     struct kube_request event;
     /* The report that `event` is sending. NULL if it has changed or was deleted meanwhile. */
     struct kube_report *reported;
+    size_t examined;      /* where the search for inactive objects goes on in `policies` */
+    uint64_t examined_ms; /* when it last did */
+    /* The number of the next line of the journal that may be about a budget, and its Event. */
+    uint64_t journal_at;
+    struct kube_report budget_report;
     struct {
         struct kube_request request;
         struct kube_policy *of; /* whose status is being written; NULL if it was deleted */
@@ -258,6 +266,7 @@ gs_err kube_translate(enum policy_kind kind, const struct tree *t,
 
 /* ---- crds.c ---- */
 
+struct kube_policy *kube_find_policy(const struct kube *k, struct gs_slice key); /* NULL: none */
 void kube_put_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
 void kube_delete_policy(struct kube *k, enum kube_kind kind, const struct kube_object *o);
 /* Puts all objects of a kind into the model. */

@@ -16,7 +16,9 @@
 #include <gossamer/gossip_loop.h>
 #include <gossamer/limits/gossip.h>
 
+#include "mesh/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
+#include "mesh/history/journal.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/model/catalog/overrides.h"
@@ -27,6 +29,12 @@
 /* If a policy object is pending, its Event is sent only after this time. kubectl applies a route
  * and the subsets that it needs one after the other, so a route is often pending for a moment. */
 #define PENDING_MS 3000
+/* An inactive object gets its Event only after this time, because a policy is often applied
+ * together with the pods that it selects. */
+#define INACTIVE_MS 30000
+/* Whether an object is inactive can depend on all endpoints, so only this many are examined in a
+ * second. */
+#define EXAMINED_PER_S 32
 #define PENDING_EFFECT "It takes effect within a minute, and requests for that subset then get 503."
 /* How often an Event is sent again, because the server drops it after an hour. */
 #define EVENT_AGAIN_MS 600000
@@ -331,20 +339,100 @@ report(struct kube *k, const struct subject *p, struct event e, uint64_t wait_ms
     kube_request_start(&k->event, "POST", path, gs_buf_slice(&body));
 }
 
-static void
-report_policy(struct kube *k, struct kube_policy *p, struct gs_arena *a, uint64_t wait_ms)
+static struct subject
+subject_of(const struct kube_policy *p, struct kube_report *report)
 {
     enum policy_kind kind = kube_resources[p->kind].policy;
 
-    report(k,
-           &(struct subject){ .api = policy_kind_api(kind),
-                              .kind = policy_kind_name(kind),
-                              .ns = p->ns,
-                              .name = p->name,
-                              .uid = p->uid,
-                              .generation = p->generation,
-                              .report = &p->report },
-           event_of(k, p, a), wait_ms);
+    return (struct subject){
+        policy_kind_api(kind), policy_kind_name(kind), p->ns, p->name, p->uid, p->generation, report
+    };
+}
+
+static void
+report_policy(struct kube *k, struct kube_policy *p, struct gs_arena *a, uint64_t wait_ms)
+{
+    struct subject s = subject_of(p, &p->report);
+    struct event e = event_of(k, p, a);
+    bool is_news = p->inactive && !(e.why && strcmp(e.why, p->inactive) == 0);
+
+    report(k, &s, e, wait_ms);
+    s.report = &p->inactive_report;
+    report(
+        k, &s,
+        (struct event){ "Inactive", is_news ? p->inactive : NULL, kube_inactive_advice(k, p, a) },
+        wait_ms + (kube_resources[p->kind].policy == POLICY_PRICING ? PENDING_MS : INACTIVE_MS));
+}
+
+/* Notes for the next few objects whether `gossamer get` calls them inactive. A Rollout is inactive
+ * before and after its run, and has other Events for that. */
+static void
+find_inactive(struct kube *k)
+{
+    if (kube_now_ms(k) < k->examined_ms + 1000)
+        return;
+    k->examined_ms = kube_now_ms(k);
+    for (size_t i = 0; i < k->policies.count && i < EXAMINED_PER_S; i++) {
+        struct kube_policy *p = k->policies.items[k->examined++ % k->policies.count];
+        enum policy_kind kind = kube_resources[p->kind].policy;
+        struct model_object o;
+        struct effect e;
+
+        gs_pulse_beat();
+        gs_free(p->inactive);
+        p->inactive = NULL;
+        if (!p->exists || kind == POLICY_ROLLOUT ||
+            !model_find_object(k->node->model, kind, p->ns, p->name, &o))
+            continue;
+        e = effect_of(k->node->model, &o);
+        p->inactive = effect_is_inactive(&e) ? gs_strdup(e.why) : NULL;
+    }
+}
+
+/* Turns a line budget.used_up of the journal into an Event on its RateLimit. Returns false while
+ * that Event has still to be sent.
+ *
+ * A user's name may be private, and a caller can choose it, so all users share one Event without a
+ * name. Any node sends that one, because only a few nodes have a user's account, and the writers
+ * need not be among them. */
+static bool
+report_budget(struct kube *k, unsigned rank, const struct tree *line, struct gs_arena *a)
+{
+    struct kube_policy *p =
+        kube_find_policy(k, GS_ARENA_SLICE(a, "RateLimit/%s", kube_text(line, "policy")));
+    const char *caller = kube_text(line, "caller"), *reset = kube_text(line, "reset");
+    bool is_user = kube_text(line, "value")[0];
+    const char *id = is_user ? reset : kube_text(line, "id");
+    struct subject s;
+
+    if (!p || !p->exists || !kube_is(line, "event", "budget.used_up") ||
+        (rank >= WRITERS && !is_user))
+        return true;
+    s = subject_of(p, &k->budget_report);
+    s.generation = gs_hash(id, strlen(id), 0); /* the same on all nodes */
+    report(k, &s,
+           (struct event){ "BudgetUsedUp",
+                           gs_arena_printf(a, "the budget %s (%s: %s) is used up%s%s%s",
+                                           kube_text(line, "limit"), kube_text(line, "unit"),
+                                           kube_text(line, "allowed"), caller[0] ? " by " : "",
+                                           caller, is_user ? " for at least one user" : ""),
+                           gs_arena_printf(a, "Those calls get 429 until %s.", reset) },
+           0);
+    return k->budget_report.due_ms > kube_now_ms(k) + EVENT_RETRY_MS;
+}
+
+static void
+report_budgets(struct kube *k, unsigned rank, struct gs_arena *a)
+{
+    struct journal_line line;
+
+    for (uint64_t at = k->journal_at; journal_next(k->node->journal, &at, &line);) {
+        if (line.time_ms + EVENT_AGAIN_MS > gs_clock_wall_ms() &&
+            gs_slice_contains(line.json, "budget.used_up") &&
+            !report_budget(k, rank, tree_from_json(line.json, a), a))
+            return;
+        k->journal_at = at;
+    }
 }
 
 static void
@@ -373,7 +461,11 @@ on_reported(struct kube_request *r)
 {
     struct kube *k = GS_CONTAINER(r, struct kube, event);
 
-    if (r->status / 100 != 2 && r->status != 409)
+    /* The Events of budgets wait in one line. So give up one that its namespace refuses, for
+     * example because of a quota, or else it would hold up those of other namespaces. */
+    bool is_given_up = k->reported == &k->budget_report && r->status == 403;
+
+    if (r->status / 100 != 2 && r->status != 409 && !is_given_up)
         return;
     if (k->reported)
         k->reported->due_ms = kube_now_ms(k) + EVENT_AGAIN_MS;
@@ -429,13 +521,16 @@ kube_writer_run(struct kube *k)
         return;
     forget_deleted(k, rank < WRITERS);
     model_speak_for_cluster(k->node->model, rank < WRITERS);
+    report_budgets(k, rank, &arena);
     if (rank >= WRITERS) {
-        k->reported = NULL; /* this node is no writer, so other nodes send the Events */
+        if (k->reported != &k->budget_report)
+            k->reported = NULL; /* this node is no writer, so other nodes send the Events */
         return;
     }
     write_copies(k, rank * KUBE_TURN_MS);
     (void)node_records_flush(k->node->records);
     kube_status_run(k, rank);
+    find_inactive(k);
     GS_VEC_EACH_POINTER(struct kube_policy, p, &k->policies) {
         if (p->exists)
             report_policy(k, p, &arena, rank * KUBE_TURN_MS);
