@@ -14,7 +14,20 @@ import time
 import traceback
 
 import counterparts
-from kube import changes, conformance, lab, meanings, operating, releases, sites, size, stolen, tokens, traffic
+from kube import (
+    changes,
+    conformance,
+    developer,
+    lab,
+    meanings,
+    operating,
+    releases,
+    sites,
+    size,
+    stolen,
+    tokens,
+    traffic,
+)
 
 SKIPPED = 77
 BASIC = [traffic.article, traffic.protocols, traffic.strict, traffic.network_policy]
@@ -38,6 +51,7 @@ PARTS = {
         operating.permissions,
         operating.ingress,
         releases.rollouts,
+        developer.developer,
         changes.update_mesh,
         changes.update_app,
         changes.labels,
