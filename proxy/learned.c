@@ -38,6 +38,11 @@ enum kind {
     /* An endpoint's shares of failed and late calls, and the milliseconds of a calm call. The key
      * and the units are those of RATES. */
     JUDGEMENT = 13,
+    /* The rest of what judgement.h has recorded about an endpoint, with the same key. */
+    COLLAPSE = 14,
+    STRAIN = 15,
+    PACE = 16,      /* see pace_item() */
+    KIND_PACE = 17, /* the same for one kind of call; the key is that of pace.h */
 };
 
 #define RATE_UNITS 1e6
@@ -53,6 +58,38 @@ put(struct gs_buf *out, struct item i)
         (void)gs_buf_put(out, &i, sizeof(i));
 }
 
+struct packed_pace {
+    uint64_t at_ms;
+    float calm_ms, mean_ms, variance, weight;
+};
+
+/* A new process would otherwise learn the pace from its first answers. During an overload, it would
+ * then take the queue for normal. */
+static struct item
+pace_item(enum kind kind, uint64_t key, const struct pace_record *r)
+{
+    struct packed_pace p = { r->at_ms, (float)r->calm_ms, r->mean_ms, r->variance, r->weight };
+    struct item i = { kind, key };
+
+    _Static_assert(sizeof(p) == sizeof(i.values), "a pace fills an item");
+    memcpy(i.values, &p, sizeof(p));
+    return i;
+}
+
+static void
+import_pace(struct pace_record *r, const struct item *i)
+{
+    struct packed_pace p;
+
+    memcpy(&p, i->values, sizeof(p));
+    r->at_ms = p.at_ms;
+    r->calm_ms = p.calm_ms;
+    r->mean_ms = p.mean_ms;
+    r->last_ms = p.mean_ms;
+    r->variance = p.variance;
+    r->weight = p.weight;
+}
+
 static void
 export_service(struct proxy *p, const struct trackers *trackers, const struct service *s,
                uint64_t now_ms, struct gs_buf *out)
@@ -61,7 +98,8 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
         const struct tracker *tracker = trackers_at(trackers, e->tracker);
         const struct tracker_evidence *more = trackers_evidence(trackers, e->tracker);
         struct balance_rates rates = balance_rates(p, tracker, e, now_ms);
-        struct judgement_shares shares = judgement_shares(&more->judgement, now_ms);
+        const struct judgement_record *r = &more->judgement;
+        struct judgement_shares shares = judgement_shares(r, now_ms);
 
         put(out, (struct item){ FAULTS,
                                 more->id,
@@ -84,6 +122,10 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
                                 { (uint64_t)(shares.failing * RATE_UNITS),
                                   (uint64_t)(shares.late * RATE_UNITS),
                                   (uint64_t)(more->pace.calm_ms * RATE_UNITS) } });
+        put(out, (struct item){
+                     COLLAPSE, more->id, { r->collapsed_ms, r->patience_ms, r->lost_call_ms } });
+        put(out, (struct item){ STRAIN, more->id, { r->strained_ms, r->proven_load } });
+        put(out, pace_item(PACE, more->id, &more->pace));
     }
 }
 
@@ -130,6 +172,8 @@ proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
         put(out, bucket);
     for (uint64_t i = 0; i < COOLINGS_MAX; i++)
         put(out, (struct item){ COOLING, i, { p->coolings.words[i] } });
+    GS_EACH(const struct pace_kind, k, p->paces.items, TROUBLE_KINDS_MAX)
+        put(out, pace_item(KIND_PACE, k->key, &k->record));
     for (uint64_t i = 0; i < STICKY_CLIENTS_MAX; i++)
         put(out, (struct item){ STICKY, i, { p->sticky[i] } });
     for (uint32_t i = 0; i < root->service_count; i++) {
@@ -248,8 +292,17 @@ import_endpoint(struct proxy *p, const struct trackers *trackers, const struct e
                                            (float)((double)i->values[1] / RATE_UNITS) };
 
         judgement_set(&more->judgement, shares, now_ms);
-        more->pace.calm_ms = (double)i->values[2] / RATE_UNITS;
+        more->pace.mean_ms = (float)(more->pace.calm_ms = (double)i->values[2] / RATE_UNITS);
         more->pace.at_ms = now_ms;
+    } else if (i->kind == COLLAPSE) {
+        more->judgement.collapsed_ms = i->values[0];
+        more->judgement.patience_ms = i->values[1];
+        more->judgement.lost_call_ms = i->values[2];
+    } else if (i->kind == STRAIN) {
+        more->judgement.strained_ms = i->values[0];
+        more->judgement.proven_load = (uint32_t)i->values[1];
+    } else if (i->kind == PACE) {
+        import_pace(&more->pace, i);
     }
 }
 
@@ -276,6 +329,7 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
     }
     GS_VEC_SORT(&all, compare_endpoints);
     for (; bytes.len >= sizeof(i); bytes = gs_slice_from(bytes, sizeof(i))) {
+        struct pace_record *pace;
         size_t at;
 
         memcpy(&i, bytes.ptr, sizeof(i));
@@ -288,6 +342,8 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
             p->coolings.words[i.key] = i.values[0];
         else if (i.kind == STICKY && i.key < STICKY_CLIENTS_MAX)
             p->sticky[i.key] = i.values[0];
+        else if (i.kind == KIND_PACE && (pace = pace_claim_kind(&p->paces, i.key, 0)))
+            import_pace(pace, &i);
         else if (i.kind == NAMES_SEED)
             p->names_seed = i.values[0];
         else if (i.kind == NAME_ADDRESS)

@@ -58,10 +58,11 @@ waited_ms(const struct exchange *x)
                 0);
 }
 
+/* The key stays the same in a process that takes over, because that inherits this seed. */
 static uint64_t
 key_of(const struct exchange *x, const struct tracker_evidence *endpoint)
 {
-    return overdue_kind(x) + endpoint->id;
+    return overdue_kind(x, x->worker->proxy->names_seed + endpoint->id);
 }
 
 /* Returns the record with which the call is compared. Its calm_ms is 0 if there is none. A kind
@@ -231,7 +232,7 @@ trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint)
 void
 trouble_on_caller_left(struct exchange *x, struct tracker_evidence *endpoint)
 {
-    double calm_ms = pace_of(x, endpoint)->calm_ms, waited = waited_ms(x);
+    double calm_ms = pace_usual_ms(pace_of(x, endpoint)), waited = waited_ms(x);
 
     if (!awaits_answer(x, endpoint))
         return;

@@ -31,12 +31,11 @@ has_digit(struct gs_slice text)
 }
 
 uint64_t
-overdue_kind(const struct exchange *x)
+overdue_kind(const struct exchange *x, uint64_t seed)
 {
     const char *const names[] = { call_tool(x), x->to.model };
     struct gs_slice rest = gs_slice_before(x->head.path, '?'), part;
-    uint64_t kind =
-        gs_hash(x->head.method.ptr, x->head.method.len, x->worker->opts->seed + x->service_id);
+    uint64_t kind = gs_hash(x->head.method.ptr, x->head.method.len, seed);
 
     rest.len = GS_MIN(rest.len, (size_t)ACCESS_TEXT_MAX);
     while (gs_slice_cut(&rest, '/', &part))
@@ -140,7 +139,7 @@ is_overdue(const struct exchange *x, uint64_t waited_ms)
 
     if (!endpoint || waited_ms < OVERDUE_MIN_MS)
         return false;
-    kind = overdue_kind(x);
+    kind = overdue_kind(x, x->worker->opts->seed + x->service_id);
     known_ms = longest_ms(w, kind);
     /* One tool of a server can hang while its other tools work. So if we know how long this kind of
      * call takes, the answers to other kinds do not count. */
@@ -209,5 +208,5 @@ overdue_record(struct exchange *x, enum reason r)
     if (wait_ns == UINT64_MAX || !x->attempt.tracker || !exchange_is_balanced(x))
         return;
     w->exchanges.next_sample_ms = w->loop->now_ms + SAMPLE_EVERY_MS;
-    remember(w, overdue_kind(x), wait_ns / 1000000);
+    remember(w, overdue_kind(x, w->opts->seed + x->service_id), wait_ns / 1000000);
 }

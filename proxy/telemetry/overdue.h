@@ -9,9 +9,10 @@
 
 #include "proxy/exchange/exchange.h"
 
-/* Returns a hash of the call's *kind*: its service, method, path, tool and model. The parts of a
- * path that have digits are left out, because they are probably ids. */
-uint64_t overdue_kind(const struct exchange *x);
+/* Returns a hash of the call's *kind*: its method, path, tool and model. The parts of a
+ * path that have digits are left out, because they are probably ids. The seed must
+ * differ between services. */
+uint64_t overdue_kind(const struct exchange *x, uint64_t seed);
 /* Does the request show that it waits for events, as /v1/pods?watch=1 and /Queue/PollTask do? */
 bool overdue_seems_to_poll(const struct head *h);
 /* Decides whether an open call is overdue, and counts it so. waited_ms is the time for which it has

@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "proxy/upstream/outlier.h"
+#include "proxy/upstream/pace.h"
 
 #define SAMPLES 8       /* a share covers about this many calls */
 #define SHARE_MIN 0.01f /* a lower share counts as none, so that successes need not write */
@@ -123,9 +124,10 @@ judgement_add_loss(struct judgement_record *r, const struct pace_record *pace, u
                    uint64_t now_ms)
 {
     uint64_t began_ms = now_ms - waited_ms;
-    double calm_ms = pace->calm_ms;
+    uint64_t apart_ms = GS_MAX(REST_PATIENCES * waited_ms, (uint64_t)2 * TOGETHER_MS);
+    double calm_ms = pace_usual_ms(pace);
 
-    if (r->lost_call_ms == 0 || began_ms > r->lost_call_ms + REST_PATIENCES * waited_ms)
+    if (r->lost_call_ms == 0 || began_ms > r->lost_call_ms + apart_ms)
         r->lost_call_ms = began_ms;
     if (!judgement_is_full(r, now_ms) && began_ms < r->lost_call_ms + TOGETHER_MS)
         return;

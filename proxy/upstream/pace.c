@@ -39,8 +39,8 @@ pace_add(struct pace_record *r, double took_ms, uint64_t now_ms)
 
 /* A caller can invent any number of kinds, but few of them get three answers. So a new kind
  * replaces only one that has proved nothing yet, or that has not been seen for a while. */
-void
-pace_add_kind(struct pace_kinds *all, uint64_t key, double took_ms, uint64_t now_ms)
+struct pace_record *
+pace_claim_kind(struct pace_kinds *all, uint64_t key, uint64_t now_ms)
 {
     struct pace_kind *oldest = NULL;
 
@@ -48,19 +48,26 @@ pace_add_kind(struct pace_kinds *all, uint64_t key, double took_ms, uint64_t now
         struct pace_kind *k = &all->items[(key + way) % TROUBLE_KINDS_MAX];
         bool may_go = k->record.calm_ms == 0 || k->record.at_ms + KEPT_MS < now_ms;
 
-        if (k->key == key) {
-            pace_add(&k->record, took_ms, now_ms);
-            return;
-        }
+        if (k->key == key)
+            return &k->record;
         if (may_go && (!oldest || k->record.at_ms < oldest->record.at_ms))
             oldest = k;
     }
     if (!oldest)
-        return;
+        return NULL;
     oldest->record.calm_ms = 0;
     oldest->record.weight = 0;
     oldest->key = key;
-    pace_add(&oldest->record, took_ms, now_ms);
+    return &oldest->record;
+}
+
+void
+pace_add_kind(struct pace_kinds *all, uint64_t key, double took_ms, uint64_t now_ms)
+{
+    struct pace_record *r = pace_claim_kind(all, key, now_ms);
+
+    if (r)
+        pace_add(r, took_ms, now_ms);
 }
 
 const struct pace_record *

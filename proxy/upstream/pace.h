@@ -23,6 +23,17 @@ struct pace_kinds { /* initially all zero */
 };
 
 void pace_add(struct pace_record *r, double took_ms, uint64_t now_ms);
+/* Returns calm_ms, or the mean if that is lower. A node that starts during an overload sees only a
+ * few answers from the queue. With its margin for chance, calm_ms then exceeds the callers'
+ * patience, which no mean of answered calls does. */
+static inline double
+pace_usual_ms(const struct pace_record *r)
+{
+    return GS_MIN((double)r->calm_ms, (double)r->mean_ms);
+}
+
+/* Returns the record with this key, which may be new, or NULL if the table has no room for it. */
+struct pace_record *pace_claim_kind(struct pace_kinds *all, uint64_t key, uint64_t now_ms);
 /* Adds the call to the record with this key, unless the table has no room for that. */
 void pace_add_kind(struct pace_kinds *all, uint64_t key, double took_ms, uint64_t now_ms);
 /* Returns NULL if too few calls with this key have been answered. */

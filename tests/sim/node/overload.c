@@ -307,6 +307,43 @@ all_take_turns_while_the_good_one_is_late(struct mesh *m)
     expect(m, m->instances[0].asked <= 1);
 }
 
+/* The new process gets only answers from the queue. */
+static void
+a_take_over_keeps_the_pace(struct mesh *m)
+{
+    struct process *next;
+
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "late:1000");
+    start_calls(m, 200, 500 * MS, POST());
+    next = whole_take_over(&m->nodes[0]);
+    mesh_until(m, m->nodes[0].process == next);
+    set_moods(m, "500", "late:10000");
+    start_calls(m, 80, 500 * MS, POST());
+    set_moods(m, "500", "late:10000");
+    start_calls(m, 40, 500 * MS, POST());
+    expect(m, m->instances[0].asked == 20);
+}
+
+/* Callers wait for half a second. After the collapse, the good instance is on time again, but must
+ * not get all calls at once. */
+static void
+a_collapse_of_quick_calls_is_remembered(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "late:100");
+    start_calls(m, 200, 50 * MS, POST());
+    set_moods(m, "500", "late:450");
+    start_calls(m, 10, 50 * MS, POST());
+    set_moods(m, "500", "late:2000");
+    start_calls(m, 100, 50 * MS, POST(.leaves_ms = 500));
+    set_moods(m, "500", "late:100");
+    start_calls(m, 60, 50 * MS, POST());
+    set_moods(m, "500", "late:100");
+    start_calls(m, 40, 50 * MS, POST());
+    expect(m, m->instances[0].asked == 20);
+}
+
 /* Returns how many of 40 such calls reach the broken instance while the other one is late. */
 static uint32_t
 count_turns(struct mesh *m, const struct ask *a)
@@ -451,6 +488,8 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(answers_to_a_get_can_be_late, ONLY_THERE),
     SCENARIO(a_post_with_a_timeout_is_no_poll, ONLY_THERE),
     SCENARIO(sticky_clients_return_while_the_good_one_is_late, ONLY_THERE),
+    SCENARIO(a_take_over_keeps_the_pace, ONLY_THERE),
+    SCENARIO(a_collapse_of_quick_calls_is_remembered, ONLY_THERE),
     SCENARIO(one_batch_is_no_collapse, ONLY_THERE),
     SCENARIO(a_late_zone_shares_with_the_next, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
              .zones = zones),
