@@ -14,7 +14,7 @@ import pytest
 from lib.addresses import new_address
 from lib.gossamer import manifest, service, subsets
 from lib.http1 import Client, request
-from lib.tcp import Echo, connect, read_all
+from lib.tcp import Echo, Full, connect, read_all
 from lib.wait import BIN, DEADLINE_S, wait_for
 
 SETTINGS = b"\0\0\0\4\0\0\0\0\0"
@@ -510,3 +510,18 @@ def test_strict_admits_a_local_client_that_writes_and_closes(mesh):
         )
         write_and_close(nodes[1], addresses[1])
         wait_for("the denial", lambda: "could not be identified" in str(nodes[0].logged("authz.denied")))
+
+
+def test_a_server_that_hangs_up_attracts_no_connections(mesh):
+    host, servers = new_address(), [Echo(b"here"), Full()]
+    mesh.node([tcp("db", 5432, v1=servers)], proxy={"forward": forward(host, db=5432)})
+    mesh.wait_endpoints("db", {server.address: "healthy" for server in servers})
+    with contextlib.ExitStack() as stack:
+        refused = 0
+        for _ in range(200):
+            s = stack.enter_context(connect(host, 5432))
+            if s.recv(4, socket.MSG_WAITALL) == b"full":
+                refused += 1
+                read_all(s)
+                s.close()
+    assert refused < 120  # about a third; by their open connections alone, nearly all

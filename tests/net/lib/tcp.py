@@ -41,6 +41,14 @@ class Echo:
             s.sendall(b"bye")
 
 
+class Full(Echo):
+    """Like a database at its limit, it sends an error and closes the connection."""
+
+    def _serve(self, s):
+        with s, contextlib.suppress(OSError):
+            s.sendall(b"full")
+
+
 def connect(host, port):
     return socket.create_connection((host, port), DEADLINE_S)
 
