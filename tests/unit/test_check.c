@@ -222,6 +222,14 @@ shares_without_a_healthy_endpoint(void **state)
             assert_int_equal(at.certain, cases[i].certain);
         }
         assert_false(check_next_share(root, &t, GS_SLICE("default"), &at));
+        if (cases[i].text && !cases[i].certain) { /* the instance is only busy */
+            GS_EACH(const struct endpoint, e, t.service->endpoints, t.service->endpoint_count)
+                trackers_at(root->trackers, e->tracker)->succeeded_ms = gs_clock_ns() / 1000000;
+            at = (struct check_share){ .rule = 0 };
+            assert_true(check_next_share(root, &t, GS_SLICE("default"), &at));
+            assert_non_null(
+                strstr(at.text, "may fail: subset v2 has no healthy instance, but still"));
+        }
         world_fini(&w);
     }
 }

@@ -10,6 +10,8 @@
 
 enum outlook { GOOD, LIKELY_TO_FAIL, FAILS };
 
+#define SERVED_MS 5000
+
 /* Is every endpoint ejected, or on a node that cannot be reached? */
 static bool
 are_all_avoided(const struct snapshot *root, const struct subset *s)
@@ -22,6 +24,21 @@ are_all_avoided(const struct snapshot *root, const struct subset *s)
             return false;
     }
     return s->count > 0;
+}
+
+/* Has one of this node's calls succeeded there in the last seconds? */
+static bool
+still_serves(const struct snapshot *root, const struct subset *s)
+{
+    uint64_t now_ms = gs_clock_ns() / 1000000;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        uint64_t at_ms = trackers_at(root->trackers, s->endpoints[i]->tracker)->succeeded_ms;
+
+        if (at_ms != 0 && now_ms < at_ms + SERVED_MS)
+            return true;
+    }
+    return false;
 }
 
 static enum outlook
@@ -97,13 +114,14 @@ write_hint(const struct snapshot *root, const struct host_target *t, const struc
 }
 
 static void
-write_text(const struct host_target *t, const struct route_backend *b, double percent,
-           const struct service *to, struct check_share *out)
+write_text(const struct snapshot *root, const struct host_target *t, const struct route_backend *b,
+           double percent, const struct service *to, struct check_share *out)
 {
     struct gs_slice name = t->service ? t->service->name : t->vhost->name;
     char share[32] = "all", rule[96] = "";
     bool subset = to && b->subset_name.len > 0;
     const char *problem = "has no healthy instance";
+    const char *outlook = out->certain ? "fail" : "are likely to fail";
 
     if (!to)
         problem = "does not exist, or does not have that port";
@@ -117,6 +135,11 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
         problem = "has instances only on nodes that are down";
     else if (!out->certain && !to->subsets[b->subset].panic)
         problem = "has only ejected or unreachable endpoints";
+    else if (!out->certain && still_serves(root, &to->subsets[b->subset])) {
+        outlook = "may fail";
+        problem = "has no healthy instance, but still responds. If it is busy, its health checks "
+                  "may be waiting in its queue";
+    }
     if (percent < 100)
         (void)snprintf(share, sizeof(share), "%.3g %% of the", percent);
     if (t->routes && (t->routes->gateway_api || t->routes->for_connections))
@@ -125,7 +148,7 @@ write_text(const struct host_target *t, const struct route_backend *b, double pe
     else if (t->routes && t->routes->rule_count > 1)
         (void)snprintf(rule, sizeof(rule), " that reach rule %u", out->rule);
     (void)snprintf(out->text, sizeof(out->text), "%s requests to %.*s%s %s: %s%.*s %s", share,
-                   GS_SLICE_FMT(name), rule, out->certain ? "fail" : "are likely to fail",
+                   GS_SLICE_FMT(name), rule, outlook,
                    subset ? "subset "
                    : to   ? ""
                           : "service ",
@@ -155,7 +178,7 @@ next_share(const struct snapshot *root, const struct host_target *t, const struc
             if (b->weight == 0 || o == GOOD)
                 continue;
             at->certain = o == FAILS;
-            write_text(t, b, 100.0 * b->weight / (double)r->weight_total, to, at);
+            write_text(root, t, b, 100.0 * b->weight / (double)r->weight_total, to, at);
             write_hint(root, t, to, ns, at);
             return true;
         }
