@@ -791,7 +791,8 @@ def routes():
         "The examples are from a mesh of two nodes. Of a list of objects, they show only the first one, and … marks a text that was cut.\n"
     )
     for access, title in (
-        ("OPEN", "On the admin port and the socket"),
+        ("OPEN", "On the admin port and both sockets"),
+        ("VIEW", "On the admin socket and the viewers' socket"),
         ("LOCAL", "On the admin socket"),
         ("WRITE", "On the admin socket of a full node"),
         ("FULL", "Only for full nodes; these may change in any version"),

@@ -2,6 +2,7 @@
  * its parameters and objects into a struct edit, which edit.c then validates, writes and confirms.
  *
  *     POST   /api/v1/apply           the body is a file, or with ?files=N several (parts.h)
+ *     POST   /api/v1/preview         the same, but always as a dry run
  *     POST   /api/v1/delete          the same, for objects to delete
  *     DELETE /api/v1/objects/K/NS/N  one object
  *     POST   /api/v1/split           {"service", "namespace", "weights": [{"subset", "weight"}]}
@@ -137,17 +138,34 @@ read_files(struct edit *e, const struct admin_request *r)
                         "there is no object in the file");
 }
 
+static void
+apply_files(struct edit *e, const struct admin_request *r)
+{
+    read_files(e, r);
+    e->objects = (const struct policy_object *const *)e->manifest.objects;
+    e->object_count = e->manifest.count;
+    edit_run(e);
+}
+
 void
 api_apply(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct edit *e = edit_begin(n, c, r, true);
 
+    if (e)
+        apply_files(e, r);
+}
+
+/* A limited node lacks the other nodes' calls, so its preview would mislead. */
+void
+api_preview(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct edit *e = admin_refuse_if_limited(n, c) ? NULL : edit_begin(n, c, r, true);
+
     if (!e)
         return;
-    read_files(e, r);
-    e->objects = (const struct policy_object *const *)e->manifest.objects;
-    e->object_count = e->manifest.count;
-    edit_run(e);
+    e->dry_run = true;
+    apply_files(e, r);
 }
 
 void

@@ -1,11 +1,12 @@
 /* server.c - the HTTP server of the admin API. It runs on the control loop, and uses the proxy's
- * code for HTTP connections. Requests arrive through three listeners: the unix socket, the TCP
- * port, and the workers, which relay the requests of other nodes. When a request is complete,
- * dispatch() finds its route, checks that this listener and this sender may use it, and calls the
- * handler. */
+ * code for HTTP connections. Requests arrive through four listeners: the operators' unix socket,
+ * that of the viewers, the TCP port, and the workers, which relay the requests of other nodes. When
+ * a request is complete, dispatch() finds its route, checks that this listener and this sender may
+ * use it, and calls the handler. */
 #include "mesh/api/server.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
 #include <gossamer/http.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/listener.h>
@@ -21,7 +22,7 @@
 #include "mesh/node/node.h"
 #include "mesh/peers/roster.h"
 
-enum listener_kind { LISTENER_UNIX, LISTENER_TCP, LISTENER_PEERS };
+enum listener_kind { LISTENER_UNIX, LISTENER_VIEWERS, LISTENER_TCP, LISTENER_PEERS };
 
 /* A listener is one way in which requests reach the server: a listening socket, or the connections
  * that carry the requests of other nodes. `handler` must be the first member, because callbacks
@@ -30,9 +31,10 @@ struct admin_listener {
     struct http_handler handler;
     struct http_server_options opts;
     struct admin *admin;
-    struct gs_listener *socket;
-    uint32_t
-        conn_count; /* limited for each listener, so that TCP clients cannot lock out operators */
+    struct gs_listener *socket; /* NULL: there is none */
+    /* Both are limited for each listener, so that other clients cannot lock out operators. Streamed
+     * responses on TCP are not counted, because the limit on connections already bounds them. */
+    uint32_t conn_count, stream_count;
     size_t body_bytes; /* the total size of the request bodies that are held now */
     enum listener_kind kind;
     bool is_loopback; /* it is the TCP listener, and listens on a loopback address */
@@ -42,13 +44,15 @@ struct admin {
     struct node *node;
     const struct admin_routes *routes;
     struct gs_loop *loop;
-    struct admin_listener unix_listener, tcp_listener, peer_listener;
+    struct admin_listener unix_listener, viewer_listener, tcp_listener, peer_listener;
     struct gs_list conns;
     struct gs_list streams; /* streamed responses */
     uint32_t calls;         /* calls that are not freed yet; some have outlived their connection */
-    /* The number of streamed responses. Streams on TCP are not counted, because the limit on
-     * connections already bounds them. */
-    uint32_t stream_count;
+    struct {                /* see start_viewers() */
+        struct gs_list waiting; /* of admin_call.turn */
+        uint32_t running;
+        bool has_preview;
+    } viewers;
     struct admin_peers peers;
     /* The callback of admin_pause(), for when only streamed responses are left on the unix socket.
      * NULL if none is pending. */
@@ -78,12 +82,54 @@ struct admin_call {
     /* Called if the client disconnects before the response; see admin_on_left(). */
     void (*left)(void *arg);
     void *left_arg;
-    /* Queues the call for the control thread, if the request comes from another node. */
+    /* Queues the call for the control thread, if it comes from another node or a viewer. */
     struct admin_turn turn;
     bool request_over, replied, early, scrapes;
+    bool is_running; /* it counts in admin.viewers.running */
     bool is_limited;
     struct admin_limited sender; /* set if is_limited */
 };
+
+/* ---- viewers ---- */
+
+static bool
+is_preview(const struct admin_call *c)
+{
+    return gs_slice_eq(c->head.method, GS_SLICE("POST"));
+}
+
+/* A viewer must not stall the node or crowd out its operator. So its calls take turns with those of
+ * other nodes, which together get at most half of the thread's time. But most handlers go on later,
+ * when other nodes have responded, and so only a few calls may run at once. Previews run one at a
+ * time, because they wait in the same queue as an operator's changes. */
+static void
+start_viewers(struct admin *a)
+{
+    GS_LIST_EACH_ENTRY_SAFE(struct admin_call, c, &a->viewers.waiting, turn.link) {
+        if (a->viewers.running == VIEWER_CALLS_MAX)
+            return;
+        if (is_preview(c) && a->viewers.has_preview)
+            continue;
+        a->viewers.has_preview |= is_preview(c);
+        a->viewers.running++;
+        c->is_running = true;
+        gs_list_remove(&c->turn.link);
+        admin_peers_queue_turn(&a->peers, &c->turn);
+    }
+}
+
+static void
+end_running(struct admin_call *c)
+{
+    struct admin *a = c->listener->admin;
+
+    if (!c->is_running)
+        return;
+    c->is_running = false;
+    a->viewers.has_preview &= !is_preview(c);
+    a->viewers.running--;
+    start_viewers(a);
+}
 
 /* ---- requests ---- */
 
@@ -108,6 +154,7 @@ do_free(struct gs_defer *g)
     struct admin_call *c = GS_CONTAINER(g, struct admin_call, deferred_free);
     struct admin *a = c->listener->admin;
 
+    end_running(c);
     a->calls--;
     c->listener->body_bytes -= c->body.len;
     if (a->closed)
@@ -269,7 +316,7 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     GS_ASSERT(!c->stream);
     /* Streamed responses stay open for a long time. They may take only half of the connections, so
      * that an operator's other commands can still connect. */
-    if (!c->scrapes && c->listener->admin->stream_count >= ADMIN_CONNECTIONS_MAX / 2) {
+    if (!c->scrapes && c->listener->stream_count >= ADMIN_CONNECTIONS_MAX / 2) {
         admin_error(c, 503, "GS0503", "end one of them", "too many clients follow this node");
         return false;
     }
@@ -284,7 +331,8 @@ admin_stream_begin(struct admin_call *c, const char *content_type, struct admin_
     }
     c->stream = s;
     s->call = c;
-    c->listener->admin->stream_count += !c->scrapes;
+    c->listener->stream_count += !c->scrapes;
+    end_running(c);
     gs_list_push_back(&c->listener->admin->streams, &s->link);
     return true;
 }
@@ -315,7 +363,7 @@ stream_over(struct admin_stream *s)
 
     GS_ASSERT(c->stream == s);
     gs_list_remove(&s->link);
-    c->listener->admin->stream_count -= !c->scrapes;
+    c->listener->stream_count -= !c->scrapes;
     c->stream = NULL;
     c->replied = true;
 }
@@ -410,17 +458,17 @@ is_for_another_node(const struct admin_call *c)
            !gs_id_eq(&id, &c->listener->admin->node->id);
 }
 
-/* Closes the stalled TCP clients whose unread responses take too much memory. Returns the bytes
- * that the remaining TCP clients hold. */
+/* Closes the listener's stalled clients whose unread responses take too much memory. Returns the
+ * bytes that its remaining clients hold. */
 static size_t
-shed_readers(struct admin *a)
+shed_readers(const struct admin_listener *d)
 {
     size_t held = 0;
 
-    GS_LIST_EACH_SAFE(n, &a->conns) {
+    GS_LIST_EACH_SAFE(n, &d->admin->conns) {
         struct conn_usage u = conn_usage(n);
 
-        if (conn_of_link(n)->handler != &a->tcp_listener.handler)
+        if (conn_of_link(n)->handler != &d->handler)
             continue;
         if (u.stalled_ms >= OVERLOAD_CHECK_MS && held + u.bytes > ADMIN_HELD_BYTES / 2)
             conn_shed(n);
@@ -443,8 +491,8 @@ can_afford(struct admin_call *c, admin_fn fn)
         return true;
     if (c->listener->kind == LISTENER_PEERS)
         return admin_peers_may_respond(&a->peers, c->turn.origin);
-    c->scrapes = true;
-    return shed_readers(a) < ADMIN_HELD_BYTES;
+    c->scrapes = c->listener->kind == LISTENER_TCP;
+    return shed_readers(c->listener) < ADMIN_HELD_BYTES;
 }
 
 #define LIMITED_HINT                                                                               \
@@ -462,6 +510,28 @@ admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin
     admin_error(c, 403, "GS0403", LIMITED_HINT, "a limited node may not ask for that");
 }
 
+bool
+admin_refuse_if_limited(const struct node *n, struct admin_call *c)
+{
+    if (!terms_are_limited(&n->config->invite))
+        return false;
+    admin_error(c, 403, "GS0403", LIMITED_HINT,
+                "node %s has an invite instead of the mesh key, so it cannot change the mesh",
+                n->config->node);
+    return true;
+}
+
+static void
+refuse_viewer(const struct node *n, struct admin_call *c)
+{
+    admin_error(c, 403, "GS0403",
+                n->config->kubernetes.enabled
+                    ? "change policy with kubectl; all else needs an administrator, who may run "
+                      "kubectl exec in gossamer's own pods"
+                    : "root may do it, and so may the members of the group " GS_SERVICE_USER,
+                "this needs an operator's rights, and you have only those of a viewer");
+}
+
 /* May this listener and this sender use the route? Returns false after it has sent 403. */
 static bool
 admit(struct admin_call *c, const struct admin_route *route, const struct admin_request *r)
@@ -475,16 +545,14 @@ admit(struct admin_call *c, const struct admin_route *route, const struct admin_
     else if (listener == LISTENER_TCP && route->access != ACCESS_OPEN)
         admin_error(c, 403, "GS0403", "use the unix socket: curl --unix-socket PATH ...",
                     "this port answers only /live, /ready and /metrics");
+    else if (r->is_viewer && route->access != ACCESS_OPEN && route->access != ACCESS_VIEW)
+        refuse_viewer(n, c);
     else if (route->access != ACCESS_OPEN && head_find(&c->head, GS_SLICE("origin")))
         admin_error(c, 403, "GS0403", NULL, "requests from web pages are refused");
     else if (route->access == ACCESS_FULL && r->limited)
         admin_refuse_peer(n, c, r, route->path);
-    else if (route->access == ACCESS_WRITE && terms_are_limited(&n->config->invite))
-        admin_error(c, 403, "GS0403", LIMITED_HINT,
-                    "node %s has an invite instead of the mesh key, so it cannot change the mesh",
-                    n->config->node);
     else
-        return true;
+        return route->access != ACCESS_WRITE || !admin_refuse_if_limited(n, c);
     return false;
 }
 
@@ -500,6 +568,7 @@ dispatch(struct admin_call *c)
     r.query = q < 0 ? GS_SLICE_NONE : gs_slice_from(c->head.path, (size_t)q + 1);
     r.body = gs_buf_slice(&c->body);
     r.limited = c->is_limited ? &c->sender : NULL;
+    r.is_viewer = c->listener->kind == LISTENER_VIEWERS;
     if (is_for_another_node(c)) {
         admin_error(c, 421, "GS0421", NULL, "another node has this address now");
         return;
@@ -574,14 +643,20 @@ static void
 on_end(struct side *to)
 {
     struct admin_call *c = call_of(to);
+    struct admin *a = c->listener->admin;
 
     c->request_over = true;
-    if (c->replied)
+    if (c->replied) {
         call_maybe_over(c);
-    else if (c->listener->kind == LISTENER_PEERS)
-        admin_peers_take_turn(&c->listener->admin->peers, &c->turn);
-    else
+    } else if (c->listener->kind == LISTENER_PEERS) {
+        admin_peers_take_turn(&a->peers, &c->turn);
+    } else if (c->listener->kind == LISTENER_VIEWERS) {
+        c->turn.origin = ADMIN_ORIGIN_OF_VIEWERS;
+        gs_list_push_back(&a->viewers.waiting, &c->turn.link);
+        start_viewers(a);
+    } else {
         dispatch(c);
+    }
 }
 
 static void
@@ -687,7 +762,7 @@ check_quiet(struct admin *a)
 {
     void (*quiet)(void *arg) = a->quiet;
 
-    if (!quiet || a->unix_listener.conn_count > a->stream_count)
+    if (!quiet || a->unix_listener.conn_count > a->unix_listener.stream_count)
         return;
     a->quiet = NULL;
     quiet(a->quiet_arg);
@@ -748,7 +823,7 @@ listener_open(struct admin *a, struct admin_listener *d, int fd, enum listener_k
     d->opts = (struct http_server_options){ .handler = &d->handler,
                                             .pool = pool,
                                             .head_ms = 10000,
-                                            .idle_ms = kind == LISTENER_UNIX ? 60000 : 5000,
+                                            .idle_ms = kind == LISTENER_TCP ? 5000 : 60000,
                                             .body_idle_ms = 10000,
                                             .via = "gossamer-admin" };
     d->admin = a;
@@ -768,6 +843,7 @@ admin_start(const struct admin_options *o)
     a->loop = o->loop;
     gs_list_init(&a->conns);
     gs_list_init(&a->streams);
+    gs_list_init(&a->viewers.waiting);
     a->peer_listener = (struct admin_listener){ .handler = { begin, NULL, NULL },
                                                 .admin = a,
                                                 .kind = LISTENER_PEERS };
@@ -779,14 +855,26 @@ admin_start(const struct admin_options *o)
     gs_timer_init(&a->cut, on_cut);
     listener_open(a, &a->unix_listener, o->unix_fd, LISTENER_UNIX, o->pool);
     listener_open(a, &a->tcp_listener, o->tcp_fd, LISTENER_TCP, o->pool);
+    if (o->viewer_fd >= 0)
+        listener_open(a, &a->viewer_listener, o->viewer_fd, LISTENER_VIEWERS, o->pool);
     return a;
+}
+
+static void
+set_drain_idle(struct admin *a, uint64_t ms)
+{
+    a->unix_listener.opts.drain_idle_ms = ms;
+    a->viewer_listener.opts.drain_idle_ms = ms;
+    a->tcp_listener.opts.drain_idle_ms = ms;
 }
 
 void
 admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg)
 {
     gs_listener_pause(a->unix_listener.socket);
-    a->unix_listener.opts.drain_idle_ms = a->tcp_listener.opts.drain_idle_ms = DRAIN_IDLE_MS;
+    if (a->viewer_listener.socket)
+        gs_listener_pause(a->viewer_listener.socket);
+    set_drain_idle(a, DRAIN_IDLE_MS);
     GS_LIST_EACH_SAFE(n, &a->conns) {
         if (conn_of_link(n)->handler == &a->unix_listener.handler)
             conn_drain(n);
@@ -801,7 +889,9 @@ admin_resume(struct admin *a)
 {
     a->quiet = NULL;
     gs_listener_resume(a->unix_listener.socket);
-    a->unix_listener.opts.drain_idle_ms = a->tcp_listener.opts.drain_idle_ms = 0;
+    if (a->viewer_listener.socket)
+        gs_listener_resume(a->viewer_listener.socket);
+    set_drain_idle(a, 0);
 }
 
 void
@@ -810,7 +900,8 @@ admin_release(struct admin *a)
     a->quiet = NULL;
     gs_listener_close(a->unix_listener.socket);
     gs_listener_close(a->tcp_listener.socket);
-    a->unix_listener.socket = a->tcp_listener.socket = NULL;
+    gs_listener_close(a->viewer_listener.socket);
+    a->unix_listener.socket = a->tcp_listener.socket = a->viewer_listener.socket = NULL;
     GS_LIST_EACH_ENTRY_SAFE(struct admin_stream, s, &a->streams, link)
         s->stop(s);
     GS_LIST_EACH_SAFE(n, &a->conns)

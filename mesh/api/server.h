@@ -1,6 +1,7 @@
 /* server.h - the server of the admin API. It serves HTTP and JSON on a unix socket, and /live,
- * /ready and /metrics on TCP. Each row of routes.def maps a request to a handler, which responds at
- * once or later, or streams its response. Everything runs on the control thread. */
+ * /ready and /metrics on TCP. A second unix socket, for viewers, serves only the routes that change
+ * nothing. Each row of routes.def maps a request to a handler, which responds at once or later, or
+ * streams its response. Everything runs on the control thread. */
 #pragma once
 
 #include <gossamer/base/addr.h>
@@ -32,6 +33,7 @@ struct admin_request {
     struct gs_arena *arena; /* lives as long as the call */
     /* The sender if it is a limited node. NULL for an operator or a full node. */
     const struct admin_limited *limited;
+    bool is_viewer; /* it has come through the viewers' socket */
 };
 
 typedef void (*admin_fn)(struct node *n, struct admin_call *c, const struct admin_request *r);
@@ -39,7 +41,7 @@ typedef void (*admin_fn)(struct node *n, struct admin_call *c, const struct admi
 struct admin_route { /* a row of routes.def */
     struct gs_slice method, path;
     admin_fn fn;
-    enum { ACCESS_OPEN, ACCESS_LOCAL, ACCESS_WRITE, ACCESS_FULL, ACCESS_PEER } access;
+    enum { ACCESS_OPEN, ACCESS_VIEW, ACCESS_LOCAL, ACCESS_WRITE, ACCESS_FULL, ACCESS_PEER } access;
 };
 
 struct admin_routes {
@@ -55,12 +57,14 @@ struct admin_options {
     const struct admin_routes *routes;
     struct gs_loop *loop;
     struct h1_pool *pool;
-    int unix_fd, tcp_fd; /* listening sockets, of which admin_start() takes ownership */
+    /* Listening sockets, of which admin_start() takes ownership. viewer_fd may be -1. */
+    int unix_fd, tcp_fd, viewer_fd;
 };
 
 struct admin *admin_start(const struct admin_options *o);
-/* Stops accepting on the unix socket, so that new commands wait in its backlog. Calls quiet(arg),
- * unless that is NULL, once only streamed responses are left on that socket. */
+/* Stops accepting on the unix sockets, so that new commands wait in their backlog. Calls
+ * quiet(arg), unless that is NULL, once only streamed responses are left on the operators' socket.
+ * It does not wait for viewers. */
 void admin_pause(struct admin *a, void (*quiet)(void *arg), void *arg);
 void admin_resume(struct admin *a);
 void admin_release(struct admin *a); /* like admin_close(), but other nodes are still served */
@@ -135,3 +139,5 @@ void admin_problems_json(struct json_out *j, const struct gs_problems *p);
  * must not be a text that the sender has chosen. */
 void admin_refuse_peer(const struct node *n, struct admin_call *c, const struct admin_request *r,
                        struct gs_slice route);
+/* Returns true after it has responded with 403, if this node is a limited one. */
+bool admin_refuse_if_limited(const struct node *n, struct admin_call *c);

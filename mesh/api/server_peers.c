@@ -63,7 +63,7 @@ next_origin(struct admin_peers *p)
 {
     struct admin_origin *next = NULL;
 
-    for (struct admin_origin *o = p->origins; o < p->origins + ADMIN_ORIGINS; o++) {
+    for (struct admin_origin *o = p->origins; o < p->origins + GS_COUNT(p->origins); o++) {
         if (!gs_list_empty(&o->turns) && (!next || o->used_until_ns < next->used_until_ns))
             next = o;
     }
@@ -134,7 +134,7 @@ admin_peers_cut_sender(struct gs_slice *authority, uint32_t *origin, struct admi
 void
 admin_peers_init(struct admin_peers *p)
 {
-    for (size_t i = 0; i < ADMIN_ORIGINS; i++)
+    for (size_t i = 0; i < GS_COUNT(p->origins); i++)
         gs_list_init(&p->origins[i].turns);
     gs_timer_init(&p->next_turn, on_next_turn);
     gs_defer_init(&p->queued, on_queued);

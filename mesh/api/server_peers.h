@@ -10,6 +10,7 @@
  * so some origins share a queue. Invites use only the upper half of the queues, so a full node
  * never shares a queue with limited nodes. */
 #define ADMIN_ORIGINS 512
+#define ADMIN_ORIGIN_OF_VIEWERS ADMIN_ORIGINS /* this node's viewers take turns too */
 
 /* A piece of work for another node's request, which waits for its turn on the control thread. */
 struct admin_turn {
@@ -29,7 +30,7 @@ struct admin_origin {
 };
 
 struct admin_peers {
-    struct admin_origin origins[ADMIN_ORIGINS];
+    struct admin_origin origins[ADMIN_ORIGINS + 1];
     struct gs_timer next_turn;
     struct gs_defer queued;
     /* No handler for another node's request (a turn) starts before this time. */

@@ -64,13 +64,14 @@ api_ready(struct node *n, struct admin_call *c, const struct admin_request *r GS
 }
 
 void
-api_version(struct node *n GS_UNUSED, struct admin_call *c, const struct admin_request *r GS_UNUSED)
+api_version(struct node *n GS_UNUSED, struct admin_call *c, const struct admin_request *r)
 {
-    struct gs_buf out = { .max = 4096 };
+    struct json_out *j = admin_json(c);
 
-    struct json_out j = { &out };
-    build_json(&j);
-    admin_reply_json(c, 200, &out);
+    build_json(j);
+    if (r->is_viewer)
+        json_kbool(j, "viewer", true);
+    admin_json_send(c);
 }
 
 void

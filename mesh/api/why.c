@@ -136,7 +136,8 @@ ask_workers(struct question *q, const struct admin_request *r)
         admin_error(q->call, 400, "GS0400", NULL, "a filter is too long");
         return;
     }
-    if (q->node->open_questions >= OPEN_QUESTIONS_MAX) {
+    /* Viewers leave the last place to operators. */
+    if (q->node->open_questions + (r->is_viewer ? 1 : 0) >= OPEN_QUESTIONS_MAX) {
         admin_error(q->call, 503, "GS0503", "try again",
                     "too many clients ask for the open requests at once");
         return;

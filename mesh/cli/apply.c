@@ -25,12 +25,14 @@ static const struct cli_option delete_options[] = {
     CHANGE_OPTIONS(change),
 };
 
-/* Posts the files to /api/v1/apply or /api/v1/delete, depending on the name of the command. */
+/* Posts the files to /api/v1/apply or /api/v1/delete, depending on the name of the command. A dry
+ * run of `apply` has a route of its own, which viewers may use. */
 static int
 send_files(struct invocation *in)
 {
     const char *command = in->command->name;
     struct change *c = &change;
+    const char *route = c->dry_run && strcmp(command, "apply") == 0 ? "preview" : command;
     GS_BUF_LOCAL(body, 0);
     struct files files;
     const char *path;
@@ -45,8 +47,8 @@ send_files(struct invocation *in)
     files.recursive = recursive;
     files.must_be_complete = prune;
     files.allow_unsupported = c->allow_unsupported;
-    path = ask_param(c->ask, gs_arena_printf(&c->ask->arena, "/api/v1/%s", command), "namespace",
-                     c->ns);
+    path =
+        ask_param(c->ask, gs_arena_printf(&c->ask->arena, "/api/v1/%s", route), "namespace", c->ns);
     path = ask_param(c->ask, path, "allow_unsupported", c->allow_unsupported ? "true" : NULL);
     path = ask_param(c->ask, path, "applyset", set);
     path = ask_param(c->ask, path, "prune", prune ? "true" : NULL);

@@ -43,6 +43,7 @@ struct check {
 
     /* The members below belong to one run of the checks, look(), which --wait repeats. */
     uint64_t deadline_ms;
+    bool is_viewer;     /* the user has only read-only access to the node */
     const char *name;   /* of the node; NULL: it has not responded */
     struct gs_buf list; /* The findings of the checks, as JSON. */
     struct json_out j;
@@ -121,7 +122,10 @@ put_file(struct check *c, const char *running)
 {
     const char *checked = c->config ? c->config->file : NULL;
 
-    if (running && !c->options.file && (!checked || strcmp(checked, running) != 0))
+    if (c->is_viewer)
+        check_put(&c->lines, "configuration", "file", CHECK_OK, NULL,
+                  "a viewer cannot check the node's files or its capture");
+    else if (running && !c->options.file && (!checked || strcmp(checked, running) != 0))
         check_put(&c->lines, "configuration", "file", CHECK_OK, NULL,
                   "the node runs with %s; pass it with -c to check the file", running);
     else if (c->problems.errors == 0)
@@ -141,6 +145,16 @@ find_socket(const struct check *c)
         config_is_given(c->config, schema_find("admin.socket")))
         return c->config->admin.socket;
     return c->socket;
+}
+
+/* A viewer cannot read the node's configuration and keys, and that is no problem to report. */
+static bool
+is_viewer(const struct check *c)
+{
+    GS_ARENA_LOCAL(arena, 1024);
+    const char *socket = c->socket ?: cli_socket(&arena);
+
+    return !c->pre && !c->options.file && socket && config_is_viewer_socket(socket);
 }
 
 /* Sends a GET, and returns the list with this name from the response. The list is empty if the
@@ -367,7 +381,7 @@ ask_capture(struct check *c)
 
     /* On Kubernetes, capture is set up in each pod, so the check of the machine's capture does not
      * apply. */
-    if (c->config && c->config->kubernetes.enabled)
+    if (c->is_viewer || (c->config && c->config->kubernetes.enabled))
         return;
     (void)get(c, "/api/v1/capture", "capture", &e);
     if (e == GS_E_OK && c->ask.root)
@@ -570,7 +584,9 @@ look(struct check *c)
     c->name = c->keys = NULL;
     c->why.text[0] = '\0';
     c->has_members = false;
-    check_config(c);
+    c->is_viewer = is_viewer(c);
+    if (!c->is_viewer)
+        check_config(c);
     c->ask = (struct ask){ .socket = find_socket(c) };
     ask_open(&c->ask);
     c->deadline_ms = gs_clock_ns() / 1000000 + c->timeout_ms;

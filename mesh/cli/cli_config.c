@@ -115,6 +115,15 @@ exists(const char *path)
     return path && access(path, F_OK) == 0;
 }
 
+/* A user who may not use the system's admin socket may still be a viewer. */
+static const char *
+usable_socket(const char *admin_socket, struct gs_arena *arena)
+{
+    const char *viewers = config_viewer_socket(admin_socket, arena);
+
+    return access(admin_socket, W_OK) != 0 && access(viewers, W_OK) == 0 ? viewers : admin_socket;
+}
+
 const char *
 cli_socket(struct gs_arena *arena)
 {
@@ -131,8 +140,8 @@ cli_socket(struct gs_arena *arena)
     if (geteuid() != 0 && exists(own.file))
         return (given = socket_in(own.file, arena)) ? given : own.socket;
     if (exists(CONFIG_SYSTEM_SOCKET))
-        return CONFIG_SYSTEM_SOCKET;
+        return usable_socket(CONFIG_SYSTEM_SOCKET, arena);
     if (exists(CONFIG_SYSTEM_FILE))
-        return (given = socket_in(CONFIG_SYSTEM_FILE, arena)) ? given : CONFIG_SYSTEM_SOCKET;
+        return usable_socket(socket_in(CONFIG_SYSTEM_FILE, arena) ?: CONFIG_SYSTEM_SOCKET, arena);
     return own.socket;
 }

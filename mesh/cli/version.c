@@ -34,7 +34,9 @@ version(struct invocation *in GS_UNUSED)
     }
     if (format == CLI_JSON || format == CLI_YAML) {
         struct json_out j = { &out };
+        json_obj(&j);
         build_json(&j);
+        json_obj_end(&j);
         cli_print_json(format, gs_buf_slice(&out));
     } else {
         cli_table_init(&t, headers, GS_COUNT(headers));

@@ -382,6 +382,12 @@ struct config_paths {
 
 void config_paths_get(uint32_t uid, char *const *env, struct gs_arena *arena,
                       struct config_paths *out);
+/* Returns the path of the viewers' socket that belongs to an admin socket. For
+ * /run/gossamer/admin.sock, that is /run/gossamer/viewer/admin.sock. It has a folder of its own,
+ * whose permissions decide who may use it, and which a container can mount alone. */
+const char *config_viewer_socket(const char *admin_socket, struct gs_arena *arena);
+bool config_is_viewer_socket(const char *path); /* it looks only at the name of the folder */
+#define CONFIG_VIEWER_FOLDER "viewer"
 const char *config_env(char *const *env, const char *name); /* NULL: unset or empty */
 
 /* The gossip keys of a file, in order. The file has one key on each line, as base64 of 32 bytes,

@@ -87,3 +87,21 @@ config_paths_get(uint32_t uid, char *const *env, struct gs_arena *arena, struct 
     if (runtime)
         out->socket = join(arena, runtime, "admin.sock");
 }
+
+const char *
+config_viewer_socket(const char *admin_socket, struct gs_arena *arena)
+{
+    const char *slash = strrchr(admin_socket, '/'), *name = slash ? slash + 1 : admin_socket;
+
+    return gs_arena_printf(arena, "%.*s" CONFIG_VIEWER_FOLDER "/%s", (int)(name - admin_socket),
+                           admin_socket, name);
+}
+
+bool
+config_is_viewer_socket(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+
+    return slash && gs_slice_ends(gs_slice(path, (size_t)(slash - path)),
+                                  GS_SLICE("/" CONFIG_VIEWER_FOLDER));
+}

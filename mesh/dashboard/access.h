@@ -9,6 +9,7 @@
 struct access {
     char token[ACCESS_TOKEN_DIGITS + 1];
     bool read_only;
+    bool is_viewer; /* the node's socket is that of the viewers, which also has no `tap` */
 };
 
 struct access_refusal {

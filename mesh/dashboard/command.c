@@ -13,6 +13,7 @@
 #include "mesh/dashboard/browser.h"
 #include "mesh/dashboard/server.h"
 
+#define NODE_WAIT_S 120
 #define BROWSER_MS 60000 /* how long the browser has to read its file, which is then removed */
 
 static void
@@ -104,12 +105,32 @@ static const struct cli_option options[] = {
     { 0, "read-only", CLI_SWITCH, &given.access.read_only, NULL, "refuse all changes" },
 };
 
+/* The viewers' pod on Kubernetes runs this command, and often starts before the node. If it ended
+ * then, kubelet would wait longer and longer to start it again. */
+static void
+wait_for_node(struct ask *a)
+{
+    struct gs_why why;
+
+    for (int i = 0; i < NODE_WAIT_S; i++) {
+        if (ask_try(a, "GET", "/api/v1/version", GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK)
+            return;
+        (void)sleep(1);
+    }
+}
+
 static int
 dashboard(struct invocation *in)
 {
-    int code = ask_get(&in->ask, "/api/v1/version");
+    int code;
 
-    return code == CLI_GO_ON ? run(given.listen, in->ask.socket, &given.access) : code;
+    if (getpid() == 1 && in->ask.socket)
+        wait_for_node(&in->ask);
+    code = ask_get(&in->ask, "/api/v1/version");
+    if (code != CLI_GO_ON)
+        return code;
+    given.access.is_viewer = tree_is(in->ask.root, "viewer", "true");
+    return run(given.listen, in->ask.socket, &given.access);
 }
 
 const struct command cmd_dashboard = {

@@ -241,6 +241,14 @@ find_file(const struct head *h)
     return NULL;
 }
 
+static const char *
+settings_of(const struct access *a)
+{
+    if (a->is_viewer)
+        return "{\"read_only\":true,\"viewer\":true}";
+    return a->read_only ? "{\"read_only\":true}" : "{\"read_only\":false}";
+}
+
 /* Responds to everything that is not for the node. False: the request is for the node. */
 static bool
 respond_locally(struct call *c)
@@ -264,8 +272,7 @@ respond_locally(struct call *c)
     else if (file)
         respond(c, 200, file->type, file->bytes);
     else if (settings)
-        respond(c, 200, "application/json",
-                gs_slice_str(access->read_only ? "{\"read_only\":true}" : "{\"read_only\":false}"));
+        respond(c, 200, "application/json", gs_slice_str(settings_of(access)));
     return !c->client;
 }
 

@@ -42,9 +42,7 @@ build_llhttp(void)
 void
 build_json(struct json_out *j)
 {
-    json_obj(j);
     json_kstr(j, "version", build_version());
     json_kstr(j, "commit", build_commit());
     json_kstr(j, "llhttp", build_llhttp());
-    json_obj_end(j);
 }

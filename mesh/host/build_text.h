@@ -8,4 +8,4 @@ const char *build_commit(void);  /* 12 hex digits, or "unknown" */
 /* One word that differs between two builds, also if they have the same commit or none. */
 const char *build_identity(void);
 const char *build_llhttp(void);      /* "llhttp 8.1.0 strict, bundled by distribution" */
-void build_json(struct json_out *j); /* {version, commit, llhttp} */
+void build_json(struct json_out *j); /* writes version, commit and llhttp into an open object */

@@ -15,6 +15,8 @@
 #include <gossamer/base/log.h>
 #include <gossamer/limits/policy.h>
 
+#include "mesh/config/config.h"
+
 #define DIR_PATH_MAX 4096
 #define FILE_PATH_MAX (DIR_PATH_MAX + 16)
 #define NEW_ID_EVERY_MS 3600000
@@ -58,6 +60,16 @@ node_dir_for_socket(const char *path, struct gs_why *why)
 }
 
 gs_err
+node_dir_for_viewers(const char *admin_socket, struct gs_why *why)
+{
+    GS_ARENA_LOCAL(arena, 256);
+    const char *path = config_viewer_socket(admin_socket, &arena);
+    const char *dir = gs_arena_printf(&arena, "%.*s", (int)(strrchr(path, '/') - path), path);
+
+    return gs_dir_make_for_group(dir, GS_VIEWER_GROUP, why);
+}
+
+gs_err
 node_dir_check(const char *dir, struct gs_why *why)
 {
     struct gs_why reason;
@@ -77,9 +89,11 @@ node_dir_make(const char *dir, const char *socket, struct gs_why *why)
     /* The start refuses such a folder later. A take-over may have a better reason to give first. */
     if (e == GS_E_DENIED)
         return GS_E_OK;
-    if ((e = make_dir(dir, 0700, "state_dir", why)) != GS_E_OK)
+    if ((e = make_dir(dir, 0700, "state_dir", why)) != GS_E_OK ||
+        (e = node_dir_for_socket(socket, why)) != GS_E_OK)
         return e;
-    return node_dir_for_socket(socket, why);
+    (void)node_dir_for_viewers(socket, NULL); /* listeners_bind() reports a failure */
+    return GS_E_OK;
 }
 
 gs_err

@@ -16,10 +16,12 @@ gs_err node_dir_open(const char *dir, int *fd, struct gs_why *why)
  * the node's policy and keys. If the directory does not exist yet, the existing part of its path is
  * checked. If that is safe, the result is GS_E_NOT_FOUND. */
 gs_err node_dir_check(const char *dir, struct gs_why *why) GS_MUST_CHECK;
-/* Creates state_dir and the directory of the admin socket at `socket`, without locking anything.
- * It creates nothing if node_dir_check() refuses state_dir.
+/* Creates state_dir and the directories for the admin socket at `socket`, without locking
+ * anything. It creates nothing if node_dir_check() refuses state_dir.
  * returns   GS_E_IO if a directory cannot be created */
 gs_err node_dir_make(const char *dir, const char *socket, struct gs_why *why) GS_MUST_CHECK;
+/* Creates the folder of the viewers' socket. Fails as gs_dir_make_for_group() does. */
+gs_err node_dir_for_viewers(const char *admin_socket, struct gs_why *why);
 /* Has a node saved mesh.state here before? */
 bool node_dir_had_state(const char *dir);
 /* Copies the path of the admin socket that the last process has noted in the lock file. Returns

@@ -168,6 +168,26 @@ open_unix(struct listeners *all, const char *path, struct gs_why *why)
     return GS_E_OK;
 }
 
+/* Anyone who can enter its folder may use this socket. The node also runs without it, because the
+ * folder of admin.socket may be one in which it can create no other. */
+static void
+open_for_viewers(struct listeners *all, const char *admin_socket)
+{
+    struct listener want = { LISTENER_VIEWER_UNIX, .used = true, .removes_path = true };
+    GS_ARENA_LOCAL(arena, 256);
+    const char *path = config_viewer_socket(admin_socket, &arena);
+    struct gs_why why;
+
+    (void)snprintf(want.path, sizeof(want.path), "%s", path);
+    if (claim(all, &want))
+        return;
+    if (node_dir_for_viewers(admin_socket, &why) == GS_E_OK &&
+        (want.fd = gs_listen_unix(path, 0666, &why)) >= 0)
+        listeners_add(all, want);
+    else
+        LOG_WARN("viewers.off", "why=\"%s\"", why.text);
+}
+
 /* Turns the default address 0.0.0.0 into [::], which accepts both families, if this machine needs
  * IPv6. If we have inherited a socket on [::] in a take-over, we keep that address. */
 static struct gs_addr
@@ -196,9 +216,11 @@ listeners_bind(struct listeners *all, const struct config *c, struct gs_why *why
 
     if ((e = open_gossip(all, &gossip, why)) != GS_E_OK ||
         (e = open_unix(all, c->admin.socket, why)) != GS_E_OK ||
-        (e = open_tcp(all, admin, "admin.listen", why)) != GS_E_OK ||
-        c->proxy.mode == CONFIG_PROXY_OFF)
+        (e = open_tcp(all, admin, "admin.listen", why)) != GS_E_OK)
         return e;
+    open_for_viewers(all, c->admin.socket);
+    if (c->proxy.mode == CONFIG_PROXY_OFF)
+        return GS_E_OK;
     if (config_has_proxy_port(c))
         e = open_tcp(all, outbound, "proxy.outbound", why);
     for (size_t i = 0; i < c->services.count && e == GS_E_OK; i++) {
@@ -286,6 +308,23 @@ listeners_take(struct listener *l)
     return copy;
 }
 
+int
+listeners_take_viewers(const struct listeners *all)
+{
+    GS_VEC_EACH(struct listener, l, all) {
+        if (l->used && l->role == LISTENER_VIEWER_UNIX)
+            return listeners_take(l);
+    }
+    return -1;
+}
+
+void
+listeners_keep_paths(struct listeners *all)
+{
+    GS_VEC_EACH(struct listener, l, all)
+        l->removes_path = false;
+}
+
 /* Only outbound listeners go into the service manager's store. If the inbound port (4143) stayed
  * open during a restart, other nodes would wait for us instead of failing over. */
 void
@@ -309,7 +348,7 @@ listeners_commit(struct listeners *all, const struct notify *n)
             l->stored = false;
         }
         close_fd(&l->copy);
-        l->removes_path = l->role == LISTENER_ADMIN_UNIX;
+        l->removes_path = l->role == LISTENER_ADMIN_UNIX || l->role == LISTENER_VIEWER_UNIX;
         if (!l->used && l->removes_path)
             gs_file_remove(l->path);
         if (!l->used)

@@ -17,6 +17,7 @@ enum listener_role { /* the numbers are part of the take-over protocol */
                      LISTENER_GOSSIP_UDP,
                      LISTENER_ADMIN_TCP,
                      LISTENER_ADMIN_UNIX,
+                     LISTENER_VIEWER_UNIX,
                      LISTENER_ROLES
 };
 
@@ -27,7 +28,7 @@ struct listener {
      * proxy.forward[] last. */
     uint32_t caller;
     struct gs_addr addr; /* as bound */
-    char path[108];      /* only for the unix admin socket */
+    char path[108];      /* only for the unix sockets */
     /* The socket, or -1 if it is closed or not bound yet; and its duplicate for listeners_take(),
      * or -1 once that is taken. */
     int fd, copy;
@@ -57,6 +58,8 @@ gs_err listeners_bind(struct listeners *all, const struct config *c, struct gs_w
 gs_err listeners_finish(struct listeners *all, uint32_t workers, struct gs_why *why) GS_MUST_CHECK;
 struct listener *listeners_get(const struct listeners *all, enum listener_role role);
 int listeners_take(struct listener *l); /* returns l->copy, which the caller then owns */
+int listeners_take_viewers(const struct listeners *all); /* likewise; -1 if there is none */
+void listeners_keep_paths(struct listeners *all);        /* another process uses the unix sockets */
 /* Call it once no other process accepts on these sockets. It updates the service manager's store of
  * descriptors, and deletes the files of unix sockets that are no longer used. */
 void listeners_commit(struct listeners *all, const struct notify *n);

@@ -287,12 +287,15 @@ take_socket(struct running *r, enum listener_role role)
 static void
 start_admin(struct running *r)
 {
+    int viewer_fd = listeners_take_viewers(&r->listeners);
+
     r->admin = admin_start(&(struct admin_options){ .node = &r->node,
                                                     .routes = &api_routes,
                                                     .loop = r->node.loop,
                                                     .pool = r->h1,
                                                     .unix_fd = take_socket(r, LISTENER_ADMIN_UNIX),
-                                                    .tcp_fd = take_socket(r, LISTENER_ADMIN_TCP) });
+                                                    .tcp_fd = take_socket(r, LISTENER_ADMIN_TCP),
+                                                    .viewer_fd = viewer_fd });
 }
 
 /* A node without a proxy has no workers, so the control thread adopts each new snapshot at once. */

@@ -433,7 +433,7 @@ node_stop_retire(struct running *r)
     identity_retire(n->identity);
     model_set_published(n->model, false);
     admin_release(r->admin);
-    listeners_get(&r->listeners, LISTENER_ADMIN_UNIX)->removes_path = false;
+    listeners_keep_paths(&r->listeners);
     gs_fd_close(r->lock_fd);
     r->lock_fd = -1;
     drain(r);

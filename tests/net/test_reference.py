@@ -173,6 +173,7 @@ def examples(mesh):
         {"service": "web", "weights": [{"subset": "v1", "weight": 90}, {"subset": "v2", "weight": 10}]},
     )
     yield post("limits/reset?service=llm&limit=each-agent")
+    yield post("preview", note("plan", "The database moves on Friday."))
     yield post("apply?wait=60s", note("plan", "The database moves on Friday."))
     yield post("delete?wait=60s", note("plan", "The database moves on Friday."))
     yield a, "DELETE /api/v1/objects/Pricing/default/prices?wait=60s", None

@@ -475,7 +475,7 @@ def test_the_slider_changes_an_httproute_unless_the_dashboard_is_read_only(page,
         page.open(dashboard.url)
         page.go("#/service/default/web")
         page.wait(".split", "read-only")
-        assert page.texts(".weight:has(input:disabled)") == ["web-v175%", "web-v225%"]
+        assert page.texts(".weight:has(meter)") == ["web-v175%", "web-v225%"] and not page.texts(".weight input")
 
 
 def test_a_rollout_is_shown_and_the_slider_ends_it(page, mesh):

@@ -79,7 +79,7 @@ ask_for(size_t bytes)
     trims = 0;
     (void)snprintf(to.sun_path, sizeof(to.sun_path), "/tmp/gossamer-api-size-%d", (int)getpid());
     o.unix_fd = gs_listen_unix(to.sun_path, 0600, NULL);
-    o.tcp_fd = -1;
+    o.tcp_fd = o.viewer_fd = -1;
     a = admin_start(&o);
     assert_int_equal(connect(client, (struct sockaddr *)&to, sizeof(to)), 0);
     assert_int_equal(unlink(to.sun_path), 0);

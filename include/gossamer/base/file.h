@@ -45,8 +45,9 @@ void gs_file_remove(const char *path); /* also an empty directory */
  * Fails with GS_E_IO. */
 gs_err gs_file_delete(const char *path, struct gs_why *why) GS_MUST_CHECK;
 
-#define GS_SERVICE_USER "gossamer"  /* User= of the systemd unit */
-bool gs_user_trusted(uint32_t uid); /* is it that user, root, or the current user? */
+#define GS_VIEWER_GROUP "gossamer-viewer" /* its members have read-only access to that node */
+#define GS_SERVICE_USER "gossamer"        /* User= of the systemd unit */
+bool gs_user_trusted(uint32_t uid);       /* is it that user, root, or the current user? */
 enum gs_file_use { GS_FILE_READ, GS_FILE_CONNECT };
 /* Returns GS_E_DENIED if the effective user may not use the file in this way. `hint` then has the
  * command that grants the permission. Otherwise returns GS_E_OK, even if the file does not
@@ -55,6 +56,10 @@ gs_err gs_file_permitted(const char *path, enum gs_file_use use, struct gs_why *
 
 /* Creates the directory and its missing parents. Fails with GS_E_IO. */
 gs_err gs_dir_make(const char *path, unsigned mode, struct gs_why *why) GS_MUST_CHECK;
+/* Creates a directory that only its owner and its group can enter, unless it exists. A new one gets
+ * `group` if that exists, and this process may give files to it. Returns GS_E_DENIED if the
+ * directory belongs to neither the current user nor root, is open to all users, or is a link. */
+gs_err gs_dir_make_for_group(const char *path, const char *group, struct gs_why *why) GS_MUST_CHECK;
 /* Returns GS_E_DENIED if anyone but the current user, root or GS_SERVICE_USER can change the
  * content of the directory, or replace the directory. `why` then has the command that mends this. A
  * directory that is missing (GS_E_NOT_FOUND) or unreachable (GS_E_IO) is not trusted either,

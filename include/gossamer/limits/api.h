@@ -2,8 +2,11 @@
 #pragma once
 
 /* ---- admin API ---- */
-#define ADMIN_BODY_MAX (1u << 20)    /* bytes of a request's body, such as one `gossamer apply` */
-#define ADMIN_CONNECTIONS_MAX 64     /* connections per listener of the admin API */
+#define ADMIN_BODY_MAX (1u << 20) /* bytes of a request's body, such as one `gossamer apply` */
+#define ADMIN_CONNECTIONS_MAX 64  /* connections per listener of the admin API */
+/* Requests of viewers that a node works on at once. Further ones wait, and so does a preview while
+ * another viewer's preview runs. */
+#define VIEWER_CALLS_MAX 8
 #define APPLY_OBJECTS_MAX 256        /* objects in one `gossamer apply` */
 #define OBJECT_BYTES_MAX (64 * 1024) /* one encoded object */
 #define PROBLEMS_MAX 200 /* errors and warnings in one report; further ones are counted */

@@ -173,3 +173,29 @@ gs_dir_trusted(const char *path, struct gs_why *why)
         return gs_refuse(why, GS_E_DENIED, "every user can write to %s; chmod 700 it", path);
     return check_owner(path, &st, why);
 }
+
+gs_err
+gs_dir_make_for_group(const char *path, const char *group, struct gs_why *why)
+{
+    bool is_new = mkdir(path, 0700) == 0;
+    int fd = is_new || errno == EEXIST ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+                                       : -1;
+    struct group entry, *found = NULL;
+    char texts[16 * ENTRY_BYTES]; /* it lists all members */
+    struct stat st;
+    bool is_safe;
+
+    if (fd < 0)
+        return gs_refuse(why, GS_E_DENIED, "cannot use the folder %s: %s", path, strerror(errno));
+    if (is_new && getgrnam_r(group, &entry, texts, sizeof(texts), &found) == 0 && found)
+        (void)!fchown(fd, (uid_t)-1, found->gr_gid);
+    if (is_new)
+        (void)fchmod(fd, 0750);
+    is_safe = fstat(fd, &st) == 0 && (st.st_uid == geteuid() || st.st_uid == 0) &&
+              (st.st_mode & S_IRWXO) == 0;
+    close(fd);
+    if (is_safe)
+        return GS_E_OK;
+    return gs_refuse(why, GS_E_DENIED, "%s belongs to another user, or is open to all; remove it",
+                     path);
+}

@@ -1,6 +1,6 @@
 // Failed, slow and open requests (`why`), and live ones (`tap`).
 
-import { Feed, api, redraw } from './api.js';
+import { Feed, api, redraw, settings } from './api.js';
 import { attemptsOf, callsOf, levelOf, openCalls, outcome, requestDetails, target, timeOf } from './attempts.js';
 import { h, patch } from './dom.js';
 import { NONE, clock, command, count, duration, list } from './format.js';
@@ -126,7 +126,7 @@ export function requestsView(mode) {
       h('div.toolbar', h('h1', 'Requests'),
         h('nav.group', tab('Failed or retried', ['requests'], !isLive && !isSlow && !isNow),
           tab('Slowest', ['requests', 'slow'], isSlow), tab('Open', ['requests', 'open'], isNow),
-          tab('Live', ['requests', 'live'], isLive)),
+          !settings.data?.viewer && tab('Live', ['requests', 'live'], isLive)),
         isLive && h('button', { onclick: pause }, isPaused() ? 'Resume' : 'Pause'),
         h('span.note', (isNow && feed.data ? openNotes() : tap.notes).filter(Boolean).join(' ')),
         searchBox('Find a request'), serviceChoice(), namespaceChoice()),

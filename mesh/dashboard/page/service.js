@@ -1,6 +1,6 @@
 // One service: what failed, endpoints, the rollout, charts by version, the split, callers and policy.
 
-import { Feed, api, now } from './api.js';
+import { Feed, api, now, settings } from './api.js';
 import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
 import { chartLegend, destroyCharts, drawChart } from './charts.js';
 import { budgetPanel, spendingOf } from './cost.js';
@@ -244,7 +244,8 @@ function heading({ namespace, service, ports }, health) {
     h('span.note', [`namespace ${namespace}`, ...ports.map((p) => `port ${p.port}/${p.protocol}`)].join(' · ')),
     h('a.button', { href: link(['requests'], filter) }, 'Failed requests'),
     h('a.button', { href: link(['requests', 'slow'], filter) }, 'Slow requests'),
-    h('a.button', { href: link(['requests', 'live'], { ...filter, ...NO_PERIOD }) }, 'Live requests'));
+    !settings.data?.viewer
+      && h('a.button', { href: link(['requests', 'live'], { ...filter, ...NO_PERIOD }) }, 'Live requests'));
 }
 
 export function serviceView(namespace = '', name = '') {

@@ -177,8 +177,8 @@ export class SplitEditor {
     const locked = settings.data?.read_only && 'This dashboard is read-only';
     const shares = this.#draft?.shares ?? current.shares;
     const slider = (subset, i) => h('label.weight', h('span', subset),
-      h('input', {
-        type: 'range', min: 0, max: 100, value: shares[i], disabled: Boolean(locked) || this.#busy,
+      locked ? h('meter', { max: 100, value: shares[i] }) : h('input', {
+        type: 'range', min: 0, max: 100, value: shares[i], disabled: this.#busy,
         'data-subset': subset, 'aria-valuetext': `${shares[i]}%`,
         oninput: (event) => this.#move(current, i, Number(event.target.value)),
         onchange: () => this.#preview(service),

@@ -255,6 +255,12 @@ gs_dir_make(const char *path, unsigned mode, struct gs_why *why)
     return GS_E_OK;
 }
 
+gs_err
+gs_dir_make_for_group(const char *path, const char *group GS_UNUSED, struct gs_why *why)
+{
+    return gs_dir_make(path, 0750, why);
+}
+
 void
 gs_dir_list(const char *path, void (*name)(void *arg, const char *name), void *arg)
 {

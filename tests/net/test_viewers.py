@@ -1,0 +1,128 @@
+"""The viewers' socket: it serves the routes that change nothing, and no other."""
+
+import base64
+import contextlib
+import json
+import pathlib
+import re
+import stat
+
+import pytest
+
+from lib.dashboard import Dashboard
+from lib.gossamer import UnixConnection, cli, documents, note, routes, service, subsets
+from lib.wait import DEADLINE_S, ROOT, wait_for
+
+ROUTES = re.findall(r'^X\("(\w+)", "(.*?)", \w+, (\w+)\)', (ROOT / "mesh/api/routes.def").read_text(), re.M)
+# If you add a route to this list, make sure that it changes nothing and reveals no key.
+FOR_VIEWERS = """version members events services endpoints unhealthy load stat edges history objects objects/ preview
+    rollouts limits cost analyze explain why authz authz/suggest check""".split()
+PROVIDER_KEY = "sk-not-for-viewers"
+
+
+class Viewer:
+    def __init__(self, node):
+        self.socket = str(pathlib.Path(node.socket).parent / "viewer" / "admin.sock")
+
+    def open(self, method, path, body=None):
+        connection = UnixConnection(self.socket, timeout=DEADLINE_S)
+        connection.request(method, path, body, {"Host": "localhost"})
+        return connection
+
+    def request(self, *args):
+        with contextlib.closing(self.open(*args)) as connection:
+            response = connection.getresponse()
+            return response.status, response.read()
+
+    def cli(self, *args, **kw):
+        return cli(*args, "--socket", self.socket, **kw)
+
+
+@pytest.fixture(scope="module")
+def node(shared):
+    headers = shared.folder / "headers"
+    headers.write_text(f"Authorization: Bearer {PROVIDER_KEY}\n")
+    headers.chmod(0o600)
+    n = shared.node(
+        [service("tools", v1=shared.app("v1"), v2=shared.app("v2"))],
+        external=[
+            {"name": "llm", "targets": [{"url": f"http://{shared.app('llm').address}", "headers_file": str(headers)}]}
+        ],
+    )
+    shared.apply(n, subsets("tools", "v1", "v2"), routes("tools", v1=1, v2=0))
+    assert n.ask(host="llm").status == n.ask().status == 200
+    return n
+
+
+def test_every_route_is_either_for_viewers_or_refused(node):
+    def policy():
+        return node.api("GET", "objects?manifests=true")
+
+    before, key = policy(), node.cli("keys", "export")[0].split()[-1]
+    secrets = [text.encode() for text in (PROVIDER_KEY, key, base64.b64decode(key).hex())]
+    served = []
+    for method, path, access in ROUTES:
+        target = path + "Note/default/settled" * path.endswith("/")
+        status, body = Viewer(node).request(method, target, documents(note("new", "x")) if method == "POST" else None)
+        assert not any(secret in body for secret in secrets), path
+        if status == 403:
+            assert b"those of a viewer" in body, path
+        elif access != "OPEN":
+            served.append(path.removeprefix("/api/v1/"))
+    assert sorted(served) == sorted(FOR_VIEWERS), served
+    assert policy() == before and node.is_ready()
+
+
+def test_commands_that_only_look_work(node):
+    viewer, change = Viewer(node), documents(routes("tools", v1=0, v2=1)).decode()
+    for command in ("stat", "edges", "why", "cost", "budgets", "get", "endpoints", "rollout status", "authz suggest"):
+        viewer.cli(*command.split())
+    assert "v1" in viewer.cli("explain", "GET", "http://tools/")[0]
+    assert "a viewer cannot check" in viewer.cli("check", "--all")[0]
+    assert "would be changed" in viewer.cli("apply", "--dry-run", "-f", "-", stdin=change)[0]
+    assert viewer.request("POST", "/api/v1/preview?dry_run=false&force=true", change)[0] == 200
+    assert "the group gossamer" in viewer.cli("apply", "-f", "-", stdin=change, code=1)[1]
+    assert node.ask().body == b"v1"
+    with Dashboard(viewer) as board:
+        assert json.load(board.open("/dashboard.json")) == {"read_only": True, "viewer": True}
+        assert board.status("/api/v1/stat") == 200
+        assert board.status("/api/v1/split", "POST", json.dumps({"service": "tools"})) == 403
+
+
+def test_viewers_take_nothing_from_the_operator(node):
+    path = "/api/v1/events?follow=1"
+    with contextlib.ExitStack() as stack:
+
+        def follow(who):
+            return stack.enter_context(contextlib.closing(who.open("GET", path))).getresponse()
+
+        responses = [follow(Viewer(node)) for _ in range(40)]
+        assert {r.status for r in responses} == {200, 503}
+        assert Viewer(node).request("GET", "/api/v1/members")[0] == 200
+        operator = Viewer(node)
+        operator.socket = node.socket
+        assert follow(operator).status == 200
+
+
+def test_the_socket_outlasts_a_take_over_and_a_restart(mesh):
+    node = mesh.node()
+    viewer = Viewer(node)
+    folder = pathlib.Path(viewer.socket).parent
+    first = folder.stat()
+    assert stat.S_IMODE(first.st_mode) == 0o750
+    node.take_over()
+    wait_for("the old process's end", lambda: node.retired[0].poll() is not None)
+    viewer.cli("members")
+    node.stop()
+    node.start()
+    viewer.cli("members")
+    assert folder.stat().st_ino == first.st_ino and [p.name for p in folder.iterdir()] == ["admin.sock"]
+
+
+def test_a_folder_that_is_open_to_all_gets_no_socket(mesh):
+    node = mesh.node(start=False)
+    folder = pathlib.Path(Viewer(node).socket).parent
+    folder.mkdir(parents=True)
+    folder.chmod(0o755)
+    node.start()
+    assert "open to all" in node.logged("viewers.off")[0]["why"] and not list(folder.iterdir())
