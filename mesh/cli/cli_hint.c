@@ -125,7 +125,8 @@ cli_hint_sudo(struct gs_arena *arena, gs_err e, const char *path)
     if (e == GS_E_DENIED && (given || strcmp(path, root.socket) == 0))
         return gs_arena_printf(arena, "%s%s", cli_hint_root(arena),
                                belongs_to_service(path)
-                                   ? ", or run `sudo usermod -aG gossamer $USER` and log in again"
+                                   ? ", or run `sudo usermod -aG gossamer $USER` and log in again. "
+                                     "The group " GS_VIEWER_GROUP " gives read-only access instead"
                                    : "");
     if (e == GS_E_NOT_FOUND && strcmp(path, root.socket) == 0 && getgrnam(GS_SERVICE_USER))
         return "sudo systemctl start gossamer; if that fails: sudo journalctl -u gossamer -e";

@@ -34,6 +34,8 @@ node_works() {
     gossamer check --wait 30s
     as member gossamer check
     as member env RUNTIME_DIRECTORY=/run/another-unit gossamer members
+    as viewer gossamer check
+    prints 1 'those of a viewer' as viewer gossamer keys export
     prints 3 'usermod -aG gossamer' as stranger gossamer members
     gossamer keys export | cmp - key
     kill $!
@@ -79,6 +81,7 @@ systemd_did ''
 [ -z "$(find /etc/systemd -name 'gossamer*')" ]
 gossamer check --pre --set gossip.bind=127.0.0.1:0 --set proxy.mode=off --set admin.listen=127.0.0.1:0
 useradd -G gossamer member
+useradd -G gossamer-viewer viewer
 useradd stranger
 cp own.yaml $config
 prints 1 'belongs to the Debian package' "$portable" install
