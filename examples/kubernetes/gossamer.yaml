@@ -1,5 +1,25 @@
 # Do not edit: ./run manifests generates this file from chart/.
 ---
+# A Role cannot name the pods of a Deployment, so viewers may enter every pod of this namespace.
+# Run nothing else in it.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: gossamer-viewer
+  labels:
+    gossamer.dev/mesh: disabled
+    pod-security.kubernetes.io/enforce: privileged # only for the hostPath volume
+---
+# The pods need no network. `exec` and `port-forward` do not use it.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: viewer
+  namespace: gossamer-viewer
+spec:
+  podSelector: {}
+  policyTypes: [Ingress, Egress]
+---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -143,6 +163,16 @@ rules:
     verbs: [get, list, watch, update]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: viewer
+  namespace: gossamer-viewer
+rules:
+  - { apiGroups: [""], resources: [pods], verbs: [get, list] }
+  - { apiGroups: [""], resources: [pods/log], verbs: [get] } # the log has the dashboard's URL
+  - { apiGroups: [""], resources: [pods/exec, pods/portforward], verbs: [get, create] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: gossamer
@@ -280,3 +310,65 @@ spec:
           hostPath: { path: /etc/cni/net.d, type: Directory }
         - name: cni-bin
           hostPath: { path: /opt/cni/bin, type: Directory }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: viewer
+  namespace: gossamer-viewer
+spec:
+  replicas: 2 # the loss of a Node is when people want to look
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: gossamer-viewer
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: gossamer-viewer
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      imagePullSecrets: []
+      nodeSelector:
+        kubernetes.io/os: linux
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: gossamer-viewer
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 61141
+        runAsGroup: 61140 # may enter the folder of the socket
+        seccompProfile: { type: RuntimeDefault }
+      containers:
+        - name: viewer
+          image: "gossamer:dev"
+          imagePullPolicy: IfNotPresent
+          args: [dashboard, --listen, "127.0.0.1:4192"]
+          env:
+            - { name: GOSSAMER_SOCKET, value: /run/gossamer/viewer/admin.sock }
+          # The pod is not used while gossamer is down on its Node.
+          readinessProbe:
+            exec: { command: [gossamer, members] }
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 2
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests: { cpu: 10m, memory: 16Mi }
+            limits: { memory: 256Mi }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: socket, mountPath: /run/gossamer/viewer, readOnly: true }
+      volumes:
+        # The folder, and not the socket in it, because a restarted node makes a new socket.
+        - name: socket
+          hostPath: { path: /run/gossamer/viewer, type: DirectoryOrCreate }

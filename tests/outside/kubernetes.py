@@ -27,6 +27,7 @@ from kube import (
     stolen,
     tokens,
     traffic,
+    viewer,
 )
 
 SKIPPED = 77
@@ -52,6 +53,7 @@ PARTS = {
         operating.ingress,
         releases.rollouts,
         developer.developer,
+        viewer.viewer,
         changes.update_mesh,
         changes.update_app,
         changes.labels,

@@ -75,6 +75,12 @@ tracing:
 # Further keys of gossamer.yaml(5), such as { log: { level: debug } }.
 config: {}
 
+viewer:
+  # Two small pods without privileges, through which `kubectl gossamer` looks at the mesh. Nobody may use them until
+  # you bind the Role `viewer`. If your image needs imagePullSecrets, create those in this namespace too.
+  enabled: true
+  namespace: gossamer-viewer
+
 metrics:
   # Each node serves /metrics, /ready and /live on port 4191 of its address, without authentication.
   annotations: true # prometheus.io/scrape

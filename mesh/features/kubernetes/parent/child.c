@@ -12,6 +12,7 @@
 
 #include <gossamer/base/file.h>
 
+#include "mesh/config/config.h"
 #include "mesh/features/kubernetes/parent/wire.h"
 
 #define EXIT_NOT_STARTED 126
@@ -38,9 +39,12 @@ gs_err
 child_prepare_dirs(const char *state_dir, const char *run_dir, const char *own_dir,
                    struct gs_why *why)
 {
+    GS_ARENA_LOCAL(arena, 256);
+    const char *viewers = gs_arena_printf(&arena, "%s/" CONFIG_VIEWER_FOLDER, run_dir);
     gs_err e;
 
     if ((e = own(run_dir, 0, CHILD_UID, S_ISVTX | 0775, why)) != GS_E_OK ||
+        (e = own(viewers, 0, CHILD_UID, 0770, why)) != GS_E_OK ||
         (e = own(own_dir, 0, 0, 0700, why)) != GS_E_OK)
         return e;
     return own(state_dir, CHILD_UID, CHILD_UID, 0700, why);

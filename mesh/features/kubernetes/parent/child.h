@@ -9,7 +9,8 @@
 #define CHILD_UID 61140 /* also its group; in a range that no distribution gives to users */
 
 /* Creates the folders and sets their owners. The node owns state_dir, and may create files in
- * run_dir. own_dir lies in run_dir, and only root can use or rename it. */
+ * run_dir. own_dir lies in run_dir, and only root can use or rename it. The node cannot
+ * rename the folder of the viewers' socket either, because kubelet mounts it into their pods. */
 gs_err child_prepare_dirs(const char *state_dir, const char *run_dir, const char *own_dir,
                           struct gs_why *why) GS_MUST_CHECK;
 /* If `path` is a unix socket that belongs to the group root, changes its group to that of the node.
