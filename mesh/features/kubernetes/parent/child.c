@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <signal.h>
+#include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -16,6 +17,8 @@
 #include "mesh/features/kubernetes/parent/wire.h"
 
 #define EXIT_NOT_STARTED 126
+#define OOM_SCORE_FILE "/proc/self/oom_score_adj"
+#define OOM_SCORE_NEVER "-1000"
 
 /* Creates a folder and sets its owner. The mode is set only while root owns the folder, because the
  * parent lacks CAP_FOWNER. */
@@ -65,6 +68,32 @@ child_share_socket(const char *path)
     close(fd);
 }
 
+/* Safe to call between fork() and exec. */
+static bool
+set_oom_score(const char *score)
+{
+    int fd = open(OOM_SCORE_FILE, O_WRONLY | O_CLOEXEC);
+    bool is_set = fd >= 0 && write(fd, score, strlen(score)) > 0;
+
+    if (fd >= 0)
+        close(fd);
+    return is_set;
+}
+
+/* With cgroup v2, kubelet sets memory.oom.group, so the kernel kills all processes of a container
+ * if one of them runs out of memory. It spares only those with the lowest possible score. */
+gs_err
+child_protect_parent(struct child_oom_score *former, struct gs_why *why)
+{
+    GS_BUF_LOCAL(text, 64);
+    gs_err e = gs_file_read(OOM_SCORE_FILE, GS_FILE_ANY, &text, NULL);
+
+    if (e != GS_E_OK || !set_oom_score(OOM_SCORE_NEVER))
+        return gs_refuse(why, GS_E_DENIED, "cannot lower oom_score_adj: %s", strerror(errno));
+    (void)snprintf(former->text, sizeof(former->text), "%s", gs_buf_cstr(&text));
+    return GS_E_OK;
+}
+
 static bool
 move_descriptors(int channel, int sockets)
 {
@@ -85,9 +114,13 @@ drop_privileges(pid_t parent)
 }
 
 /* Between fork() and exec, a signal would run the parent's handler in the child. So signals are
- * blocked until the child has reset its handlers. */
+ * blocked until the child has reset its handlers.
+ *
+ * The child sets its OOM score while it still has CAP_SYS_RESOURCE. The kernel then takes that
+ * score as the lowest one that the node may choose for itself. */
 int
-child_start(const char *const *arguments, int channel, int sockets)
+child_start(const char *const *arguments, int channel, int sockets,
+            const struct child_oom_score *score)
 {
     static const char failure[] = "gossamer: cannot start the node as another user; that needs "
                                   "CAP_SETUID and CAP_SETGID\n";
@@ -104,7 +137,8 @@ child_start(const char *const *arguments, int channel, int sockets)
     pthread_sigmask(SIG_SETMASK, &former, NULL);
     if (pid != 0)
         return pid;
-    if (setpgid(0, 0) == 0 && move_descriptors(channel, sockets) && drop_privileges(parent))
+    if ((!score->text[0] || set_oom_score(score->text)) && setpgid(0, 0) == 0 &&
+        move_descriptors(channel, sockets) && drop_privileges(parent))
         execv("/proc/self/exe", (char *const *)(uintptr_t)arguments);
     (void)!write(STDERR_FILENO, failure, sizeof(failure) - 1);
     _exit(EXIT_NOT_STARTED);

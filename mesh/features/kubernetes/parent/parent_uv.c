@@ -103,6 +103,7 @@ struct parent {
     struct gs_list clients;
     /* The channel to the older parent whose pods this one inherits; NULL: none. */
     struct gs_channel *predecessor;
+    struct child_oom_score node_oom_score;
     int pid;          /* of the node; 0: none runs */
     bool is_stopping; /* the parent has received SIGTERM or SIGINT */
     /* This gossamer pod has handed the captured pods over to a newer one, possibly before its
@@ -468,7 +469,8 @@ start_node(struct parent *p)
     table_set_node(&p->table, gs_channel_new(p->loop, ends[0], &events));
     p->sent_status = (struct parent_status){ 0 };
     send_status(p);
-    p->pid = child_start(p->o->node_arguments, ends[1], p->table.sockets.ends[1]);
+    p->pid =
+        child_start(p->o->node_arguments, ends[1], p->table.sockets.ends[1], &p->node_oom_score);
     (void)gs_refuse(&why, GS_E_IO, "cannot start the node: %s", strerror(errno));
     close(ends[1]);
     if (p->pid > 0) {
@@ -658,6 +660,19 @@ on_spire(struct gs_timer *t)
     gs_loop_arm(p->loop, t, SPIRE_SOCKET_MS);
 }
 
+/* The redirects of all pods end with this process, so it must outlive a node that runs out of
+ * memory. Otherwise pods would connect directly, past `egress: deny` and budgets. */
+static void
+survive_oom_kills(struct parent *p)
+{
+    struct gs_why why;
+
+    if (child_protect_parent(&p->node_oom_score, &why) != GS_E_OK)
+        LOG_WARN("pods.oom_unprotected",
+                 "why=\"%s; without CAP_SYS_RESOURCE, capture may end if memory runs out\"",
+                 why.text);
+}
+
 static void
 start(struct parent *p, int listener)
 {
@@ -668,6 +683,7 @@ start(struct parent *p, int listener)
     gs_timer_init(&p->spire, on_spire);
     gs_timer_init(&p->repair_pause, on_repair_pause);
     gs_timer_init(&p->balancing, on_balancing);
+    survive_oom_kills(p);
     if (p->o->spire_socket)
         on_spire(&p->spire);
     GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->conf_dir) == 0);
