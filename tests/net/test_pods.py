@@ -270,7 +270,7 @@ class Machine:
             kube.namespace("default", meshed=True), kube.namespace("plain"), kube.kube_node("n1", subnet="10.8.0.0/24")
         )
 
-    def start(self, wrapper=(), uid=None):
+    def start(self, wrapper=(), uid=None, options=()):
         """A mount namespace stands for the container."""
         with open(self.node.log_file, "ab") as log:
             self.node.process = subprocess.Popen(
@@ -289,6 +289,7 @@ class Machine:
                     self.conf,
                     "--cni-bin-dir",
                     self.bin,
+                    *options,
                 ],
                 stdout=log,
                 stderr=log,
@@ -529,6 +530,12 @@ def test_the_oom_killer_spares_only_the_parent(machine):
     else:
         assert score(parent.pid) == 500 and machine.node.logged("pods.oom_unprotected")
     assert score(children(parent)[0]) == 500
+
+
+def test_a_trusted_folder_needs_no_other_plugin(machine):
+    (machine.bin / "ptp").unlink()
+    machine.run(options=["--trust-cni-bin-dir"])
+    assert machine.has_entry() and (machine.bin / PLUGIN.name).exists() and "cni" not in machine.findings()
 
 
 def test_the_entry_is_restored(machine):
@@ -1100,7 +1107,7 @@ def test_check_reports_balancing_at_connect(machine):
 def test_the_preflight_names_each_obstacle(machine):
     """Two pods stand for two Nodes."""
 
-    def check(plugins=machine.bin, wrapper=()):
+    def check(plugins=machine.bin, *options, wrapper=()):
         p = here.inside(
             lambda: subprocess.run(
                 [
@@ -1112,6 +1119,7 @@ def test_the_preflight_names_each_obstacle(machine):
                     machine.conf,
                     "--cni-bin-dir",
                     plugins,
+                    *options,
                     there.ip,
                     there.ip6,
                 ],
@@ -1149,6 +1157,7 @@ def test_the_preflight_names_each_obstacle(machine):
         ):
             assert obstacle in text
         there.inside(sh, "nft delete table ip wall")
+        assert check(machine.conf, "--trust-cni-bin-dir")[0] == 0
         (machine.bin / "multus-shim").touch()
         (machine.conf / "00-multus.conflist").write_text(LIST.replace("ptp", "multus-shim"))
         assert "multusMasterCNI" in check()[1]

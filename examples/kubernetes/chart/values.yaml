@@ -10,6 +10,9 @@ cni:
   #   GKE: binDir /home/kubernetes/bin
   confDir: /etc/cni/net.d
   binDir: /opt/cni/bin
+  # Gossamer refuses a binDir without any of the network's plugins, because no pod could start if the runtime did not search it.
+  # Set this if the runtime searches several folders, and binDir is one of them.
+  trustBinDir: false
   # While gossamer is down on a node, or cannot capture pods on it, new pods of meshed namespaces wait there.
   # With true they start without the mesh, so STRICT and AuthorizationPolicy do not protect them.
   failOpen: false

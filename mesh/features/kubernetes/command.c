@@ -55,6 +55,8 @@ static const struct cli_option run_options[] = {
     CLI_CONFIG_OPTIONS(given.config),
     CONF_DIR_OPTION,
     { 0, "cni-bin-dir", CLI_TEXT, &given.parent.cni_bin_dir, "DIR", "the host's CNI plugins" },
+    { 0, "trust-cni-bin-dir", CLI_SWITCH, &given.parent.trusts_bin_dir, NULL,
+      "use it even without the network's plugins" },
     { 0, "fail-open", CLI_SWITCH, &given.parent.fails_open, NULL,
       "start pods that cannot be captured" },
 };

@@ -30,7 +30,7 @@
 
 static struct {
     const char *conf_dir, *bin_dir;
-    bool responds;
+    bool trusts_bin_dir, responds;
 } given = { CNI_CONF_DIR, CNI_BIN_DIR };
 
 /* ---- folders ---- */
@@ -38,6 +38,7 @@ static struct {
 /* Where common platforms have their CNI folders. */
 static const struct layout {
     const char *conf_dir, *bin_dir;
+    bool trusts_bin_dir;
 } layouts[] = {
     { "/var/lib/rancher/k3s/agent/etc/cni/net.d", "/var/lib/rancher/k3s/data/cni" },
     { "/var/lib/rancher/k3s/agent/etc/cni/net.d", "/bin" }, /* k3d */
@@ -59,14 +60,17 @@ need_writable(const char *dir, struct gs_why *why)
 static bool
 works(const struct layout *y, char plugin[ENTRY_PLUGIN_TEXT], struct gs_why *why)
 {
-    return entry_try(y->conf_dir, y->bin_dir, plugin, why) == GS_E_OK &&
-           need_writable(y->conf_dir, why) == GS_E_OK && need_writable(y->bin_dir, why) == GS_E_OK;
+    const struct entry_options o = { y->conf_dir, y->bin_dir, .trusts_bin_dir = y->trusts_bin_dir };
+
+    return entry_try(&o, plugin, why) == GS_E_OK && need_writable(y->conf_dir, why) == GS_E_OK &&
+           need_writable(y->bin_dir, why) == GS_E_OK;
 }
 
 static void
 put_cni(struct check_lines *l, struct gs_arena *arena)
 {
-    const struct layout chosen = { given.conf_dir, given.bin_dir }, *known = NULL;
+    const struct layout chosen = { given.conf_dir, given.bin_dir, given.trusts_bin_dir };
+    const struct layout *known = NULL;
     char plugin[ENTRY_PLUGIN_TEXT] = "";
     const char *hint = "set cni.confDir and cni.binDir to the folders in the configuration of the "
                        "container runtime";
@@ -324,6 +328,8 @@ run(struct invocation *in)
 static const struct cli_option options[] = {
     { 0, "cni-conf-dir", CLI_TEXT, &given.conf_dir, "DIR", "the Node's CNI configuration" },
     { 0, "cni-bin-dir", CLI_TEXT, &given.bin_dir, "DIR", "the Node's CNI plugins" },
+    { 0, "trust-cni-bin-dir", CLI_SWITCH, &given.trusts_bin_dir, NULL,
+      "use it even without the network's plugins" },
     { 0, "respond", CLI_SWITCH, &given.responds, NULL, "only respond to tests of the ports" },
 };
 

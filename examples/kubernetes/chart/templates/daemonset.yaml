@@ -35,7 +35,7 @@ spec:
         # Do not add `ports`. The scheduler would keep the new pod of an update Pending.
         - name: gossamer
           {{- include "gossamer.image" . | nindent 10 }}
-          args: [pods, run, -c, /etc/gossamer/gossamer.yaml, "--cni-conf-dir=/host{{ .Values.cni.confDir }}"{{ if .Values.cni.failOpen }}, --fail-open{{ end }}]
+          args: [pods, run, -c, /etc/gossamer/gossamer.yaml, "--cni-conf-dir=/host{{ .Values.cni.confDir }}"{{ if .Values.cni.trustBinDir }}, --trust-cni-bin-dir{{ end }}{{ if .Values.cni.failOpen }}, --fail-open{{ end }}]
           env:
             - name: GOSSAMER_NODE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }

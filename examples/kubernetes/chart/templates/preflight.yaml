@@ -6,7 +6,7 @@ metadata:
   name: gossamer-preflight
   namespace: {{ .Release.Namespace }}
   annotations:
-    gossamer.dev/check-options: --cni-conf-dir={{ .Values.cni.confDir }} --cni-bin-dir={{ .Values.cni.binDir }}
+    gossamer.dev/check-options: --cni-conf-dir={{ .Values.cni.confDir }} --cni-bin-dir={{ .Values.cni.binDir }}{{ if .Values.cni.trustBinDir }} --trust-cni-bin-dir{{ end }}
 spec:
   selector:
     matchLabels: { app.kubernetes.io/name: gossamer-preflight }

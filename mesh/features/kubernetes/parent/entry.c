@@ -77,40 +77,44 @@ read_file(const char *dir, const char *name, struct gs_buf *out, struct gs_why *
     return e == GS_E_OK ? e : gs_refuse(why, e, "%s %s", path, reason.text);
 }
 
-/* Fails unless bin_dir has one of the list's other plugins. Otherwise the runtime looks for plugins
- * in another folder. It would not find ours then, and our entry would block all pods. */
+/* If the runtime does not search o->bin_dir, it cannot find our plugin, and our entry would block
+ * all pods. One of the list's other plugins in that folder shows that it does. But containerd 2.1
+ * and CRI-O can search several folders, and only the operator knows which. */
 static gs_err
-find_other_plugins(const char *bin_dir, struct gs_slice list, struct gs_why *why)
+need_searched_dir(const struct entry_options *o, struct gs_slice list, struct gs_why *why)
 {
     char path[PATH_MAX];
     struct gs_slice plugin;
     struct stat st;
 
+    if (o->trusts_bin_dir)
+        return GS_E_OK;
     for (size_t i = 0; cni_plugin_at(list, i, &plugin); i++) {
         struct gs_slice type = cni_string(plugin, "type");
 
-        (void)snprintf(path, sizeof(path), "%s/%.*s", bin_dir, GS_SLICE_FMT(type));
+        (void)snprintf(path, sizeof(path), "%s/%.*s", o->bin_dir, GS_SLICE_FMT(type));
         if (type.len > 0 && !gs_slice_eq(type, GS_SLICE(CNI_PLUGIN)) && lstat(path, &st) == 0)
             return GS_E_OK;
     }
     return gs_refuse(why, GS_E_NOT_FOUND,
-                     "%s has none of the network's plugins, so the runtime uses another folder",
-                     bin_dir);
+                     "%s has none of the network's plugins, so the runtime may use another folder. "
+                     "If it searches this one too, set cni.trustBinDir=true",
+                     o->bin_dir);
 }
 
 static gs_err
-install_program(const char *bin_dir, struct gs_slice list, struct gs_why *why)
+install_program(const struct entry_options *o, struct gs_slice list, struct gs_why *why)
 {
     char self[PATH_MAX] = "", path[PATH_MAX];
     GS_BUF_LOCAL(program, PROGRAM_BYTES_MAX);
     gs_err e;
 
-    if ((e = find_other_plugins(bin_dir, list, why)) != GS_E_OK)
+    if ((e = need_searched_dir(o, list, why)) != GS_E_OK)
         return e;
     (void)!readlink("/proc/self/exe", self, sizeof(self) - 1);
     e = read_file(dirname(self), CNI_PLUGIN, &program, why);
-    if (e == GS_E_OK && !gs_file_has(join(path, bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
-        e = replace(bin_dir, CNI_PLUGIN, gs_buf_slice(&program), 0755, NULL, why);
+    if (e == GS_E_OK && !gs_file_has(join(path, o->bin_dir, CNI_PLUGIN), gs_buf_slice(&program)))
+        e = replace(o->bin_dir, CNI_PLUGIN, gs_buf_slice(&program), 0755, NULL, why);
     return e;
 }
 
@@ -203,18 +207,18 @@ write_copy(struct folder *f, struct gs_slice list, struct gs_why *why)
 }
 
 /* Puts `entry` into the configuration file `name` and into our copy of it, or removes our entry
- * from that file if `entry` is empty. Unless bin_dir is NULL, the plugin's program is installed
+ * from that file if `entry` is empty. Unless `o` is NULL, the plugin's program is installed
  * first, because an entry without its program would keep all pods from starting. */
 static gs_err
-edit(struct folder *f, const char *name, struct gs_slice entry, const char *bin_dir,
+edit(struct folder *f, const char *name, struct gs_slice entry, const struct entry_options *o,
      struct gs_why *why)
 {
     GS_BUF_LOCAL(text, CNI_BYTES_MAX);
     GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
     gs_err e = read_and_edit(f->dir, name, entry, &text, &edited, why);
 
-    if (e == GS_E_OK && bin_dir)
-        e = install_program(bin_dir, gs_buf_slice(&edited), why);
+    if (e == GS_E_OK && o)
+        e = install_program(o, gs_buf_slice(&edited), why);
     if (e == GS_E_OK && entry.len > 0)
         e = write_copy(f, gs_buf_slice(&edited), why);
     if (e != GS_E_OK || !strstr(name, ".conflist") ||
@@ -263,10 +267,10 @@ remove_from(void *arg, const char *name)
 /* A malformed file may be half written, so our copy outlasts that. But the copy must not hide a
  * valid configuration that we cannot join. */
 static gs_err
-update(struct folder *f, struct gs_slice entry, const char *bin_dir, struct gs_why *why)
+update(struct folder *f, struct gs_slice entry, const struct entry_options *o, struct gs_why *why)
 {
     gs_err e = f->first[0]
-                   ? edit(f, f->first, entry, bin_dir, why)
+                   ? edit(f, f->first, entry, o, why)
                    : gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", f->dir);
 
     if (e == GS_E_UNSUPPORTED || e == GS_E_NOT_FOUND)
@@ -297,7 +301,7 @@ entry_install(const struct entry_options *o, bool *changed, struct gs_why *why)
 
     put_entry(o, &entry);
     gs_dir_list(o->conf_dir, find_first, &f);
-    e = update(&f, gs_buf_slice(&entry), o->bin_dir, why);
+    e = update(&f, gs_buf_slice(&entry), o, why);
     *changed = f.changed;
     return e;
 }
@@ -314,20 +318,19 @@ entry_follow(const char *conf_dir)
 }
 
 gs_err
-entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TEXT],
-          struct gs_why *why)
+entry_try(const struct entry_options *o, char plugin[ENTRY_PLUGIN_TEXT], struct gs_why *why)
 {
-    struct folder f = { .dir = conf_dir };
+    struct folder f = { .dir = o->conf_dir };
     GS_BUF_LOCAL(text, CNI_BYTES_MAX);
     GS_BUF_LOCAL(edited, CNI_BYTES_MAX);
     struct gs_slice first;
     gs_err e;
 
-    gs_dir_list(conf_dir, find_first, &f);
+    gs_dir_list(f.dir, find_first, &f);
     if (!f.first[0])
-        return gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", conf_dir);
-    if ((e = read_and_edit(conf_dir, f.first, GS_SLICE("{}"), &text, &edited, why)) == GS_E_OK)
-        e = find_other_plugins(bin_dir, gs_buf_slice(&edited), why);
+        return gs_refuse(why, GS_E_NOT_FOUND, "%s has no network configuration", f.dir);
+    if ((e = read_and_edit(f.dir, f.first, GS_SLICE("{}"), &text, &edited, why)) == GS_E_OK)
+        e = need_searched_dir(o, gs_buf_slice(&edited), why);
     if (e == GS_E_OK && cni_plugin_at(gs_buf_slice(&edited), 0, &first))
         (void)snprintf(plugin, ENTRY_PLUGIN_TEXT, "%.*s", GS_SLICE_FMT(cni_string(first, "type")));
     return e;

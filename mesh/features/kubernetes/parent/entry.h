@@ -14,6 +14,9 @@ struct entry_options {
      * to the plugin, so they must be the same on the host as in this container. */
     const char *socket, *namespaces;
     bool fails_open;
+    /* The operator states that the runtime searches bin_dir, even if the network's plugins are in
+     * another folder. */
+    bool trusts_bin_dir;
 };
 
 /* Installs the CNI plugin's program, and its entry in the runtime's list of plugins. Changes
@@ -26,8 +29,8 @@ void entry_follow(const char *conf_dir);
 /* Tests whether entry_install() would find what it needs in these folders, and changes nothing. On
  * success, it writes the type of the network's own plugin to `plugin`, such as "cilium-cni". */
 #define ENTRY_PLUGIN_TEXT 64
-gs_err entry_try(const char *conf_dir, const char *bin_dir, char plugin[ENTRY_PLUGIN_TEXT],
-                 struct gs_why *why) GS_MUST_CHECK;
+gs_err entry_try(const struct entry_options *o, char plugin[ENTRY_PLUGIN_TEXT], struct gs_why *why)
+    GS_MUST_CHECK;
 /* Removes the entry, and our copy of the list unless Multus refers to it. The plugin's program
  * stays, because the runtime still runs it when it deletes a pod that was added with it. */
 gs_err entry_remove(const char *conf_dir, struct gs_why *why) GS_MUST_CHECK;

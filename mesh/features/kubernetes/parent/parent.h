@@ -13,7 +13,7 @@ struct parent_options {
     const char *state_dir, *admin_socket;
     const char *spire_socket; /* identity.admin_socket; may be NULL */
     const char *cni_conf_dir, *cni_bin_dir;
-    bool fails_open;
+    bool fails_open, trusts_bin_dir;
     const char *pod_uid; /* of the DaemonSet's pod; NULL: not known */
 };
 

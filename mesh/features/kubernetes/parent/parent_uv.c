@@ -266,7 +266,8 @@ on_entry(struct gs_timer *t)
                                .host_conf_dir = p->o->cni_conf_dir,
                                .socket = p->paths.active,
                                .namespaces = namespaces,
-                               .fails_open = p->o->fails_open };
+                               .fails_open = p->o->fails_open,
+                               .trusts_bin_dir = p->o->trusts_bin_dir };
     struct gs_why why = { "" };
     bool changed;
 
