@@ -16,6 +16,7 @@
 
 #include <gossamer/base/dropped.h>
 #include <gossamer/base/listener.h>
+#include <gossamer/base/netns.h>
 #include <gossamer/tls.h>
 #include <gossamer/limits/io.h>
 
@@ -448,6 +449,29 @@ an_idle_hoarder_loses_its_own_socket(void **state)
 
 /* The handshake never ends, so OpenSSL keeps its buffers. */
 static void
+on_ended(void *out, enum stream_end how)
+{
+    *(enum stream_end *)out = how;
+}
+
+/* Callers report a missing stream as a limit of the proxy, so only a lack of resources may cause
+ * that. This process has no parent, so every pod is gone. */
+static void
+a_pod_that_is_gone_refuses(void **state)
+{
+    static const struct stream_sink_ops connecting = { .ended = on_ended, .closed = on_nothing };
+    const struct gs_netns_path path = { 1, GS_NETNS_INBOUND };
+    const struct gs_addr to = { 4, 80, { 192, 0, 2, 1 } };
+    enum stream_end how = STREAM_EOF;
+    struct stream *s = stream_tcp_connect_by(loop, &path, &to, &connecting, &how);
+
+    (void)state;
+    assert_non_null(s);
+    RUN_UNTIL(how == STREAM_REFUSED);
+    stream_close(s);
+}
+
+static void
 openssl_is_counted(void **state)
 {
     struct gs_slice pem[TLS_FILES] = { 0 };
@@ -498,6 +522,7 @@ main(void)
         TEST(a_flood_of_closed_sockets_spares_other_peers),
         TEST(an_idle_hoarder_loses_its_own_socket),
         TEST(input_before_a_reset_is_dropped_while_memory_is_tight),
+        TEST(a_pod_that_is_gone_refuses),
         TEST(openssl_is_counted),
     };
 

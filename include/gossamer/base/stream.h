@@ -216,7 +216,8 @@ struct stream *stream_tcp_connect(struct gs_loop *loop, const struct gs_addr *to
  * does not see the connection. */
 struct stream *stream_tcp_test(struct gs_loop *loop, const struct gs_addr *to,
                                const struct stream_sink_ops *ops, void *sink);
-/* Like stream_tcp_connect(), from inside a pod (netns.h). */
+/* Like stream_tcp_connect(), from inside a pod (netns.h). If that pod is gone, the connect is
+ * refused. */
 struct gs_netns_path;
 struct stream *stream_tcp_connect_by(struct gs_loop *loop, const struct gs_netns_path *path,
                                      const struct gs_addr *to, const struct stream_sink_ops *ops,

@@ -764,16 +764,39 @@ socket_for(const struct gs_addr *to)
                   0);
 }
 
+/* Has a socket failed because its pod, or the pod's device or address, does not exist? That is
+ * usual for a moment after a pod has ended. Any other cause is a lack of resources. */
+static bool
+lacks_path(int error)
+{
+    return error == ENOENT || error == ENODEV || error == EADDRNOTAVAIL;
+}
+
+/* Returns a stream whose connect is refused. Its socket is never connected. */
+static struct stream *
+refused_stream(struct gs_loop *loop, const struct stream_sink_ops *ops, void *sink)
+{
+    int fd = socket_for(&(struct gs_addr){ .family = 4 });
+    struct tcp *t = fd >= 0 ? tcp_new(loop, fd, ops, sink) : NULL;
+
+    if (!t)
+        return NULL;
+    refuse_later(t);
+    return &t->base;
+}
+
+/* If fd is -1, errno has the cause. */
 static struct stream *
 connect_socket(struct gs_loop *loop, int fd, const struct gs_addr *to,
                const struct stream_sink_ops *ops, void *sink)
 {
     struct sockaddr_storage sa;
     socklen_t len = gs_addr_to_sockaddr(to, &sa);
-    struct tcp *t = fd >= 0 ? tcp_new(loop, fd, ops, sink) : NULL;
+    struct tcp *t;
 
-    if (!t)
-        return NULL;
+    if (fd < 0)
+        return lacks_path(errno) ? refused_stream(loop, ops, sink) : NULL;
+    t = tcp_new(loop, fd, ops, sink);
     t->connecting = !gs_blocked(to) &&
                     (connect(t->poll.fd, (struct sockaddr *)&sa, len) == 0 || errno == EINPROGRESS);
     if (t->connecting)
