@@ -495,6 +495,7 @@ adopt_newer(struct worker *w)
         attempt_on_snapshot(w, previous);
         connection_on_snapshot(w);
         enforce_on_snapshot(w, previous);
+        pod_ports_on_snapshot(w);
         wait_review(w);
     }
     snapshot_unpin(previous, w->index);

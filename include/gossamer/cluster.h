@@ -24,10 +24,16 @@ struct cluster_subnet {
     uint8_t bits;
 };
 
+struct cluster_name { /* of a Service */
+    struct gs_slice ns, name;
+};
+
 struct cluster_table {                        /* immutable once it is published */
     GS_VEC(struct cluster_address) addresses; /* sorted by cluster_seal() */
     GS_VEC(struct cluster_subnet) subnets;    /* ranges inside the cluster, such as those of pods */
     GS_VEC(struct gs_addr) own; /* this node's addresses; kubelet's probes come from them */
+    GS_VEC(struct cluster_name)
+    headless; /* Services without a ClusterIP; sorted by cluster_seal() */
     /* The setting kubernetes.network_policy. Before a pod's request goes through the mesh, a TCP
      * handshake (a knock) from that pod to the endpoint tests whether NetworkPolicy allows it. */
     bool knocks;
@@ -40,6 +46,7 @@ struct cluster_table *cluster_new(void); /* with one reference */
  * Service, and is copied. For any other address, such as that of a node or of an endpoint, `host`
  * is NULL. If an address is added both with and without a host, the host is kept. */
 void cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host);
+void cluster_add_headless(struct cluster_table *t, const char *ns, const char *name);
 void cluster_seal(struct cluster_table *t); /* call it after the last change */
 /* Both functions accept NULL. */
 struct cluster_table *cluster_ref(struct cluster_table *t);
@@ -49,6 +56,7 @@ void cluster_unref(struct cluster_table *t);
 const char *cluster_host(const struct cluster_table *t, const struct gs_addr *a); /* NULL: none */
 bool cluster_has_subnet_of(const struct cluster_table *t, const struct gs_addr *a);
 bool cluster_contains(const struct cluster_table *t, const struct gs_addr *a);
+bool cluster_is_headless(const struct cluster_table *t, const struct service *s);
 
 /* ---- meshed pods ---- */
 

@@ -69,6 +69,9 @@ struct conn {
          * is 0 if the socket is not bound to one. */
         struct gs_addr source;
         uint32_t device;
+        /* This node reads the connection's HTTP requests, and passes them to the one pod at
+         * `original`, which is on another node. */
+        bool is_for_remote_pod;
     } captured;
     /* If the client has called the address of a pod on this node, that pod's network namespace;
      * otherwise 0. */

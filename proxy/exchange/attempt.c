@@ -351,13 +351,14 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->retries.tried.count = x->retries.attempts < TRIED_MAX ? x->retries.attempts : TRIED_MAX;
     a->endpoint = e;
     x->retries.tried.limited = x->retries.tried.may_return = false;
-    x->to.addr = e->addr;
+    x->to.addr = x->route.headless.len > 0 ? x->route.original : e->addr;
     x->to.node = copy_text(x, ACCESS_NODE_MAX, e->origin ? GS_SLICE_NONE : e->node);
     x->to.origin = copy_text(x, ACCESS_NAME_MAX,
                              x->route.egress ? x->head.authority
                              : e->origin     ? e->origin->text
                                              : GS_SLICE_NONE);
-    x->to.service = copy_text(x, ACCESS_NAME_MAX, e->service);
+    x->to.service =
+        copy_text(x, ACCESS_NAME_MAX, x->route.headless.len > 0 ? x->route.headless : e->service);
     x->to.version = copy_text(x, ACCESS_VERSION_MAX, endpoint_version(x->route.subset, e));
     x->to.target =
         e->origin && e->origin->is_target ? copy_text(x, HOST_BYTES_MAX, e->origin->name) : NULL;

@@ -137,15 +137,18 @@ take_route(struct exchange *x, const struct exchange_route *route)
         begin_egress(x);
     } else {
         count_request(x, route,
-                      route->is_part   ? NO_ID
-                      : route->inbound ? route->subset->stat_in
-                                       : route->subset->stat_out);
+                      route->is_part            ? NO_ID
+                      : route->headless.len > 0 ? route->stat
+                      : route->inbound          ? route->subset->stat_in
+                                                : route->subset->stat_out);
         copy_head(x);
     }
     if (exchange_is_balanced(x))
         retry_earn(&worker_service(x->worker, x->service_id)->retry, x->worker->loop->now_ms);
     if (route->called.len > 0)
         x->route.called = gs_arena_copy(&x->arena, route->called);
+    if (route->headless.len > 0)
+        x->route.headless = gs_arena_copy(&x->arena, route->headless);
     if (route->client_host.len > 0)
         x->route.client_host = gs_arena_copy(&x->arena, route->client_host);
     if (route->is_mirror || route->is_inner)

@@ -62,6 +62,9 @@ struct exchange_route { /* destination of a request */
     uint32_t caller;
     struct exchange_source source;
     uint32_t stat; /* The index of the counters for a request that has no subset, or NO_ID. */
+    /* For a call to the address of a pod, the endpoint.service of the headless Service under which
+     * it counts, with the counters `stat`. Otherwise it is empty. The exchange copies it. */
+    struct gs_slice headless;
     const struct route_rule *rule;       /* NULL: none */
     const struct route_match *match;     /* the rule's match that the request has met, or NULL */
     const struct route_backend *backend; /* the backend of the rule that was chosen */

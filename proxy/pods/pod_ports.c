@@ -10,6 +10,7 @@
 
 #include "proxy/accept/admit.h"
 #include "proxy/pods/pod_route.h"
+#include "proxy/state/directory.h"
 #include "proxy/upstream/knock.h"
 
 /* A removed port keeps listening for this time, to accept the connections that were redirected to
@@ -237,6 +238,24 @@ pod_ports_update(struct worker *w)
             close_port(GS_LIST_ENTRY(n, struct pod_port, link));
         else
             follow(w, GS_LIST_ENTRY(n, struct pod_port, link));
+    }
+}
+
+void
+pod_ports_on_snapshot(struct worker *w)
+{
+    if (!w->has_remote_pod_conns)
+        return;
+    w->has_remote_pod_conns = false;
+    GS_LIST_EACH_SAFE(n, &w->clients.conns) {
+        const struct conn *c = conn_of_link(n);
+
+        if (!c->captured.is_for_remote_pod || c->draining)
+            continue;
+        if (directory_find(w, &c->captured.original).endpoint)
+            w->has_remote_pod_conns = true;
+        else
+            conn_drain(n);
     }
 }
 

@@ -20,4 +20,7 @@ void pod_ports_post(struct worker *w, enum pod_change change, uint64_t netns, in
 /* Applies the changes that were posted, and updates each pod's port to the current snapshot. If the
  * worker is draining, it closes the ports instead. */
 void pod_ports_update(struct worker *w);
+/* Call it after adopting a new snapshot. It drains the HTTP connections to the address of a pod on
+ * another node, if that pod has left the mesh. Their clients then look up its name again. */
+void pod_ports_on_snapshot(struct worker *w);
 void pod_ports_free(struct worker *w); /* after the worker has stopped */

@@ -83,6 +83,36 @@ begin_at_pod(struct worker *w, struct side *downstream, struct head *h,
     return exchange_begin(w, downstream, h, route);
 }
 
+/* A client of a headless Service connects to one of its pods. Such a call counts under the name of
+ * that Service. It still travels as a call to the pod's address, so that the pod's node applies the
+ * policies of whichever Service is the strictest. */
+static struct side *
+call_pod(struct worker *w, struct side *downstream, struct head *h, struct exchange_route *route,
+         struct pod_target t)
+{
+    struct conn *c = side_conn(downstream);
+    const struct headless_port *port = directory_find_headless(w, &c->captured.original);
+
+    if (port) {
+        route->headless = port->endpoint->service;
+        route->stat = port->service->subsets[SUBSET_ALL].stat_out;
+    }
+    if (!h->is_connect && !t.endpoint->local)
+        c->captured.is_for_remote_pod = w->has_remote_pod_conns = true;
+    return begin_at_pod(w, downstream, h, route, t);
+}
+
+/* Returns the endpoint that declares the protocol of a call to this pod. For a pod on another node,
+ * that is known only from a headless Service. Other calls are relayed as bytes, so only the pod's
+ * node can count their requests. */
+static const struct endpoint *
+declaring_endpoint(struct worker *w, struct pod_target t, const struct gs_addr *to)
+{
+    const struct headless_port *port = t.endpoint->local ? NULL : directory_find_headless(w, to);
+
+    return port ? port->declaring : t.endpoint;
+}
+
 static struct side *
 pass_through(struct worker *w, struct side *downstream, struct head *h,
              struct exchange_route *route)
@@ -297,7 +327,7 @@ begin_outbound(struct http_handler *handler, struct side *downstream, struct hea
         return outbound_route(&p->out, downstream, h, &q, &route);
     t = other_target(w, &c->captured.original);
     if (t.endpoint && !cluster_pod_excludes(t.endpoint, c->captured.port))
-        return begin_at_pod(w, downstream, h, &route, t);
+        return call_pod(w, downstream, h, &route, t);
     if (t.endpoint || cluster_contains(w->root->cluster, &c->captured.original))
         return pass_through(w, downstream, h, &route);
     return begin_outside(p, downstream, h, &route, &q, name);
@@ -333,9 +363,9 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
 
         accepts = route_accepts(&q);
     } else if (from && (t = other_target(w, to)).endpoint) {
-        if (cluster_pod_excludes(t.endpoint, to->port))
-            t.endpoint = NULL;
-        else
+        t.endpoint =
+            cluster_pod_excludes(t.endpoint, to->port) ? NULL : declaring_endpoint(w, t, to);
+        if (t.endpoint)
             accepts = route_accepts_at_pod(t.endpoint);
     } else if (from && !cluster_contains(w->root->cluster, to) && !workload_port_is_tcp(to->port)) {
         accepts.http = accepts.reads_sni = accepts.has_rules = true;

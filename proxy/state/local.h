@@ -311,6 +311,7 @@ struct worker {
     struct inbox pod_changes;
     /* The index of all meshed pods by address. NULL until it is first needed. */
     struct directory *directory;
+    bool has_remote_pod_conns; /* a client's connection may have captured.is_for_remote_pod */
 
     /* What the worker reports to the control thread. */
     struct stat_table *stats;

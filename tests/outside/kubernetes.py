@@ -40,6 +40,7 @@ PARTS = {
         traffic.ipv6,
         meanings.capture,
         meanings.services,
+        meanings.headless,
         meanings.empty,
         meanings.models,
         meanings.policies,

@@ -558,6 +558,28 @@ place_of(const struct view *v, const char *ip)
 }
 
 static void
+only_a_service_without_an_address_is_headless(void **state)
+{
+    static const char *const specs[] = { ",'clusterIPs':['None']", ",'clusterIPs':['10.96.0.1']",
+                                         ",'type':'ExternalName','externalName':'a.example'" };
+    const struct service own = { .ns = GS_SLICE("default"), .name = GS_SLICE("a") };
+    const struct service other = { .ns = GS_SLICE("other"), .name = GS_SLICE("a") };
+    struct view v = { .changed = ignore };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(specs); i++) {
+        struct cluster_table *t;
+
+        put_service(&v, specs[i]);
+        t = kube_addresses(&v);
+        assert_int_equal(cluster_is_headless(t, &own), i == 0);
+        assert_false(cluster_is_headless(t, &other));
+        cluster_unref(t);
+    }
+    view_fini(&v);
+}
+
+static void
 a_tenant_cannot_take_the_address_or_name_of_a_service(void **state)
 {
     struct view v = { .changed = ignore };
@@ -834,6 +856,7 @@ main(void)
         cmocka_unit_test(a_large_pod_takes_little_memory),
         cmocka_unit_test_setup_teardown(a_namespace_leaves_room_for_others, world_setup,
                                         world_teardown),
+        cmocka_unit_test(only_a_service_without_an_address_is_headless),
         cmocka_unit_test(a_tenant_cannot_take_the_address_or_name_of_a_service),
         cmocka_unit_test(a_tenant_cannot_move_an_address_into_the_cluster),
         cmocka_unit_test(a_new_pod_waits_for_its_namespace),

@@ -13,6 +13,14 @@ compare_addresses(const void *a, const void *b)
     return gs_addr_cmp_ip(&x->ip, &y->ip) ?: (x->host == NULL) - (y->host == NULL);
 }
 
+static int
+compare_names(const void *a, const void *b)
+{
+    const struct cluster_name *x = a, *y = b;
+
+    return gs_slice_cmp(x->ns, y->ns) ?: gs_slice_cmp(x->name, y->name);
+}
+
 struct cluster_table *
 cluster_new(void)
 {
@@ -34,9 +42,18 @@ cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host)
 }
 
 void
+cluster_add_headless(struct cluster_table *t, const char *ns, const char *name)
+{
+    *GS_VEC_PUSH(&t->headless) =
+        (struct cluster_name){ gs_arena_copy(&t->arena, gs_slice_str(ns)),
+                               gs_arena_copy(&t->arena, gs_slice_str(name)) };
+}
+
+void
 cluster_seal(struct cluster_table *t)
 {
     GS_VEC_SORT(&t->addresses, compare_addresses);
+    GS_VEC_SORT(&t->headless, compare_names);
 }
 
 struct cluster_table *
@@ -55,6 +72,7 @@ cluster_unref(struct cluster_table *t)
     gs_free(t->addresses.items);
     gs_free(t->subnets.items);
     gs_free(t->own.items);
+    gs_free(t->headless.items);
     gs_arena_fini(&t->arena);
     gs_free(t);
 }
@@ -88,4 +106,16 @@ bool
 cluster_contains(const struct cluster_table *t, const struct gs_addr *a)
 {
     return cluster_has_subnet_of(t, a) || (t && find(t, a));
+}
+
+bool
+cluster_is_headless(const struct cluster_table *t, const struct service *s)
+{
+    const struct cluster_name key = { s->ns, s->name };
+    size_t at;
+
+    if (!t)
+        return false;
+    at = GS_VEC_LOWER_BOUND(&t->headless, e, compare_names(e, &key) < 0);
+    return at < t->headless.count && compare_names(&t->headless.items[at], &key) == 0;
 }

@@ -293,7 +293,8 @@ def load(url, method):
     The name is resolved once, because the test cluster's DNS needs the API server."""
     outcomes, changed, stop = collections.Counter(), threading.Condition(), threading.Event()
     host = url.split("/")[2]
-    address = socket.gethostbyname(host)
+    name, colon, port = host.partition(":")
+    address = socket.gethostbyname(name) + colon + port
 
     def client(keeps, query):
         connection = http.client.HTTPConnection(address, timeout=10)

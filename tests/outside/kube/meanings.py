@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import json
+import os
 import sys
 
 from kube import lab
@@ -215,6 +216,47 @@ def services():
     )
     expect("a terminating pod gets nothing while another is ready", lambda: seen("http://pair/"), {"staying"}, 5)
     expect("a terminating pod serves while it is the last", lambda: seen("http://leaving/"), {"leaving"}, 0)
+
+
+def headless():
+    """calls to a headless Service count under its name, and keep the policies of the pods' other Services"""
+    ns = namespace(f"headless-{os.getpid()}")  # with --keep, the nodes still have the counts of the last run
+    ports = [{"name": name, "port": port} for name, port in (("http", 8080), ("http-second", 9090))]
+    apply(
+        ns,
+        client("client", 1),
+        *(pod(f"web-{n}", n, "web") for n in (1, 2)),
+        service("all", "web"),
+        service("bytes", "web", ports=[{"name": "tcp", "port": 9090}]),
+        service("set", "web", clusterIP="None", ports=ports),
+    )
+    p = ready(ns, 3)
+    settle(ns, all=2, bytes=2, set=4)
+    ips = p["web-1"].ip, p["web-2"].ip
+
+    def statuses(port):  # five requests on one connection to each pod
+        urls = [f"http://{ip}:{port}/[1-5]" for ip in ips]
+        return (
+            p["client"]
+            .run("curl", "-sm9", "-w", "%{stderr}%{http_code} ", *(a for u in urls for a in ("-o/dev/null", u)))
+            .split()
+        )
+
+    def counted():
+        rows = lab.rows(lab.daemons()[1], "stat", "-n", ns)
+        return {row["service"]: row["requests"] for row in rows if row["direction"] == "outbound"}
+
+    expect("both pods respond", lambda: statuses(8080), ["200"] * 10, 0)
+    expect("each request counts under the headless Service", counted, {"set": 10}, 30)
+    expect("a port that another Service declares as TCP works", lambda: statuses(9090), ["200"] * 10, 0)
+    with lab.load([p["client"]], f"http://{ips[1]}:8080/") as judge:
+        for label, is_captured in (f"{lab.LABEL}-", False), (f"{lab.LABEL}=enabled", True):
+            lab.kubectl("label", "namespace", ns, label)
+            lab.wait("the change", lambda: {each.is_captured() for each in p.values()} == {is_captured})
+            judge("joining the mesh again" if is_captured else "leaving the mesh")
+    settle(ns, all=2, set=4)
+    apply(ns, policy("AuthorizationPolicy", "all", targetRefs=[{"group": "", "kind": "Service", "name": "all"}]))
+    expect("the policy of the other Service applies", lambda: statuses(8080), ["403"] * 10)
 
 
 def empty():

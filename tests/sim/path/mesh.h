@@ -180,6 +180,7 @@ struct setup {
     bool two_callers;
     uint32_t workers; /* of each whole node; 0: one. A node with more cannot be killed or frozen */
     bool pods;        /* each instance is a pod, and the first node has one that calls them */
+    bool headless;    /* with `pods`: their Service also counts as a headless one */
     enum { HTTP1_CLIENTS, MIXED_CLIENTS, HTTP2_CLIENTS } clients;
     bool mostly_tls;  /* without `identity`, three seeds in four use mutual TLS instead of one */
     bool http_checks; /* whole nodes check /healthz instead of only connecting */

@@ -291,6 +291,8 @@ publish_workloads(struct node *n)
         if (n->machine->index == 0 || n->mesh->instances[n->machine->index - 1].listed)
             all[count++] = pod_of(n, ports);
         cluster_add(c, &CLUSTER_IP, "tools.default");
+        if (n->mesh->setup.headless)
+            cluster_add_headless(c, "default", "tools");
         c->knocks = true;
         (void)snapshot_set_cluster(n->hub, c);
         cluster_unref(c);

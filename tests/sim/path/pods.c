@@ -402,6 +402,42 @@ a_connection_to_an_address_ends_with_its_node(struct mesh *m)
 }
 
 static void
+a_headless_service_counts_each_request(struct mesh *m)
+{
+    struct line *l;
+
+    begin(m);
+    l = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[0].address);
+    for (uint32_t i = 0; i < 5; i++)
+        expect(m, post(m, l).at == &m->instances[0]);
+    expect(m, gs_addr_eq(&netns_sim.last.source, &CALLER_IP));
+    line_close(l);
+    mesh_run(m, SECOND);
+    expect(m, node_stat(&m->nodes[0]).requests == 5);
+}
+
+/* A client such as gRPC's looks the name up again only when its connection ends. */
+static void
+a_headless_connection_ends_with_its_pod(struct mesh *m)
+{
+    struct line *lines[2];
+
+    begin(m);
+    for (uint32_t i = 0; i < 2; i++) {
+        lines[i] = open_at(m, &m->nodes[0], POD_OUTBOUND_PORT, m->instances[i].address);
+        expect(m, post(m, lines[i]).status == 200);
+    }
+    mesh_publish(m);
+    mesh_run(m, SECOND);
+    m->instances[0].listed = false;
+    mesh_publish(m);
+    mesh_run(m, 2 * SECOND);
+    expect(m, lines[0]->ended && !lines[1]->ended);
+    line_close(lines[0]);
+    line_close(lines[1]);
+}
+
+static void
 refused_tls_ejects_nothing(struct mesh *m)
 {
     struct line *l;
@@ -571,6 +607,9 @@ an_update_waits_for_a_slow_listener(struct mesh *m)
 #define IN_PODS .where = ONLY_THERE, .setup = { .pods = true, .instances = 3 }
 #define TCP_IN_PODS                                                                                \
     .where = ONLY_THERE, .setup = { .pods = true, .instances = 3, .protocol = WORKLOAD_TCP }
+#define HEADLESS(declared)                                                                         \
+    .where = ONLY_THERE,                                                                           \
+    .setup = { .pods = true, .headless = true, .instances = 3, .protocol = declared }
 
 const struct scenario_of_path pod_scenarios[] = {
     { "pods.the_application_sees_the_caller", the_application_sees_the_caller, IN_PODS },
@@ -596,6 +635,14 @@ const struct scenario_of_path pod_scenarios[] = {
       a_connection_to_an_address_ends_with_its_server, IN_PODS },
     { "pods.a_connection_to_an_address_ends_with_its_node",
       a_connection_to_an_address_ends_with_its_node, IN_PODS },
+    { "pods.a_headless_service_counts_each_request", a_headless_service_counts_each_request,
+      HEADLESS(WORKLOAD_HTTP) },
+    { "pods.a_headless_service_detects_requests", a_headless_service_counts_each_request,
+      HEADLESS(WORKLOAD_AUTO) },
+    { "pods.a_headless_connection_ends_with_its_pod", a_headless_connection_ends_with_its_pod,
+      HEADLESS(WORKLOAD_HTTP) },
+    { "pods.a_headless_service_keeps_network_policy", an_address_reaches_only_its_pod,
+      HEADLESS(WORKLOAD_HTTP) },
     { "pods.a_limited_node_captures_no_address", a_limited_node_captures_no_address, IN_PODS },
     { "pods.an_update_of_a_listeners_node", an_update_of_a_listeners_node, IN_PODS },
     { "pods.an_update_of_a_notifiers_node", an_update_of_a_notifiers_node, IN_PODS },
