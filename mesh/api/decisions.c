@@ -22,6 +22,7 @@
 #include "mesh/config/config.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/node/feature.h"
 #include "mesh/peers/roster.h"
 
 /* The most rows in a response, because the command-line client parses at most 1 MiB. */
@@ -285,6 +286,7 @@ decisions_warn(struct edit *e)
 }
 
 struct recent {
+    const struct node *node;
     uint64_t now_ms;
     struct check_names clients;
 };
@@ -294,14 +296,15 @@ add_plaintext(void *arg, const struct authz_count *c)
 {
     struct recent *r = arg;
 
-    if (c->result == AUTHZ_PLAINTEXT && c->last_ms + RECENT_MS > r->now_ms)
+    if (c->result == AUTHZ_PLAINTEXT && c->last_ms + RECENT_MS > r->now_ms &&
+        !features_lack_namespace(r->node, row_of(c).labels[NAMESPACE]))
         check_names_add(&r->clients, "%s to %s", c->client, c->service);
 }
 
 void
 decisions_put_checks(struct check_lines *l, const struct node *n)
 {
-    struct recent r = { .now_ms = n->loop->now_ms };
+    struct recent r = { n, .now_ms = n->loop->now_ms };
 
     authz_each_count(n->proxy, add_plaintext, &r);
     if (r.clients.count > 0)

@@ -171,6 +171,14 @@ features_cluster(const struct node *n)
     return "";
 }
 
+bool
+features_lack_namespace(const struct node *n, struct gs_slice ns)
+{
+    EACH_WITH(n, lacks_namespace, i)
+        return n->features.list[i]->lacks_namespace(n->features.states[i], ns);
+    return false;
+}
+
 /* ---- changes ---- */
 
 bool

@@ -83,6 +83,8 @@ struct feature {
     const char *(*zone)(const void *self);
     /* Returns the id of this node's cluster, or "" if the feature has found none. */
     const char *(*cluster)(const void *self);
+    /* Returns true if the feature lists all namespaces of a cluster, and this is none of them. */
+    bool (*lacks_namespace)(const void *self, struct gs_slice ns);
     /* Adds a warning if applications could not call a new service by this name. */
     void (*check_name)(const void *self, const char *name, struct gs_problems *problems);
     /* Reports the hosts that are connected straight to an instance of this node, past the proxy.
@@ -148,6 +150,8 @@ uint32_t features_mesh_id(const struct node *n); /* returns the first mesh_id th
 const char *features_zone(const struct node *n);
 /* The id of this node's cluster, or "". */
 const char *features_cluster(const struct node *n);
+/* Is this node in a cluster that has no such namespace? VMs may still use that name. */
+bool features_lack_namespace(const struct node *n, struct gs_slice ns);
 /* The seq of the last snapshot that all workers and all features have put into effect. */
 uint64_t features_applied_seq(struct node *n);
 /* Calls c->done when applications can call the current services by name. That may be before this

@@ -468,6 +468,27 @@ def test_a_node_that_has_just_joined(machine):
     wait_for("the finding to end", lambda: not finding())
 
 
+def test_a_deleted_namespace_leaves_no_warning(machine):
+    def findings():
+        return {c["name"] for c in machine.node.api("GET", "check")["check"] if c["result"] != "ok"}
+
+    machine.node.config["egress"] = "deny"
+    machine.node.write()
+    shop, db = kube.namespace("shop", meshed=True), Pod(machine, "db").run()
+    machine.api.put(shop, manifest("AuthorizationPolicy", "none", {}))
+    web, stranger = Pod(machine, "web", "shop").run(), Pod(machine, "stranger", "plain").run()
+    machine.run()
+    assert reaches(stranger, web.ip) and not reaches(web, db.ip)
+    for i in range(128):
+        with web.inside(socket.create_connection, ("192.0.2.9", 80), DEADLINE_S) as s:
+            s.sendall(f"GET / HTTP/1.1\r\nHost: h{i}.example\r\n\r\n".encode())
+            assert s.recv(5) == b"HTTP/"
+    wait_for("the findings", lambda: {"plaintext_clients", "outside-hosts", "requests-refused"} <= findings())
+    machine.api.delete(web.manifest, shop)
+    wait_for("their end", lambda: not {"plaintext_clients", "outside-hosts"} & findings())
+    assert "shop" not in json.dumps(machine.node.api("GET", "check")["check"])
+
+
 def test_check_reports_the_shares_of_pods(machine):
     def findings():
         return {c["name"]: c["message"] for c in machine.node.api("GET", "check")["check"]}

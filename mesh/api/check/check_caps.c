@@ -12,6 +12,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/history/recorder.h"
+#include "mesh/node/feature.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/core_view.h"
 #include "mesh/history/traces.h"
@@ -86,8 +87,10 @@ put_outside_shares(struct check_lines *l, const struct node *n)
     struct check_names names = { .count = 0 };
     struct gs_slice ns;
 
-    while ((ns = stat_names_outside_full(n->stat_names, names.count)).len > 0)
-        check_names_add(&names, "%.*s", GS_SLICE_FMT(ns));
+    for (size_t i = 0; (ns = stat_names_outside_full(n->stat_names, i)).len > 0; i++) {
+        if (!features_lack_namespace(n, ns))
+            check_names_add(&names, "%.*s", GS_SLICE_FMT(ns));
+    }
     if (names.count > 0)
         check_put(l, "data plane", "outside-hosts", CHECK_WARNING,
                   "declare the hosts that matter in a ServiceEntry; an update of the DaemonSet "

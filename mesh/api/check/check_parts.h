@@ -10,6 +10,7 @@
 struct core_view;
 struct gs_id;
 struct node;
+struct history_key;
 struct host_target;
 struct snapshot;
 struct survey;
@@ -59,6 +60,11 @@ bool check_is_cut_off(const struct ports *ports, const struct gs_id *id);
 void check_find_stray_cards(const struct node *n, struct check_names *out);
 void check_traffic_put(struct check_lines *l, const struct node *n,
                        const struct check_answers *found);
+
+/* Has the service of these past calls been removed from the mesh? */
+bool check_service_is_gone(const struct node *n, const struct history_key *key);
+/* Has their caller or their service been deleted together with its namespace in Kubernetes? */
+bool check_is_deleted(const struct node *n, const struct history_key *key);
 
 /* Fewer failures are ignored, so that a monitoring probe that runs `check` does not flap. */
 #define CHECK_FAILURES_MIN 3

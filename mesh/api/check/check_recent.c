@@ -140,6 +140,7 @@ struct service_calls {
 };
 
 struct own_calls {
+    const struct node *node;
     GS_VEC(struct service_calls) services;
     uint64_t now_step;
     struct tally tally;
@@ -188,7 +189,7 @@ add_entry(void *own_calls, const struct history_entry *e)
     size_t at;
 
     if (e->key->direction != STAT_OUTBOUND || !tally_decode(&c->tally, e->tally) ||
-        (step.counts = counts_of(&c->tally)).calls == 0)
+        (step.counts = counts_of(&c->tally)).calls == 0 || check_is_deleted(c->node, e->key))
         return;
     at = GS_VEC_LOWER_BOUND(&c->services, item, compare_services(item->key, e->key) < 0);
     if (at == c->services.count || compare_services(c->services.items[at].key, e->key) != 0)
@@ -204,7 +205,7 @@ add_entry(void *own_calls, const struct history_entry *e)
 static struct own_calls
 read_own_calls(const struct node *n)
 {
-    struct own_calls c = { .now_step = STEPS(gs_clock_wall_ms() / 1000) };
+    struct own_calls c = { n, .now_step = STEPS(gs_clock_wall_ms() / 1000) };
     uint64_t first_step = c.now_step - GS_MIN(c.now_step, (uint64_t)RECENT_STEPS - 1);
 
     if (n->proxy)
@@ -269,19 +270,6 @@ nominate(struct recent_services *all, struct gs_slice name, uint64_t percent)
 }
 
 /* A service that was removed after its outage gets no call that could end the finding. */
-static bool
-is_gone(const struct node *n, const struct history_key *key)
-{
-    const struct gs_slice *texts = key->texts;
-
-    SNAPSHOT_EACH_SERVICE(s, snapshot_current(n->hub)) {
-        if (gs_slice_eq(s->name, texts[HISTORY_SERVICE]) &&
-            gs_slice_eq(s->ns, texts[HISTORY_NAMESPACE]))
-            return false;
-    }
-    return gs_slice_find(texts[HISTORY_SERVICE], '.') < 0; /* a host needs no service */
-}
-
 static void
 nominate_own(const struct node *n, struct recent_services *all)
 {
@@ -291,7 +279,7 @@ nominate_own(const struct node *n, struct recent_services *all)
     GS_VEC_EACH(const struct service_calls, s, &c.services) {
         uint64_t percent = 100 * (s->sum.failed + s->sum.cancelled) / s->sum.calls;
 
-        if (percent >= TROUBLED_PERCENT && !is_gone(n, s->key))
+        if (percent >= TROUBLED_PERCENT && !check_service_is_gone(n, s->key))
             nominate(all, name_of(s, name), percent);
     }
     own_calls_fini(&c);

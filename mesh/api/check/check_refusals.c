@@ -156,8 +156,10 @@ check_find_refusals(const struct node *n, struct check_names by_result[CHECK_RES
     history_each(recorder_history(n->recorder), period_recent(now_ms, RECENT_S).since_ms / 1000,
                  now_ms / 1000 + 1, add_entry, &t);
     GS_VEC_SORT(&t.all, latest_first); /* the list of names is cut short */
-    GS_VEC_EACH(const struct edge, e, &t.all)
-        add_edge(e, by_result);
+    GS_VEC_EACH(const struct edge, e, &t.all) {
+        if (!check_is_deleted(n, e->key))
+            add_edge(e, by_result);
+    }
     gs_free(t.all.items);
     gs_free(t.tally.items);
     stat_window_counters(n->window, STAT_MINUTE, &now, &then);

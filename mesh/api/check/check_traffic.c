@@ -27,6 +27,7 @@ struct subset_count {
 };
 
 struct recent {
+    const struct node *node;
     /* When the short span of time (STAT_SECONDS, the last 10 to 20 s) begins. */
     uint64_t seconds_since_s;
     GS_VEC(struct subset_count) subsets;
@@ -53,7 +54,8 @@ add_entry(void *arg, const struct history_entry *e)
     struct recent *t = arg;
     size_t at;
 
-    if (e->key->direction != STAT_OUTBOUND || !tally_decode(&t->tally, e->tally))
+    if (e->key->direction != STAT_OUTBOUND || !tally_decode(&t->tally, e->tally) ||
+        check_is_deleted(t->node, e->key))
         return;
     at = GS_VEC_LOWER_BOUND(&t->subsets, s, compare_subsets(s->key, e->key) < 0);
     if (at == t->subsets.count || compare_subsets(t->subsets.items[at].key, e->key) != 0)
@@ -95,7 +97,7 @@ void
 check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS])
 {
     uint64_t now_ms = gs_clock_wall_ms();
-    struct recent t = { period_recent(now_ms, 10).since_ms / 1000 };
+    struct recent t = { n, period_recent(now_ms, 10).since_ms / 1000 };
     struct check_count minute;
 
     if (!n->proxy)

@@ -753,6 +753,29 @@ chaos(struct mesh *m)
     apiserver_fini();
 }
 
+/* The cluster has no namespace `default`, so the mesh's own service stands for that of a VM. */
+static void
+a_deleted_namespace_leaves_no_warning(struct mesh *m)
+{
+    start(m, 0);
+    put_service("web", 80, 1);
+    cluster_converge_within(m, 20 * SECOND);
+    expect(m,
+           apply(&m->nodes[0], "{ apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, "
+                               "metadata: { name: none, namespace: default }, spec: {} }") == 200);
+    for (int i = 0; i < 5; i++) {
+        expect(m, operator_call(&m->nodes[0], "web.shop") == 503);
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[0] })->status == 403);
+    }
+    cluster_run(m, 11 * SECOND);
+    expect(m, check_has(m, "to shop/web") && check_has(m, "to default/tools"));
+    apiserver_delete(KUBE_SERVICE, "web");
+    apiserver_delete(KUBE_NAMESPACE, "shop");
+    cluster_run(m, 5 * SECOND);
+    expect(m, !check_has(m, "shop/web") && check_has(m, "to default/tools"));
+    apiserver_fini();
+}
+
 #define SCENARIO(name, count, node_count)                                                          \
     {                                                                                              \
         "kubernetes." #name, name, .where = ONLY_EVERYWHERE, .seeds = count, .setup = {            \
@@ -780,6 +803,7 @@ const struct scenario_of_path kubernetes_scenarios[] = {
     SCENARIO(gossip_loosens_no_policy, 1, 2),
     SCENARIO(a_split_carries_only_weights, 1, 2),
     SCENARIO(a_draining_node_keeps_its_source, 1, 2),
+    SCENARIO(a_deleted_namespace_leaves_no_warning, 1, 1),
     SCENARIO(chaos, 2, 2),
     { NULL },
 };

@@ -232,6 +232,14 @@ cluster(const void *self)
     return kube_cluster(self);
 }
 
+static bool
+lacks_namespace(const void *self, struct gs_slice ns)
+{
+    const struct kube *k = self;
+
+    return k->has_view && !view_find(&k->view, KUBE_NAMESPACE, "", ns);
+}
+
 /* Publishes this node's zone and cluster if they have changed. Gossip starts with the values that
  * are known at its start, but the watch of the Kubernetes API may find the real ones only later. */
 static void
@@ -642,6 +650,7 @@ const struct feature kube_feature = {
     .lacks = lacks,
     .zone = zone,
     .cluster = cluster,
+    .lacks_namespace = lacks_namespace,
     .mesh_id = 0x6b387331,
     .before_start = kube_fetch_key,
     .put_findings = kube_put_findings,
