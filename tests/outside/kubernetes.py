@@ -20,6 +20,7 @@ from kube import (
     developer,
     lab,
     meanings,
+    modern,
     operating,
     releases,
     sites,
@@ -67,6 +68,7 @@ PARTS = {
         operating.preflight,
         operating.helm,
         stolen.stolen,
+        modern.modern_node,
         *sites.PARTS,
         size.descriptors,
         size.memory,
@@ -75,7 +77,11 @@ PARTS = {
 
 
 def parts_in(mode, parts):
-    return [part for part in parts if (part in sites.PARTS) == (mode == "sites")]
+    return [
+        part
+        for part in parts
+        if (part in sites.PARTS) == (mode == "sites") and (part is not modern.modern_node or mode == "ptp")
+    ]
 
 
 def parse_arguments():
@@ -106,7 +112,10 @@ def parse_arguments():
     args.parts = [part for name in args.parts or PARTS for part in (BASIC if name == "basic" else [PARTS[name]])]
     args.modes = [mode for mode in ([args.mode] if args.mode else lab.MODES) if parts_in(mode, args.parts)]
     if not args.modes:
-        parser.error("the parts from failover to at-home need the mode sites, and that mode has no others")
+        parser.error(
+            "the parts from failover to at-home need the mode sites, and that mode has no others; "
+            "modern-node needs the mode ptp"
+        )
     return args
 
 
