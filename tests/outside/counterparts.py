@@ -23,6 +23,7 @@ PRICE_PACKAGES = ["genai-prices==0.4.2"]
 BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", *PRICE_PACKAGES]
 LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
 A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.58.0"]
+POOL_PACKAGES = ["psycopg[binary]==3.3.11", "psycopg-pool==3.3.4"]
 ROUTER_PACKAGES = ["sglang-router==0.3.2"]
 SPIRE_VERSION = "v1.13.3"
 AGENT_PACKAGES = ["openai==3.76.1", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.8.0"]

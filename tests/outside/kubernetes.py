@@ -57,6 +57,7 @@ PARTS = {
         developer.developer,
         viewer.viewer,
         changes.update_mesh,
+        changes.update_pools,
         changes.update_app,
         changes.labels,
         changes.api_server,

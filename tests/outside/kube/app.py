@@ -9,6 +9,7 @@ app.py grpc-version HOST PORT BEHAVIOR   the same with gRPC: good or bad
 app.py press URL...      requests to each http:// or grpc:// URL until the input ends; $PROXY is an optional address
 app.py call URL N METHOD SECONDS [HOST]   N requests, each on a new connection; prints the results
 app.py load URL METHOD   requests until the input ends; prints the counts for each line of input
+app.py pool URL RECIPE   runs Python code that makes a `pool` of psycopg; after the input ends, prints the results of 20 queries
 app.py sniff WORD...     counts TCP payload on eth0 until the input ends
 """
 
@@ -17,6 +18,7 @@ import contextlib
 import http.client
 import http.server
 import json
+import logging
 import os
 import select
 import signal
@@ -321,6 +323,28 @@ def load(url, method):
     print(json.dumps(outcomes))
 
 
+def pool(url, recipe):
+    import psycopg
+    import psycopg_pool
+
+    logging.disable()  # the pool logs each broken connection
+    names = {"url": url, "psycopg": psycopg, "ConnectionPool": psycopg_pool.ConnectionPool}
+    exec(recipe, names)
+    names["pool"].wait()
+    print(flush=True)
+    sys.stdin.read()
+    counts = collections.Counter()
+    for _ in range(20):
+        try:
+            with names["pool"].connection() as connection:
+                connection.execute("select 1")
+            counts["ok"] += 1
+        except psycopg.Error as e:
+            counts[type(e).__name__] += 1
+    print(json.dumps(counts))
+    names["pool"].close()
+
+
 def sniff(*words):
     """Prints the bytes of payload for each address and port, and the number of packets with each word."""
     counts = collections.Counter()
@@ -351,5 +375,5 @@ def sniff(*words):
 
 {
     f.__name__.replace("_", "-"): f
-    for f in (web, grpc, ask_grpc, version, tokens, grpc_version, press, call, load, sniff)
+    for f in (web, grpc, ask_grpc, version, tokens, grpc_version, press, call, load, pool, sniff)
 }[sys.argv[1]](*sys.argv[2:])

@@ -2,11 +2,16 @@
 
 import concurrent.futures
 import contextlib
+import json
 import os
+import pathlib
+import re
 import signal
+import subprocess
 import time
 
-from kube import lab, meanings
+import counterparts
+from kube import lab, meanings, traffic
 from kube.lab import (
     STRICT,
     SYSTEM,
@@ -74,6 +79,36 @@ def update_mesh():
             "STRICT never opened", not counts["200"], f"{counts['200']} of {counts.total()} unmeshed requests passed"
         )
     expect("no container restarted", lambda: sum(p.restarts for p in lab.daemons().values()), 0, 0)
+
+
+def update_pools():
+    """an update of the DaemonSet resets idle connections, and the manual's pools lose no query to that"""
+    python, postgres = counterparts.python(counterparts.POOL_PACKAGES), counterparts.conda("postgresql=17")
+    folders = [pathlib.Path(python).parents[1], postgres]
+    section = (lab.EXAMPLE / "troubleshooting.md").read_text().split("## If queries fail after an update")[1]
+    small, large = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[:2]
+    ns = namespace("update-pools")
+    apply(ns, STRICT, client("client", 1, folders=folders), *traffic.database(postgres, folders))
+    command = [*ready(ns, 2)["client"].enter(), python, "/app.py", "pool", "host=db user=postgres"]
+    settle(ns, db=1)
+    cases = [
+        (
+            "with its defaults, a pool fails once on each connection",
+            "pool = ConnectionPool(url, open=True)",
+            {"ok": 16, "OperationalError": 4},
+        ),
+        ("the manual's setting avoids that", small, {"ok": 20}),
+        ("so does its check for a larger pool", large, {"ok": 20}),
+    ]
+    with contextlib.ExitStack() as stack:
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+        pools = [stack.enter_context(subprocess.Popen([*command, recipe], **pipes)) for _, recipe, _ in cases]
+        assert all(p.stdout.readline() for p in pools), "a pool cannot connect"
+        kubectl("-n", SYSTEM, "rollout", "restart", "ds/gossamer")
+        lab.wait_for_mesh()
+        ready(SYSTEM, len(lab.nodes()))  # the old pods have gone
+        for p, (what, _, wanted) in zip(pools, cases):
+            expect(what, lambda: json.loads(p.communicate(timeout=lab.DEADLINE_S)[0]), wanted, 0)
 
 
 def update_app():

@@ -87,15 +87,28 @@ def article():
         )
 
 
+def database(postgres, folders):
+    """A pod with PostgreSQL from that folder, and its Service `db`."""
+    script = (
+        f"{postgres}/bin/initdb -A trust -U postgres --no-sync /tmp/db && echo host all all all trust >>/tmp/db/pg_hba.conf"
+        f" && exec {postgres}/bin/postgres -D /tmp/db -h 0.0.0.0 -k /tmp"
+    )
+    server = pod(
+        "db",
+        2,
+        command=["sh", "-c", script],
+        folders=folders,
+        securityContext={"runAsUser": 65534},
+        startupProbe=probe(exec={"command": [f"{postgres}/bin/pg_isready", "-h", "127.0.0.1"]}),
+    )
+    return server, service("db", ports=[{"port": 5432}])
+
+
 def protocols():
     """gRPC and PostgreSQL work, and no payload crosses the network in the clear"""
     python, postgres = counterparts.python(), counterparts.conda("postgresql=17")
     folders = [pathlib.Path(python).parents[1], postgres]
     ns, plain = namespace("protocols"), namespace("protocols-plain", {})
-    database = (
-        f"{postgres}/bin/initdb -A trust -U postgres --no-sync /tmp/db && echo host all all all trust >>/tmp/db/pg_hba.conf"
-        f" && exec {postgres}/bin/postgres -D /tmp/db -h 0.0.0.0 -k /tmp"
-    )
     apply(
         ns,
         client("client", 1, folders=folders),
@@ -105,15 +118,7 @@ def protocols():
             "greeter", 2, command=[python, "/app.py", "grpc"], folders=folders, startupProbe=probe(grpc={"port": 9000})
         ),
         service("greeter", ports=[{"port": 9000, "appProtocol": "grpc"}]),
-        pod(
-            "db",
-            2,
-            command=["sh", "-c", database],
-            folders=folders,
-            securityContext={"runAsUser": 65534},
-            startupProbe=probe(exec={"command": [f"{postgres}/bin/pg_isready", "-h", "127.0.0.1"]}),
-        ),
-        service("db", ports=[{"port": 5432}]),
+        *database(postgres, folders),
     )
     apply(plain, client("client", 1), pod("web", 2))
     pods, others = ready(ns, 4), ready(plain, 2)
