@@ -191,6 +191,10 @@ metadata:
   namespace: gossamer-system
   labels:
     app.kubernetes.io/name: gossamer
+  # These are not on the pods. During an update, two pods share a Node's port, so Prometheus would count its calls twice.
+  annotations:
+    prometheus.io/scrape: "true"
+    prometheus.io/port: "4191"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -219,8 +223,6 @@ spec:
         app.kubernetes.io/name: gossamer
       annotations:
         gossamer.dev/config-sha256: 0f0669a90d125df929d9992c816b2de308bf100a6a197e7701d7877da527606e
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "4191"
     spec:
       serviceAccountName: gossamer
       hostNetwork: true

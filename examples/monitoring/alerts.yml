@@ -4,7 +4,7 @@ groups:
   - name: gossamer
     rules:
       - alert: GossamerNodeDown
-        # With the chart's annotations, the job also has other pods. So a target counts if it was a node lately.
+        # With the chart's annotations, the job also has other Services. So a target counts if it was a node lately.
         expr: up{job="gossamer"} == 0 or (up == 0 and on (job, instance) last_over_time(gossamer_ready[1d]))
         for: 2m
         labels: { severity: critical }

@@ -140,7 +140,7 @@ cmd_outside() {
         start hangs.py "$@"
         ;;
     kubernetes)
-        prepare ca-certificates python3-venv lua5.1
+        prepare ca-certificates python3-venv python3-yaml lua5.1
         compile gossamer-cni
         start kubernetes.py "$@"
         ;;

@@ -86,7 +86,7 @@ viewer:
 
 metrics:
   # Each node serves /metrics, /ready and /live on port 4191 of its address, without authentication.
-  annotations: true # prometheus.io/scrape
+  annotations: true # prometheus.io/scrape, on the Service
   serviceMonitor: false # for the Prometheus Operator
   serviceMonitorLabels: {}
   istio: false # the ServiceMonitor also scrapes /metrics/istio, as Flagger needs

@@ -17,10 +17,6 @@ spec:
         {{- include "gossamer.labels" . | nindent 8 }}
       annotations:
         gossamer.dev/config-sha256: {{ include "gossamer.config" . | sha256sum }}
-        {{- if .Values.metrics.annotations }}
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "4191"
-        {{- end }}
     spec:
       serviceAccountName: gossamer
       hostNetwork: true

@@ -4,6 +4,12 @@ kind: Service
 metadata:
   name: gossamer
   {{- include "gossamer.metadata" . | nindent 2 }}
+  {{- if .Values.metrics.annotations }}
+  # These are not on the pods. During an update, two pods share a Node's port, so Prometheus would count its calls twice.
+  annotations:
+    prometheus.io/scrape: "true"
+    prometheus.io/port: "4191"
+  {{- end }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -26,8 +32,13 @@ spec:
     matchLabels:
       {{- include "gossamer.labels" . | nindent 6 }}
   endpoints:
-    - { port: http-metrics, honorLabels: true }
-    {{- if .Values.metrics.istio }}
-    - { port: http-metrics, honorLabels: true, path: /metrics/istio }
+    {{- range ternary (list "/metrics" "/metrics/istio") (list "/metrics") .Values.metrics.istio }}
+    - port: http-metrics
+      path: {{ . }}
+      honorLabels: true
+      # During an update, two pods share a Node's port. Without these labels they are one target, whose calls count once.
+      relabelings:
+        - { action: labeldrop, regex: pod|container }
+        - { action: replace, sourceLabels: [__meta_kubernetes_pod_node_name], targetLabel: node }
     {{- end }}
 {{- end }}
