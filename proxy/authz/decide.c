@@ -684,7 +684,9 @@ authz_describe(const struct authz_ruleset *g, struct authz_verdict v,
                                                   : GS_SLICE("without a certificate");
     char why[AUTHZ_TEXT / 2], ip[GS_ADDR_TEXT];
 
-    if (v.by != &g->fallback)
+    /* Only the fallback has no kind. Its address is no help, because a call to the address of a pod
+     * is decided with a copy of the ruleset. */
+    if (v.by->kind)
         (void)snprintf(why, sizeof(why), " by %s %.140s %s", v.by->kind, v.by->policy, v.by->rule);
     else if (v.result == AUTHZ_DENIED || v.result == AUTHZ_WOULD_DENY)
         (void)snprintf(why, sizeof(why), ": no rule of AuthorizationPolicy %.140s allows it",

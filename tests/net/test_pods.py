@@ -1201,6 +1201,8 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     )
     with pytest.raises(ConnectionResetError):
         by_service.socket.recv(1)
+    denials = wait_for("the log", lambda: machine.node.logged("authz.denied"))
+    assert "no rule of AuthorizationPolicy default/web allows it" in denials[0]["why"]
     machine.run()
     wait_for("a new record", Pod(machine, "late").run().is_captured)
     assert by_labels.works()
