@@ -509,7 +509,6 @@ void result_abandoned(struct exchange *x); /* the caller has left */
  * long enough. The trial can then end. */
 void result_trial_lasts(struct exchange *x);
 uint64_t result_trial_limit_ms(const struct exchange *x); /* when to call that */
-void result_tunnel_hung_up(struct exchange *x);     /* the endpoint has closed before its client */
 void result_tunnel_moved(struct exchange *x);       /* bytes have passed, in either direction */
 void result_end(struct exchange *x, enum reason r); /* the attempt has ended */
 

@@ -191,7 +191,7 @@ response_end(struct side *to)
     else
         agents_on_end(x);
     if (x->tunnel && !x->request_ended)
-        result_tunnel_hung_up(x);
+        tunnel_hung_up(x->tunnel);
     x->response_ended = true;
     gs_loop_disarm(x->worker->loop, &x->time.timer);
     /* The instance is done. No timeout limits the rest of an upload, so that must not keep the

@@ -35,7 +35,6 @@
 #define WORK_FAILED_MS (OUTLIER_MAX_MS + 60000)
 /* If a caller keeps an endpoint waiting this long, the endpoint may give up on the request, so a
  * failure may be the caller's fault. */
-#define HANG_UP_NS 1000000000u /* a server that closes a connection this soon may have refused it */
 #define SLOW_CALLER_MS 1000
 #define GAVE_UP_MS 1000 /* a caller that leaves a stream after this much silence has given up */
 
@@ -331,19 +330,6 @@ result_tunnel_moved(struct exchange *x)
     x->attempt.undecided = NULL;
     if (at)
         record_connected(x, at);
-}
-
-/* A database at its limit accepts a connection, sends "too many clients" and closes it. It then has
- * the fewest connections, and so would attract all new ones. A server that ends each connection
- * after one answer looks the same, but then so do its peers, and no traffic moves. */
-void
-result_tunnel_hung_up(struct exchange *x)
-{
-    struct subject to;
-
-    if (exchange_is_balanced(x) && x->worker->loop->now_ns < x->attempt.started_ns + HANG_UP_NS &&
-        find_subject(x, &to))
-        balance_count(x->worker, worker_endpoint(x->worker, to.endpoint), BALANCE_CLIENT_ERROR);
 }
 
 /* ---- tasks and tools ---- */

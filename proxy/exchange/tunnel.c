@@ -7,9 +7,13 @@
 
 #include "proxy/accept/callers.h"
 #include "proxy/tcp/detect.h"
+#include "proxy/upstream/balance.h"
+
+#define HANG_UP_MS 1000 /* a server that closes a connection this soon may have refused it */
 
 struct tunnel_state { /* in the arena of its exchange */
     struct exchange *x;
+    struct endpoint_state *balanced; /* its endpoint if this node has chosen it, or else NULL */
     /* The statistics counters of the exchange and of its attempt. Each may be NULL. */
     struct stat_cell *cells[2];
     struct gs_timer timer; /* for the earliest of the times below */
@@ -156,6 +160,7 @@ tunnel_open(struct exchange *x, struct upstream *conn)
                                 .lifetime_ms = policy ? policy->lifetime_ms : 0,
                                 .report_ms = now_ms + TCP_REPORT_MS,
                                 .may_be_plaintext = x->cell && in_clear && e->origin };
+    t->balanced = exchange_is_balanced(x) ? worker_endpoint(x->worker, e) : NULL;
     t->awaits_server = e->local && e->protocol != WORKLOAD_TCP;
     if (!t->awaits_server)
         t->disguise.state = DISGUISE_NONE;
@@ -211,6 +216,16 @@ tunnel_sent(struct tunnel_state *t, struct gs_slice bytes)
     t->active_ms = t->x->worker->loop->now_ms;
     count(t, STAT_TCP_SENT, bytes.len);
     result_tunnel_moved(t->x);
+}
+
+/* A database at its limit accepts a connection, sends "too many clients" and closes it. It then has
+ * the fewest connections, and so would attract all new ones. A server that ends each connection
+ * after one answer looks the same, but then so do its peers, and no traffic moves. */
+void
+tunnel_hung_up(struct tunnel_state *t)
+{
+    if (t->balanced && t->x->worker->loop->now_ms < t->opened_ms + HANG_UP_MS)
+        balance_count(t->x->worker, t->balanced, BALANCE_CLIENT_ERROR);
 }
 
 void

@@ -44,4 +44,5 @@ void tunnel_open(struct exchange *x, struct upstream *conn);
 bool tunnel_received(struct tunnel_state *t, struct gs_slice bytes);
 /* Call it with the bytes that go to the client. */
 void tunnel_sent(struct tunnel_state *t, struct gs_slice bytes);
+void tunnel_hung_up(struct tunnel_state *t); /* the endpoint has closed before its client */
 void tunnel_close(struct exchange *x, enum reason r);
