@@ -541,18 +541,6 @@ def test_a_new_pod_may_get_the_namespace_number_of_a_released_one(machine):
     assert plugin.wait() == 0 and new.call(web.ip).is_proxied
 
 
-def test_the_oom_killer_spares_only_the_parent(machine):
-    def score(pid):
-        return int(pathlib.Path(f"/proc/{pid}/oom_score_adj").read_text())
-
-    parent = machine.run(wrapper=("choom", "-n", "500", "--"))
-    if subprocess.run(["choom", "-n", "-1000", "true"], capture_output=True).returncode == 0:
-        assert score(parent.pid) == -1000
-    else:
-        assert score(parent.pid) == 500 and machine.node.logged("pods.oom_unprotected")
-    assert score(children(parent)[0]) == 500
-
-
 def test_a_trusted_folder_needs_no_other_plugin(machine):
     (machine.bin / "ptp").unlink()
     machine.run(options=["--trust-cni-bin-dir"])

@@ -9,13 +9,10 @@ from kube.lab import STRICT, SYSTEM, apply, expect, kubectl, namespace, pod, rep
 NODE = 9
 SLOW_S = 300
 STOCK_NODE = lab.HERE / "stock-node"
-SCORES = (
-    "for pid in $(pgrep -of 'gossamer pods run') $(pgrep -u 61140 -nx gossamer); do cat /proc/$pid/oom_score_adj; done"
-)
 # dd joins the container's cgroup and fills its memory. The node is made the kernel's first choice, as if it had taken that memory.
 FILL_MEMORY = """
     node=$(pgrep -u 61140 -nx gossamer)
-    cd "/sys/fs/cgroup$(cut -d: -f3 /proc/$node/cgroup)" && grep -q 1 memory.oom.group || exit 1
+    cd "/sys/fs/cgroup$(cut -d: -f3 /proc/$node/cgroup)" || exit 1
     echo 1000 >/proc/$node/oom_score_adj
     (echo 0 >cgroup.procs; exec dd if=/dev/zero of=/dev/null count=1 bs=$(($(<memory.max) + 50000000)))
     sleep 1
@@ -72,8 +69,6 @@ def modern_node():
     with stock_node():
         calls = start_caller(ns, "first")
         expect("its pods call through the mesh", lambda: calls()[-3:], ["served"] * 3, SLOW_S)
-        parent, node = lab.run(STOCK_NODE, "sh", SCORES).split()
-        report("only the parent is exempt from the OOM killer", parent == "-1000" != node, f"{parent} and {node}")
 
         before, restarts = len(calls()), lab.daemons()[NODE].restarts
         report("the kernel kills the node for lack of memory", succeeds(FILL_MEMORY))

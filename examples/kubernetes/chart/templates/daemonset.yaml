@@ -79,7 +79,6 @@ spec:
                 - SYS_PTRACE # open those namespaces
                 - NET_BIND_SERVICE # test NetworkPolicy from a low port
                 - DAC_OVERRIDE # write to CNI folders of another user
-                - SYS_RESOURCE # keep the pods captured if the proxy runs out of memory
                 - CHOWN # these four start and stop the unprivileged proxy
                 - SETUID
                 - SETGID

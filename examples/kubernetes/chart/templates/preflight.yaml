@@ -35,6 +35,6 @@ spec:
             seccompProfile: { type: RuntimeDefault }
             capabilities:
               drop: [ALL]
-              add: [NET_ADMIN, SYS_ADMIN, SYS_PTRACE, NET_BIND_SERVICE, DAC_OVERRIDE, SYS_RESOURCE, SYS_CHROOT]
+              add: [NET_ADMIN, SYS_ADMIN, SYS_PTRACE, NET_BIND_SERVICE, DAC_OVERRIDE, SYS_CHROOT]
             {{- end }}
 {{- end }}

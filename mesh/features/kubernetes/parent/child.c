@@ -4,10 +4,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <limits.h>
+#include <linux/mount.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -17,8 +20,7 @@
 #include "mesh/features/kubernetes/parent/wire.h"
 
 #define EXIT_NOT_STARTED 126
-#define OOM_SCORE_FILE "/proc/self/oom_score_adj"
-#define OOM_SCORE_NEVER "-1000"
+#define CGROUPS "/sys/fs/cgroup"
 
 /* Creates a folder and sets its owner. The mode is set only while root owns the folder, because the
  * parent lacks CAP_FOWNER. */
@@ -68,30 +70,39 @@ child_share_socket(const char *path)
     close(fd);
 }
 
-/* Safe to call between fork() and exec. */
-static bool
-set_oom_score(const char *score)
+/* The container's cgroup is mounted read-only, so this writes through a private copy of that mount.
+ * The kernel lets a cgroup namespace change this one file of its own root. */
+gs_err
+child_die_alone(struct gs_why *why)
 {
-    int fd = open(OOM_SCORE_FILE, O_WRONLY | O_CLOEXEC);
-    bool is_set = fd >= 0 && write(fd, score, strlen(score)) > 0;
+    struct mount_attr writable = { .attr_clr = MOUNT_ATTR_RDONLY };
+    GS_BUF_LOCAL(text, 4096);
+    char file[PATH_MAX], value = '0';
+    int tree = -1, fd;
+    gs_err e = GS_E_OK;
 
+    if (gs_file_read("/proc/self/cgroup", GS_FILE_ANY, &text, NULL) != GS_E_OK ||
+        !gs_slice_starts(gs_buf_slice(&text), GS_SLICE("0::/")))
+        return GS_E_OK; /* cgroup v1 kills only one process */
+    (void)snprintf(file, sizeof(file), CGROUPS "/.%.*s/memory.oom.group",
+                   GS_SLICE_FMT(gs_slice_before(gs_slice_from(gs_buf_slice(&text), 3), '\n')));
+    if ((fd = open(file, O_RDONLY | O_CLOEXEC)) >= 0) {
+        (void)!read(fd, &value, 1);
+        close(fd);
+    }
+    if (value == '0')
+        return GS_E_OK;
+    fd = -1;
+    if ((tree = (int)syscall(SYS_open_tree, AT_FDCWD, CGROUPS, OPEN_TREE_CLONE | O_CLOEXEC)) < 0 ||
+        syscall(SYS_mount_setattr, tree, "", AT_EMPTY_PATH, &writable, sizeof(writable)) != 0 ||
+        (fd = openat(tree, file + strlen(CGROUPS "/"), O_WRONLY | O_CLOEXEC)) < 0 ||
+        write(fd, "0", 1) != 1)
+        e = gs_refuse(why, GS_E_DENIED, "cannot clear memory.oom.group: %s", strerror(errno));
     if (fd >= 0)
         close(fd);
-    return is_set;
-}
-
-/* With cgroup v2, kubelet sets memory.oom.group, so the kernel kills all processes of a container
- * if one of them runs out of memory. It spares only those with the lowest possible score. */
-gs_err
-child_protect_parent(struct child_oom_score *former, struct gs_why *why)
-{
-    GS_BUF_LOCAL(text, 64);
-    gs_err e = gs_file_read(OOM_SCORE_FILE, GS_FILE_ANY, &text, NULL);
-
-    if (e != GS_E_OK || !set_oom_score(OOM_SCORE_NEVER))
-        return gs_refuse(why, GS_E_DENIED, "cannot lower oom_score_adj: %s", strerror(errno));
-    (void)snprintf(former->text, sizeof(former->text), "%s", gs_buf_cstr(&text));
-    return GS_E_OK;
+    if (tree >= 0)
+        close(tree);
+    return e;
 }
 
 static bool
@@ -114,13 +125,9 @@ drop_privileges(pid_t parent)
 }
 
 /* Between fork() and exec, a signal would run the parent's handler in the child. So signals are
- * blocked until the child has reset its handlers.
- *
- * The child sets its OOM score while it still has CAP_SYS_RESOURCE. The kernel then takes that
- * score as the lowest one that the node may choose for itself. */
+ * blocked until the child has reset its handlers. */
 int
-child_start(const char *const *arguments, int channel, int sockets,
-            const struct child_oom_score *score)
+child_start(const char *const *arguments, int channel, int sockets)
 {
     static const char failure[] = "gossamer: cannot start the node as another user; that needs "
                                   "CAP_SETUID and CAP_SETGID\n";
@@ -137,8 +144,7 @@ child_start(const char *const *arguments, int channel, int sockets,
     pthread_sigmask(SIG_SETMASK, &former, NULL);
     if (pid != 0)
         return pid;
-    if ((!score->text[0] || set_oom_score(score->text)) && setpgid(0, 0) == 0 &&
-        move_descriptors(channel, sockets) && drop_privileges(parent))
+    if (setpgid(0, 0) == 0 && move_descriptors(channel, sockets) && drop_privileges(parent))
         execv("/proc/self/exe", (char *const *)(uintptr_t)arguments);
     (void)!write(STDERR_FILENO, failure, sizeof(failure) - 1);
     _exit(EXIT_NOT_STARTED);

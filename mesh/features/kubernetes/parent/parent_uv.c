@@ -57,6 +57,7 @@
 #define REPAIR_PAUSE_MS 250
 /* How often the parent tests the network plugin, whose settings may change at any time. */
 #define BALANCING_MS 60000
+#define OOM_GROUP_MS 10000
 /* The parent restarts a crashed node at most this many times within CRASHES_MS. After one more
  * crash, the parent exits and capture ends. */
 #define CRASHES_MAX 5
@@ -103,7 +104,6 @@ struct parent {
     struct gs_list clients;
     /* The channel to the older parent whose pods this one inherits; NULL: none. */
     struct gs_channel *predecessor;
-    struct child_oom_score node_oom_score;
     int pid;          /* of the node; 0: none runs */
     bool is_stopping; /* the parent has received SIGTERM or SIGINT */
     /* This gossamer pod has handed the captured pods over to a newer one, possibly before its
@@ -117,7 +117,7 @@ struct parent {
     uint64_t repaired_ms;
     unsigned crashes;
     uint64_t crashes_since_ms;
-    struct gs_timer deadline, entry, spire, repair_pause, balancing;
+    struct gs_timer deadline, entry, spire, repair_pause, balancing, oom_group;
     struct gs_signal *signals[GS_COUNT(signal_numbers)];
     uv_fs_event_t conf_dir;
     uv_poll_t changes; /* of the pods' addresses and routes */
@@ -207,6 +207,7 @@ end(struct parent *p, const char *failure)
     gs_loop_disarm(p->loop, &p->spire);
     gs_loop_disarm(p->loop, &p->repair_pause);
     gs_loop_disarm(p->loop, &p->balancing);
+    gs_loop_disarm(p->loop, &p->oom_group);
     for (size_t i = 0; i < GS_COUNT(p->signals); i++)
         gs_signal_close(p->signals[i]);
     uv_close((uv_handle_t *)&p->conf_dir, NULL);
@@ -315,6 +316,22 @@ on_repair_pause(struct gs_timer *t)
     struct parent *p = GS_CONTAINER(t, struct parent, repair_pause);
 
     (void)uv_poll_start(&p->changes, UV_READABLE, on_changes);
+}
+
+/* The redirects of all pods end with this process, so it must outlive a node that runs out of
+ * memory. Otherwise pods would connect directly, past `egress: deny` and budgets. The runtime may
+ * restore its setting when it resizes the container, so this is repeated. */
+static void
+on_oom_group(struct gs_timer *t)
+{
+    struct parent *p = GS_CONTAINER(t, struct parent, oom_group);
+    struct gs_why why;
+
+    if (child_die_alone(&why) == GS_E_OK)
+        gs_loop_arm(p->loop, t, OOM_GROUP_MS);
+    else
+        LOG_WARN("pods.oom_unprotected", "why=\"%s; capture may end if memory runs out\"",
+                 why.text);
 }
 
 static void
@@ -470,8 +487,7 @@ start_node(struct parent *p)
     table_set_node(&p->table, gs_channel_new(p->loop, ends[0], &events));
     p->sent_status = (struct parent_status){ 0 };
     send_status(p);
-    p->pid =
-        child_start(p->o->node_arguments, ends[1], p->table.sockets.ends[1], &p->node_oom_score);
+    p->pid = child_start(p->o->node_arguments, ends[1], p->table.sockets.ends[1]);
     (void)gs_refuse(&why, GS_E_IO, "cannot start the node: %s", strerror(errno));
     close(ends[1]);
     if (p->pid > 0) {
@@ -661,19 +677,6 @@ on_spire(struct gs_timer *t)
     gs_loop_arm(p->loop, t, SPIRE_SOCKET_MS);
 }
 
-/* The redirects of all pods end with this process, so it must outlive a node that runs out of
- * memory. Otherwise pods would connect directly, past `egress: deny` and budgets. */
-static void
-survive_oom_kills(struct parent *p)
-{
-    struct gs_why why;
-
-    if (child_protect_parent(&p->node_oom_score, &why) != GS_E_OK)
-        LOG_WARN("pods.oom_unprotected",
-                 "why=\"%s; without CAP_SYS_RESOURCE, capture may end if memory runs out\"",
-                 why.text);
-}
-
 static void
 start(struct parent *p, int listener)
 {
@@ -684,7 +687,8 @@ start(struct parent *p, int listener)
     gs_timer_init(&p->spire, on_spire);
     gs_timer_init(&p->repair_pause, on_repair_pause);
     gs_timer_init(&p->balancing, on_balancing);
-    survive_oom_kills(p);
+    gs_timer_init(&p->oom_group, on_oom_group);
+    on_oom_group(&p->oom_group);
     if (p->o->spire_socket)
         on_spire(&p->spire);
     GS_ASSERT(uv_fs_event_init(gs_loop_uv(p->loop), &p->conf_dir) == 0);
