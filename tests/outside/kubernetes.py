@@ -30,6 +30,7 @@ from kube import (
     tokens,
     traffic,
     viewer,
+    week,
 )
 
 SKIPPED = 77
@@ -67,6 +68,7 @@ PARTS = {
         conformance.conformance,
         conformance.backends,
         changes.power,
+        week.week,
         operating.uninstall,
         operating.preflight,
         operating.helm,
