@@ -49,7 +49,7 @@ function serviceChoice() {
 }
 
 export function requestsView(mode) {
-  const isLive = mode === 'live';
+  const isLive = mode === 'live' && !settings.data?.viewer;
   const isSlow = mode === 'slow';
   const isNow = mode === 'open';
   const filter = () => ({ namespace: route.params.ns, service: route.params.service });

@@ -57,9 +57,20 @@ def check_commands(developer, ns):
     policy = lab.HOME / "deny.yaml"
     policy.write_text(json.dumps(lab.policy("AuthorizationPolicy", "deny", action="DENY", rules=[{}])))
     expect("stat shows the context's namespace", lambda: developer.gossamer("stat"), rf"^web +{ns} .* 10 ")
-    expect("-n chooses another", lambda: "web" in developer.gossamer("services", "-n", "default"), False, 0)
+    expect("-n chooses another", lambda: "web" in developer.gossamer("-n", "default", "services"), False, 0)
+    expect("explain finds a short name", lambda: developer.gossamer("explain", "GET", "http://web/"), ns, 0)
     expect("-A shows all", lambda: developer.gossamer("services", "-A"), "kube-dns", 0)
-    for command in ("edges", "why", "cost", "budgets", "check", "get -A", "rollout status", "authz suggest"):
+    for command in (
+        "edges",
+        "why",
+        "cost -n default",
+        "--help",
+        "budgets",
+        "check",
+        "get -A",
+        "rollout status",
+        "authz suggest",
+    ):
         status, output = developer.kubectl("gossamer", *command.split())
         report(command, status == 0, output if status else "")
     expect(
@@ -67,6 +78,7 @@ def check_commands(developer, ns):
         lambda: developer.gossamer("apply", "--dry-run", "-f", policy),
         rf"(?s)(?=.*AuthorizationPolicy {ns}/deny)(?=.*would be denied)",
     )
+    expect("so does analyze", lambda: developer.kubectl("gossamer", "analyze", policy)[0], 0, 0)
     for command in (["apply", "-f", policy], ["keys", "export"], ["tap"]):
         expect(f"{command[0]} is refused", lambda: developer.gossamer(*command), "those of a viewer", 0)
     with developer.dashboard() as url:
