@@ -758,6 +758,7 @@ struct manifest {
     size_t count;
     struct manifest_skipped *skipped;
     size_t skipped_count;
+    bool is_too_large; /* it has reached APPLY_MEMORY_MAX, and that was reported */
 };
 
 struct manifest_options {

@@ -26,6 +26,8 @@
 #include "mesh/config/codes.h"
 #include "mesh/config/yaml_text.h"
 
+#define TEXT_BYTES_PER_NODE 128
+
 struct extent { /* the size of a node with all aliases expanded */
     size_t nodes;
     unsigned height; /* 1 for a scalar */
@@ -292,16 +294,18 @@ static struct tree *
 build_scalar(struct loader *l, const yaml_event_t *ev, struct extent *extent)
 {
     struct anchor *a = anchor_put(l, ev->data.scalar.anchor);
+    /* A long text counts as several values, because each alias of it may be copied. */
+    size_t nodes = 1 + ev->data.scalar.length / TEXT_BYTES_PER_NODE;
     struct tree *t;
     bool plain;
 
-    if (!count_nodes(l, &ev->start_mark, 1))
+    if (!count_nodes(l, &ev->start_mark, nodes))
         return NULL;
     (void)tag_plain(l, ev, &plain); /* reports unsupported tags */
     t = tree_new(l, ev, TREE_SCALAR);
     t->plain = plain;
     t->text = gs_arena_copy(l->arena, gs_slice(ev->data.scalar.value, ev->data.scalar.length));
-    *extent = (struct extent){ 1, 1 };
+    *extent = (struct extent){ nodes, 1 };
     anchor_set(a, t, extent);
     return t;
 }

@@ -126,3 +126,31 @@ def test_a_folder_that_is_open_to_all_gets_no_socket(mesh):
     folder.chmod(0o755)
     node.start()
     assert "open to all" in node.logged("viewers.off")[0]["why"] and not list(folder.iterdir())
+
+
+def many_routes(count, rules, prefix="r"):
+    """A small file in which each of many routes has these rules."""
+    item = "- {apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: {name: %s}, spec: {hosts: [%s.example], http: %s}}"
+    items = (item % (f"{prefix}{i}", f"{prefix}{i}", "*h" if i else f"&h [{', '.join(rules)}]") for i in range(count))
+    return "\n".join(["apiVersion: v1", "kind: List", "items:", *items])
+
+
+def test_a_preview_has_limits_on_memory_and_work(node, tmp_path):
+    def preview(*texts, code=1):
+        for i, text in enumerate(texts):
+            (tmp_path / f"{i}.yaml").write_text(text)
+        return "".join(Viewer(node).cli("apply", "--dry-run", "-f", str(tmp_path), code=code))
+
+    def rule(match):
+        return "{match: [{headers: {x: {%s}}}], route: [{destination: {host: tools}}]}" % match
+
+    def body(size):
+        return ["{directResponse: {status: 200, body: {string: %s}}}" % ("a" * size)]
+
+    costly = [rule("regex: '(.*a){200}b%d'" % i) for i in range(4)] + [
+        rule(f"exact: {'a' * 999}{i}") for i in range(50)
+    ]
+    large = [f"&r {body(50_000)[0]}"] + ["*r"] * 19
+    assert "too many matches to compare" in preview(many_routes(2, costly), code=0)
+    assert "with aliases expanded" in preview(many_routes(200, body(900_000)))
+    assert "need more than 64 MiB" in preview(*(many_routes(10, large, f"f{i}-") for i in range(9)))

@@ -7,7 +7,12 @@
 /* Requests of viewers that a node works on at once. Further ones wait, and so does a preview while
  * another viewer's preview runs. */
 #define VIEWER_CALLS_MAX 8
-#define APPLY_OBJECTS_MAX 256        /* objects in one `gossamer apply` */
+#define APPLY_OBJECTS_MAX 256 /* objects in one `gossamer apply` */
+/* The memory for the objects of one `gossamer apply`, with their aliases expanded. */
+#define APPLY_MEMORY_MAX (64u << 20)
+/* The work that one analysis may spend on comparing the matches of routes, in steps of a regex.
+ * That takes a few tenths of a second. Further rules that are never used get no warning. */
+#define ANALYZE_STEPS_MAX 50000000
 #define OBJECT_BYTES_MAX (64 * 1024) /* one encoded object */
 #define PROBLEMS_MAX 200 /* errors and warnings in one report; further ones are counted */
 #define JOURNAL_MAX 1024 /* events kept for `gossamer events` */

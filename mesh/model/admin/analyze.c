@@ -3,6 +3,7 @@
  * services. */
 #include "mesh/model/admin/analyze.h"
 
+#include <gossamer/limits/api.h>
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
@@ -20,6 +21,8 @@ analyze_init(struct analyze_set *s, const struct model *m)
     *s = (struct analyze_set){ .m = m };
     gs_arena_init(&s->arena, NULL, 0, 4096);
     gs_map_init(&s->by_host, 0);
+    s->match_budget = gs_arena_alloc(&s->arena, sizeof(*s->match_budget));
+    *s->match_budget = ANALYZE_STEPS_MAX;
 }
 
 void
@@ -639,7 +642,7 @@ check_vs(const struct analyze_set *s, struct reader *r, const struct analyze_obj
         reader_leave(r, mark);
     }
     GS_ASSERT(hosts == a->hosts + a->host_count);
-    analyze_matches(r, vs);
+    analyze_matches(r, vs, s->match_budget);
 }
 
 /* ---- all objects ---- */

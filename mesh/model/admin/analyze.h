@@ -30,7 +30,8 @@ struct analyze_set {
     const struct model *m; /* has the services and namespaces; NULL: there is no node */
     /* The set is the node's stored policy, with no proposed change applied to it. */
     bool is_stored;
-    bool is_forced; /* the proposed change has --force */
+    bool is_forced;         /* the proposed change has --force */
+    uint64_t *match_budget; /* what is left of ANALYZE_STEPS_MAX; in the arena */
 };
 
 void analyze_init(struct analyze_set *s, const struct model *m);
@@ -79,7 +80,7 @@ void analyze_run(const struct analyze_set *s, struct gs_problems *problems);
 void analyze_reader(struct reader *r, const struct policy_object *o, struct gs_problems *problems);
 /* Warns about the rules of a VirtualService that no request reaches. The current path of r must be
  * "spec". It is in analyze_match.c. */
-void analyze_matches(struct reader *r, const struct virtual_service *vs);
+void analyze_matches(struct reader *r, const struct virtual_service *vs, uint64_t *budget);
 /* Does a service or a ServiceEntry have the host? It also returns true for a wildcard, and if the
  * analysis runs without a node, so that the services are not known. */
 bool analyze_is_known(const struct analyze_set *s, struct gs_slice canonical, struct gs_slice ns);

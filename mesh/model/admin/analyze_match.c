@@ -12,6 +12,10 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
+/* The cost of other work, in steps of a regex. */
+#define COMPARE_STEPS 40
+#define COMPILE_STEPS 1000
+
 struct literal {
     struct gs_slice text; /* every matching value begins with it; may be empty */
     /* MATCH_REGEX is used only for a regex that is not equivalent to a simpler kind of match. */
@@ -44,18 +48,27 @@ literal_of(const struct vs_text_match *m)
     return (struct literal){ gs_slice_head(text, len), kind };
 }
 
+/* Takes `cost` from the budget. If too little is left, it takes that and returns false. */
 static bool
-regex_matches(struct gs_slice pattern, struct gs_slice value)
+spend(uint64_t *budget, uint64_t cost)
+{
+    *budget -= GS_MIN(*budget, cost);
+    return *budget > 0;
+}
+
+static bool
+regex_matches(uint64_t *budget, struct gs_slice pattern, struct gs_slice value)
 {
     const struct gs_regex *re;
     GS_ARENA_LOCAL(a, 1024);
 
     gs_pulse_beat();
-    return gs_regex_compile(pattern, &a, &re, NULL) == GS_E_OK && gs_regex_match(re, value, NULL);
+    return spend(budget, COMPILE_STEPS) && gs_regex_compile(pattern, &a, &re, NULL) == GS_E_OK &&
+           spend(budget, gs_regex_states(re) * (value.len + 1)) && gs_regex_match(re, value, NULL);
 }
 
 static bool
-text_covers_by(const struct vs_text_match *a, const struct vs_text_match *b,
+text_covers_by(uint64_t *budget, const struct vs_text_match *a, const struct vs_text_match *b,
                bool (*is_same)(struct gs_slice, struct gs_slice))
 {
     struct literal wide = literal_of(a), narrow = literal_of(b);
@@ -64,7 +77,8 @@ text_covers_by(const struct vs_text_match *a, const struct vs_text_match *b,
         return narrow.text.len >= wide.text.len &&
                is_same(gs_slice_head(narrow.text, wide.text.len), wide.text);
     if (wide.kind == MATCH_REGEX && narrow.kind == MATCH_EXACT)
-        return gs_slice_starts(narrow.text, wide.text) && regex_matches(a->regex.text, narrow.text);
+        return gs_slice_starts(narrow.text, wide.text) &&
+               regex_matches(budget, a->regex.text, narrow.text);
     if (wide.kind == MATCH_REGEX)
         return gs_slice_eq(a->regex.text, b->regex.text);
     return wide.kind == MATCH_PRESENT ||
@@ -72,9 +86,9 @@ text_covers_by(const struct vs_text_match *a, const struct vs_text_match *b,
 }
 
 static bool
-text_covers(const struct vs_text_match *a, const struct vs_text_match *b)
+text_covers(uint64_t *budget, const struct vs_text_match *a, const struct vs_text_match *b)
 {
-    return text_covers_by(a, b, gs_slice_eq);
+    return text_covers_by(budget, a, b, gs_slice_eq);
 }
 
 static bool
@@ -85,19 +99,20 @@ ignores_case(const struct vs_match *m)
 
 /* Is every path that `b` accepts also accepted by `a`? The prefix "/" accepts all paths. */
 static bool
-path_covers(const struct vs_match *a, const struct vs_match *b)
+path_covers(uint64_t *budget, const struct vs_match *a, const struct vs_match *b)
 {
     struct literal wide = literal_of(&a->uri);
 
     if (wide.kind == MATCH_PRESENT ||
         (wide.kind == MATCH_PREFIX && gs_slice_starts(GS_SLICE("/"), wide.text)))
         return true;
-    return ignores_case(a) ? text_covers_by(&a->uri, &b->uri, gs_slice_eq_nocase)
-                           : !ignores_case(b) && text_covers(&a->uri, &b->uri);
+    return ignores_case(a) ? text_covers_by(budget, &a->uri, &b->uri, gs_slice_eq_nocase)
+                           : !ignores_case(b) && text_covers(budget, &a->uri, &b->uri);
 }
 
 static bool
-has_condition_like(const struct condition *list, size_t count, const struct condition *wanted)
+has_condition_like(uint64_t *budget, const struct condition *list, size_t count,
+                   const struct condition *wanted)
 {
     for (size_t i = 0; i < count; i++) {
         bool same = list[i].query == wanted->query && list[i].without == wanted->without;
@@ -106,8 +121,8 @@ has_condition_like(const struct condition *list, size_t count, const struct cond
             continue;
         if (wanted->query && !gs_slice_eq(list[i].name, wanted->name))
             continue;
-        if (text_covers(wanted->value, list[i].value) &&
-            (!wanted->without || text_covers(list[i].value, wanted->value)))
+        if (text_covers(budget, wanted->value, list[i].value) &&
+            (!wanted->without || text_covers(budget, list[i].value, wanted->value)))
             return true;
     }
     return false;
@@ -159,16 +174,16 @@ connection_covers(const struct vs_match *a, const struct vs_match *b)
 
 /* Is every request that `b` accepts also accepted by `a`? */
 static bool
-covers(const struct vs_match *a, const struct vs_match *b)
+covers(uint64_t *budget, const struct vs_match *a, const struct vs_match *b)
 {
     struct condition of_a[CONDITIONS_MAX], of_b[CONDITIONS_MAX];
     size_t a_count = resolve_conditions(a, of_a), b_count = resolve_conditions(b, of_b);
     bool port_covers = !a->port.place.given || a->port.n == b->port.n;
 
-    if (!path_covers(a, b) || !port_covers || !resolve_is_for_mesh(a) || !source_covers(a, b) ||
-        !connection_covers(a, b))
+    if (!path_covers(budget, a, b) || !port_covers || !resolve_is_for_mesh(a) ||
+        !source_covers(a, b) || !connection_covers(a, b))
         return false;
-    return GS_ALL(i, a_count, has_condition_like(of_b, b_count, &of_a[i]));
+    return GS_ALL(i, a_count, has_condition_like(budget, of_b, b_count, &of_a[i]));
 }
 
 static const struct vs_match everything;
@@ -176,15 +191,17 @@ static const struct vs_match everything;
 /* Returns the first rule before `end` that matches everything that m matches, or SIZE_MAX. Rules
  * for requests and rules for connections are not compared with each other. */
 static size_t
-covered_by(const struct virtual_service *vs, size_t end, const struct vs_match *m)
+covered_by(uint64_t *budget, const struct virtual_service *vs, size_t end, const struct vs_match *m)
 {
     for (size_t i = end < vs->rules.count ? 0 : vs->rules.count; i < end; i++) {
         const struct vs_rule *r = vs_rule_at(vs, i);
 
-        if (r->matches.count == 0 && covers(&everything, m))
+        if (r->matches.count == 0 && covers(budget, &everything, m))
             return i;
         for (size_t k = 0; k < r->matches.count; k++) {
-            if (covers(&r->matches.items[k], m))
+            if (!spend(budget, COMPARE_STEPS))
+                return SIZE_MAX;
+            if (covers(budget, &r->matches.items[k], m))
                 return i;
         }
     }
@@ -204,32 +221,33 @@ report(struct reader *r, const struct virtual_service *vs, struct policy_place a
 }
 
 static void
-check_rule(struct reader *r, const struct virtual_service *vs, size_t at)
+check_rule(uint64_t *budget, struct reader *r, const struct virtual_service *vs, size_t at)
 {
     const struct vs_rule *rule = vs_rule_at(vs, at);
     size_t covered = 0, by = SIZE_MAX;
 
     gs_pulse_beat();
     if (rule->matches.count == 0) {
-        by = covered_by(vs, at, &everything);
+        by = covered_by(budget, vs, at, &everything);
         if (by != SIZE_MAX)
             report(r, vs, rule->place, "this rule", by);
         return;
     }
     for (size_t k = 0; k < rule->matches.count; k++) {
-        by = covered_by(vs, at, &rule->matches.items[k]);
+        by = covered_by(budget, vs, at, &rule->matches.items[k]);
         covered += by != SIZE_MAX;
     }
     GS_ASSERT(covered <= rule->matches.count);
     if (covered == rule->matches.count) {
-        report(r, vs, rule->place, "this rule", covered_by(vs, at, &rule->matches.items[0]));
+        report(r, vs, rule->place, "this rule",
+               covered_by(budget, vs, at, &rule->matches.items[0]));
         return;
     }
     for (size_t k = 0; k < rule->matches.count; k++) {
         READER_IN(r, GS_SLICE("match"));
 
         (void)reader_enter_index(r, k);
-        by = covered_by(vs, at, &rule->matches.items[k]);
+        by = covered_by(budget, vs, at, &rule->matches.items[k]);
         if (by != SIZE_MAX)
             report(r, vs, rule->matches.items[k].place, "this match", by);
     }
@@ -245,7 +263,7 @@ has_lower_case(struct gs_slice s)
 
 /* Returns why no request can meet the match, or NULL if one may. */
 static const char *
-why_impossible(const struct vs_match *m)
+why_impossible(uint64_t *budget, const struct vs_match *m)
 {
     struct gs_slice path = literal_of(&m->uri).text, scheme = literal_of(&m->scheme).text;
 
@@ -262,7 +280,7 @@ why_impossible(const struct vs_match *m)
     GS_VEC_EACH(const struct vs_named_match, has, &m->headers) {
         for (size_t k = 0; k < m->without.count; k++) {
             if (gs_slice_eq_nocase(has->name, m->without.items[k].name) &&
-                text_covers(&m->without.items[k].value, &has->value))
+                text_covers(budget, &m->without.items[k].value, &has->value))
                 return "withoutHeaders excludes what headers asks for";
         }
     }
@@ -270,11 +288,11 @@ why_impossible(const struct vs_match *m)
 }
 
 static void
-check_possible(struct reader *r, const struct vs_rule *rule)
+check_possible(uint64_t *budget, struct reader *r, const struct vs_rule *rule)
 {
     for (size_t i = 0; i < rule->matches.count; i++) {
         const struct vs_match *m = &rule->matches.items[i];
-        const char *why = resolve_is_for_mesh(m) ? why_impossible(m) : NULL;
+        const char *why = resolve_is_for_mesh(m) ? why_impossible(budget, m) : NULL;
         READER_IN(r, GS_SLICE("match"));
 
         (void)reader_enter_index(r, i);
@@ -285,14 +303,18 @@ check_possible(struct reader *r, const struct vs_rule *rule)
 }
 
 void
-analyze_matches(struct reader *r, const struct virtual_service *vs)
+analyze_matches(struct reader *r, const struct virtual_service *vs, uint64_t *budget)
 {
-    for (size_t i = 0; vs_rule_at(vs, i); i++) {
+    for (size_t i = 0; vs_rule_at(vs, i) && *budget > 0; i++) {
         size_t mark = enter_vs_rule(r, vs, i);
 
-        check_possible(r, vs_rule_at(vs, i));
+        check_possible(budget, r, vs_rule_at(vs, i));
         if (i > 0)
-            check_rule(r, vs, i);
+            check_rule(budget, r, vs, i);
+        if (*budget == 0)
+            reader_problem(r, GS_SEV_WARNING, CODE_POLICY_UNREACHED, vs_rule_at(vs, i)->place,
+                           "the search for rules that are never used ends here, because there are "
+                           "too many matches to compare");
         reader_leave(r, mark);
     }
 }

@@ -693,6 +693,14 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
     struct head h;
 
     gs_pulse_beat();
+    if (l->m->arena.total > APPLY_MEMORY_MAX) {
+        if (!l->m->is_too_large)
+            reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
+                           "the objects up to here need more than %u MiB, so apply fewer at once",
+                           APPLY_MEMORY_MAX >> 20);
+        l->m->is_too_large = true;
+        return;
+    }
     if (l->o->allow_unsupported && l->lists == 0 && !resembles_object(doc)) {
         skip_other(l, doc);
         return;
