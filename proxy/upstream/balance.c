@@ -52,7 +52,6 @@
 /* One in this many comparisons ignores that an endpoint is slower, so that its recovery shows. */
 #define EXPLORE_ONE_IN 16
 #define LONG_CALL_NS 100e6 /* see take_turns() */
-#define TURNS_MS 600000    /* how long after a cool-down endpoints take turns */
 #define TURN_GAP_MS 2000   /* calls that are further apart need not take turns */
 /* A failure rate of up to 28 % does not lower an endpoint's health. pick.c uses the same factor. */
 #define OVERPROVISIONED 1.4
@@ -330,19 +329,13 @@ has_short_calls(const struct load *l)
  * each instance accepts two calls a second. Chance, or a lower load, would then give one of them
  * several calls in a row, and it would refuse some, although round robin stays within the limit.
  *
- * So equally busy endpoints take turns at long calls, whose recent latency shows little anyway.
- * After a Retry-After, endpoints take turns unless one is far busier. */
+ * So equally busy endpoints take turns at long calls, whose recent latency shows little anyway. */
 static bool
 take_turns(const struct worker *w, const struct load *a, const struct load *b)
 {
     const struct tracker_evidence *x = a->at->evidence, *y = b->at->evidence;
-    uint64_t cooled_ms = GS_MAX(x->cooling_until_ms, y->cooling_until_ms);
-    bool are_alike;
+    bool are_alike = a->requests == b->requests && !has_short_calls(a) && !has_short_calls(b);
 
-    if (cooled_ms != 0 && w->loop->now_ms < cooled_ms + TURNS_MS)
-        are_alike = fmax(a->requests, b->requests) <= 2 * fmin(a->requests, b->requests) + 2;
-    else
-        are_alike = a->requests == b->requests && !has_short_calls(a) && !has_short_calls(b);
     return are_alike && x->asked_ms != y->asked_ms &&
            w->loop->now_ms < GS_MAX(x->asked_ms, y->asked_ms) + TURN_GAP_MS;
 }

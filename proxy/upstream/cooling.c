@@ -112,13 +112,29 @@ with_model(uint64_t credential, const struct endpoint *e, const struct tried *re
     return gs_hash(name.ptr, name.len, credential);
 }
 
+/* Returns when the request's last cool-down at the endpoint ends or has ended, or 0. */
+static uint64_t
+last_end_of(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    const struct tracker_evidence *evidence = trackers_evidence(w->root->trackers, e->tracker);
+    struct coolings *all = &w->proxy->coolings;
+    uint64_t credential = credential_of(w, e, request->head);
+    uint64_t until_ms = end_of(all, key_of(evidence, credential));
+
+    if (e->origin && request->head) {
+        uint64_t of_model_ms = end_of(all, key_of(evidence, with_model(credential, e, request)));
+
+        until_ms = GS_MAX(until_ms, of_model_ms);
+    }
+    return until_ms;
+}
+
 uint64_t
 cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct tried *request)
 {
     struct tracker *tracker = worker_tracker(w, e);
     const struct tracker_evidence *evidence = trackers_evidence(w->root->trackers, e->tracker);
-    struct coolings *all = &w->proxy->coolings;
-    uint64_t credential, until_ms;
+    uint64_t until_ms;
 
     if (!atomic_load(&tracker->cooling))
         return 0;
@@ -129,14 +145,21 @@ cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct 
         /* Another thread has just started a new cool-down, so set the flag again. */
         atomic_store(&tracker->cooling, true);
     }
-    credential = credential_of(w, e, request->head);
-    until_ms = end_of(all, key_of(evidence, credential));
-    if (e->origin && request->head) {
-        uint64_t of_model_ms = end_of(all, key_of(evidence, with_model(credential, e, request)));
-
-        until_ms = GS_MAX(until_ms, of_model_ms);
-    }
+    until_ms = last_end_of(w, e, request);
     return until_ms > w->loop->now_ms ? until_ms : 0;
+}
+
+static bool
+is_recent(const struct worker *w, uint64_t until_ms)
+{
+    return until_ms != 0 && w->loop->now_ms < until_ms + COOLING_RECENT_MS;
+}
+
+bool
+cooling_is_recent(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    return is_recent(w, trackers_evidence(w->root->trackers, e->tracker)->cooling_until_ms) &&
+           is_recent(w, last_end_of(w, e, request));
 }
 
 /* Milliseconds since 1970; 0: not an HTTP date (RFC 9110 5.6.7). */

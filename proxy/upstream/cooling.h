@@ -21,6 +21,9 @@ bool cooling_put(struct coolings *c, const struct trackers *trackers, uint32_t t
 /* When the endpoint's cool-down ends for this request; 0: it has none. */
 uint64_t cooling_until_ms(const struct worker *w, const struct endpoint *e,
                           const struct tried *request);
+/* Does the endpoint have a cool-down for this request, or did it have one a short time ago? */
+bool cooling_is_recent(const struct worker *w, const struct endpoint *e,
+                       const struct tried *request);
 /* Call this when the endpoint has responded with 429 or 503. Set is_provider if the endpoint is a
  * target, and the request is for the API of a model. */
 void cooling_on_response(struct worker *w, const struct endpoint *e, const struct tried *request,

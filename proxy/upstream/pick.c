@@ -20,6 +20,7 @@
  * healthy. */
 #define OVERPROVISIONED 1.4
 #define SCORE_IGNORED 0.75 /* in an auction; that is the score after two errors in a row */
+#define BUSIER_CALLS 3     /* an endpoint is far busier with twice the calls, and this many more */
 #define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
 
 struct picking {
@@ -415,6 +416,48 @@ next_in_turn(struct worker *w, const struct subset *s, const struct tried *tried
     return e;
 }
 
+/* Have most endpoints lately asked callers with this request's credential for a pause? The usual
+ * request needs only the test of the endpoint that was picked for it. */
+static bool
+are_rate_limited(struct worker *w, const struct subset *s, const struct endpoint *picked,
+                 const struct tried *tried)
+{
+    struct endpoint_group peers = judgement_peers(s);
+    uint32_t compared = 0, limited = 0;
+
+    if (!cooling_is_recent(w, picked, tried) || !judgement_covers(picked))
+        return false;
+    for (uint32_t i = 0; i < peers.count; i += peers.count / DRAWS_MAX + 1, compared++)
+        limited += cooling_is_recent(w, peers.endpoints[i], tried);
+    return limited > 1 && 2 * limited > compared;
+}
+
+/* Suppose that each instance accepts four calls in a second of the clock, and responds to the fifth
+ * with `Retry-After: 1`. That cool-down also covers most of the next second, in which the instance
+ * would accept calls again. Its share then pushes the others over their limits, and so on. Equal
+ * turns stay within such limits best, so only a longer cool-down makes an endpoint miss its turn.
+ *
+ * Returns NULL if `picked` should keep the call, for example because the next endpoint is far
+ * busier. */
+static const struct endpoint *
+next_within_limit(struct worker *w, const struct subset *s, const struct endpoint *picked,
+                  const struct tried *tried)
+{
+    struct endpoint_group peers = judgement_peers(s);
+
+    for (uint32_t i = 0; i < DRAWS_MAX; i++) {
+        const struct endpoint *e =
+            peers.endpoints[index_in_turn(&peers, worker_usage(w, s)->turn++)];
+        const struct tracker *tracker = worker_tracker(w, e);
+
+        if (!tried_has(tried, e) && !tracker_is_unreachable(tracker) &&
+            !outlier_is_ejected(tracker) &&
+            cooling_until_ms(w, e, tried) <= w->loop->now_ms + COOLING_SHORT_MS)
+            return worker_active(w, e) <= 2 * worker_active(w, picked) + BUSIER_CALLS ? e : NULL;
+    }
+    return NULL;
+}
+
 /* An endpoint that fails gets its turn too. Its quick error costs one call, whereas that call would
  * lengthen the queue of another endpoint, until that one answers nobody in time. */
 const struct endpoint *
@@ -423,11 +466,14 @@ pick_in_turn(struct worker *w, const struct subset *s, const struct endpoint *pi
 {
     const struct judgement_record *r = &worker_endpoint(w, picked)->evidence->judgement;
     struct outlier_context context;
-    const struct endpoint *e;
+    const struct endpoint *e = NULL;
 
-    if ((trial->token == 0 && !judgement_is_doubtful(r, w->loop->now_ms)) ||
-        !judgement_lacks_room(w->root->trackers, s, w->loop->now_ms) ||
-        !(e = next_in_turn(w, s, tried)))
+    if ((trial->token != 0 || judgement_is_doubtful(r, w->loop->now_ms)) &&
+        judgement_lacks_room(w->root->trackers, s, w->loop->now_ms))
+        e = next_in_turn(w, s, tried);
+    else if (trial->token == 0 && are_rate_limited(w, s, picked, tried))
+        e = next_within_limit(w, s, picked, tried);
+    if (!e)
         return NULL;
     if (trial->token != 0)
         outlier_trial_cancelled(worker_tracker(w, picked), trial);

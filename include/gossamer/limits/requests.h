@@ -92,6 +92,10 @@
 /* Observations about endpoints that one worker can queue for the control thread. */
 #define OBSERVATIONS_MAX 256
 #define COOLING_MAX_MS 300000 /* longest cool-down, whatever Retry-After asks for */
+/* If most instances of a service have had a cool-down within this time, they take turns. */
+#define COOLING_RECENT_MS 60000
+/* While they do, an instance also gets its turn if its cool-down ends within this time. */
+#define COOLING_SHORT_MS 1000
 /* Model names in the `models` map, or in the `serves` list, of one configured target (a server
  * outside the mesh). */
 #define MODEL_NAMES_MAX 64
