@@ -10,7 +10,8 @@
  * Three rules prevent that. An error never lowers the latency. An endpoint's chance to be the first
  * of the two that are drawn is proportional to its success rate. And the second endpoint is never
  * chosen over a first one that has fewer errors. So an endpoint with more errors than the others
- * gets less than an equal share of the requests, unless those have a queue (balance_relieves()).
+ * gets less than an equal share of the requests, unless those have a queue (balance_relieves()) or
+ * fail about as often (shares_errors()).
  *
  * That success rate covers about 8 attempts, so it hardly shows an endpoint that fails one request
  * in 20. A second average, the lasting rate, covers 128 attempts; see balance_reliability().
@@ -435,6 +436,20 @@ prefer_other(struct worker *w, const struct endpoint *a, const struct endpoint *
 
 /* ---- picking ---- */
 
+/* Suppose that two gateways fail a third of their calls, because the service behind them is full.
+ * Their scores then differ by chance, and the luckier one would get calls until it has a queue. So
+ * if the good peers fail about as often as `other`, it may take a call despite a lower score.
+ * Errors are quick, so each load counts for more the more often its endpoint fails. */
+static bool
+shares_errors(struct worker *w, const struct subset *s, const struct endpoint *first,
+              const struct endpoint *other)
+{
+    return (worker_active(w, other) + 1.0) / score_of(w, other) <
+               (worker_active(w, first) + 1.0) / score_of(w, first) &&
+           !w->root->settings.is_unprotected &&
+           judgement_is_like_peers(w->root->trackers, s, other, w->loop->now_ms);
+}
+
 const struct endpoint *
 balance_better(struct worker *w, const struct subset *s, const struct endpoint *first,
                const struct endpoint *other)
@@ -451,7 +466,7 @@ balance_better(struct worker *w, const struct subset *s, const struct endpoint *
         return first;
     if (!worker_endpoint(w, other)->has_errors)
         return other;
-    if (balance_relieves(w, first, other))
+    if (balance_relieves(w, first, other) || shares_errors(w, s, first, other))
         return other;
     /* An unreliable endpoint has little load because it is rarely drawn first. That must not win it
      * the requests back, but it may still replace an endpoint that is far slower. */
