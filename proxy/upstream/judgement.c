@@ -150,6 +150,15 @@ judgement_has_queue(const struct tracker_evidence *endpoint)
            p->last_ms > fmax(QUEUED_RATIO * calm_ms, JUDGEMENT_LATE_MIN_MS);
 }
 
+bool
+judgement_shows_strain(const struct tracker_evidence *endpoint, uint32_t load, uint64_t now_ms)
+{
+    const struct judgement_record *r = &endpoint->judgement;
+
+    return (r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_SPILL_MS) ||
+           judgement_is_full(r, now_ms) || (load > 1 && judgement_has_queue(endpoint));
+}
+
 /* All calls of a burst arrive before the first one can be late. So an endpoint whose calls are long
  * also counts as strained at a load far above any that it has been seen to handle. If it has been
  * strained a few minutes ago, that load is probably its limit, and finding that out again would
@@ -160,8 +169,7 @@ judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t load, ui
     const struct judgement_record *r = &endpoint->judgement;
     double calm_ms = endpoint->pace.calm_ms;
 
-    if ((r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_SPILL_MS) ||
-        judgement_is_full(r, now_ms) || (load > 1 && judgement_has_queue(endpoint)))
+    if (judgement_shows_strain(endpoint, load, now_ms))
         return true;
     if (r->strained_ms != 0 && now_ms < r->strained_ms + TROUBLE_FULL_MAX_MS && r->proven_load > 0)
         return load >= r->proven_load;

@@ -75,7 +75,10 @@ judgement_is_doubtful(const struct judgement_record *r, uint64_t now_ms)
 
 /* Does a queue seem to form there? That shows before calls are late, but less surely. */
 bool judgement_has_queue(const struct tracker_evidence *endpoint);
-/* Does the endpoint, with this load, seem to have no room for more calls? */
+/* Have the endpoint's recent calls shown that it has no room, for example by being late? */
+bool judgement_shows_strain(const struct tracker_evidence *endpoint, uint32_t load,
+                            uint64_t now_ms);
+/* Have they shown that, or is this load probably more than the endpoint can handle? */
 bool judgement_is_strained(const struct tracker_evidence *endpoint, uint32_t load, uint64_t now_ms);
 /* Has it only just collapsed, so that it needs a pause to work off its queue? */
 bool judgement_needs_rest(const struct tracker_evidence *endpoint, uint64_t now_ms);

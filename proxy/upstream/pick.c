@@ -86,21 +86,36 @@ health_of(const struct picking *p, const struct endpoint_group *g, double *endpo
 }
 
 /* Does the group have a usable endpoint with room? If not, it adds the number of its usable
- * endpoints to *strained. */
+ * endpoints to *strained.
+ *
+ * Instances are usually alike. So once a quarter of them are full, those that have at least half as
+ * many calls will be next. To wait for that would send them more calls than they can handle, and
+ * sessions that then stay there. An instance that fails without other calls is broken, not full. */
 static bool
 has_room(const struct picking *p, const struct endpoint_group *g, uint32_t *strained)
 {
-    for (uint32_t i = 0; i < g->count; i++) {
+    uint32_t usable = 0, fine = 0, full = 0, least_fine = UINT32_MAX, least_full = UINT32_MAX;
+    uint64_t now_ms = p->worker->loop->now_ms;
+
+    for (uint32_t i = 0; i < g->count && fine < DRAWS_MAX; i++) {
         const struct endpoint *e = g->endpoints[i];
+        const struct tracker_evidence *evidence = worker_endpoint(p->worker, e)->evidence;
+        uint32_t load = worker_active(p->worker, e);
 
         if (balance_avoids(p->worker, e, p->tried))
             continue;
-        if (!judgement_covers(e) ||
-            !judgement_is_strained(worker_endpoint(p->worker, e)->evidence,
-                                   worker_active(p->worker, e), p->worker->loop->now_ms))
-            return true;
-        ++*strained;
+        usable++;
+        if (!judgement_covers(e) || !judgement_is_strained(evidence, load, now_ms)) {
+            fine++;
+            least_fine = GS_MIN(least_fine, load);
+        } else if (load > 1 && judgement_shows_strain(evidence, load, now_ms)) {
+            full++;
+            least_full = GS_MIN(least_full, load);
+        }
     }
+    if (fine > 0 && (4 * full < usable || 2 * least_fine < least_full))
+        return true;
+    *strained += usable;
     return false;
 }
 
