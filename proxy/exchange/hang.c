@@ -97,7 +97,11 @@ is_in_same_group(const struct subset *s, const struct endpoint *a, const struct 
     return pick_group_of(s, a, &count) == pick_group_of(s, b, &count);
 }
 
-/* A request leaves its zone or priority only if the caller passes over the endpoint there. */
+/* A request leaves its zone or priority only if the caller passes over the endpoint there.
+ *
+ * If the loads are equal, it stays too. The other endpoint's calls are certainly there, whereas a
+ * lost call may have ended long ago. Where a few calls are simply too long for their callers, each
+ * timeout would otherwise put further calls into a queue, beside an endpoint that is idle. */
 const struct endpoint *
 hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried *tried)
 {
@@ -115,7 +119,7 @@ hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried
             break;
         load = hang_load(x, e);
         if (load < best_load &&
-            load + worker_active(x->worker, e) <= best_load + worker_active(x->worker, best)) {
+            load + worker_active(x->worker, e) < best_load + worker_active(x->worker, best)) {
             best = e;
             best_load = load;
         }
