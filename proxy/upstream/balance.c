@@ -163,13 +163,20 @@ balance_may_replace(struct worker *w, const struct endpoint *first, const struct
 /* Suppose that two instances run at 80 % load, and one fails three calls in ten. If the other gets
  * most calls, its queue grows for a minute before they count as late, and callers that retry then
  * make it collapse. So as soon as a queue forms, the loads decide again. Errors are quick, so the
- * load of `other` counts for more the more often it fails. */
+ * load of `other` counts for more the more often it fails.
+ *
+ * An ejected endpoint gets so few calls that a worker's own score shows little, so the share of
+ * failures that all workers have seen stands in for it. */
 bool
 balance_relieves(struct worker *w, const struct endpoint *queued, const struct endpoint *other)
 {
-    double score = score_of(w, other);
+    const struct judgement_record *r = &worker_endpoint(w, other)->evidence->judgement;
+    bool is_ejected = outlier_is_ejected(worker_tracker(w, other));
+    double score =
+        is_ejected ? 1 - judgement_shares(r, w->loop->now_ms).failing : score_of(w, other);
 
-    return score >= RELIEF_SCORE && judgement_has_queue(worker_endpoint(w, queued)->evidence) &&
+    return score >= (is_ejected ? JUDGEMENT_OFTEN : RELIEF_SCORE) &&
+           judgement_has_queue(worker_endpoint(w, queued)->evidence) &&
            !judgement_has_queue(worker_endpoint(w, other)->evidence) &&
            worker_active(w, other) + 1.0 < score * worker_active(w, queued) &&
            !w->root->settings.is_unprotected;

@@ -183,7 +183,8 @@ const struct endpoint *pick_endpoint(struct worker *w, const struct subset *s,
 /* Call this for a first attempt that could go anywhere, with the endpoint that was picked for it.
  * If the subset is overloaded (judgement.h), all its endpoints take turns instead, and this returns
  * the next one. That may be an ejected one, with or without a trial. They also take turns if most
- * of them limit the rate of this caller's calls. Otherwise it returns NULL. */
+ * of them limit the rate of this caller's calls. And an ejected endpoint may be returned if
+ * `picked` has a queue. Otherwise it returns NULL. */
 const struct endpoint *pick_in_turn(struct worker *w, const struct subset *s,
                                     const struct endpoint *picked, const struct tried *tried,
                                     struct outlier_trial *trial);

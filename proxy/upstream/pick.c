@@ -473,21 +473,43 @@ next_within_limit(struct worker *w, const struct subset *s, const struct endpoin
     return NULL;
 }
 
+/* An endpoint that answers one call in four is soon ejected. But if a queue then forms at `picked`,
+ * those answers are needed, and it is too late for them once calls are late there. Returns such an
+ * endpoint, or NULL. */
+static const struct endpoint *
+find_ejected_relief(struct worker *w, const struct subset *s, const struct endpoint *picked,
+                    const struct tried *tried)
+{
+    struct endpoint_group peers = judgement_peers(s);
+
+    for (uint32_t i = 0; i < GS_MIN(peers.count, (uint32_t)DRAWS_MAX); i++) {
+        const struct endpoint *e = peers.endpoints[(picked->tracker + i) % peers.count];
+        const struct tracker *tracker = worker_tracker(w, e);
+
+        if (outlier_is_ejected(tracker) && balance_relieves(w, picked, e) && !tried_has(tried, e) &&
+            !tracker_is_unreachable(tracker) && cooling_until_ms(w, e, tried) == 0)
+            return e;
+    }
+    return NULL;
+}
+
 /* An endpoint that fails gets its turn too. Its quick error costs one call, whereas that call would
  * lengthen the queue of another endpoint, until that one answers nobody in time. */
 const struct endpoint *
 pick_in_turn(struct worker *w, const struct subset *s, const struct endpoint *picked,
              const struct tried *tried, struct outlier_trial *trial)
 {
-    const struct judgement_record *r = &worker_endpoint(w, picked)->evidence->judgement;
+    const struct tracker_evidence *evidence = worker_endpoint(w, picked)->evidence;
     struct outlier_context context;
     const struct endpoint *e = NULL;
 
-    if ((trial->token != 0 || judgement_is_doubtful(r, w->loop->now_ms)) &&
+    if ((trial->token != 0 || judgement_is_doubtful(&evidence->judgement, w->loop->now_ms)) &&
         judgement_lacks_room(w->root->trackers, s, w->loop->now_ms))
         e = next_in_turn(w, s, tried);
     else if (trial->token == 0 && are_rate_limited(w, s, picked, tried))
         e = next_within_limit(w, s, picked, tried);
+    else if (trial->token == 0 && judgement_has_queue(evidence) && judgement_covers(picked))
+        e = find_ejected_relief(w, s, picked, tried);
     if (!e)
         return NULL;
     if (trial->token != 0)
