@@ -140,6 +140,22 @@ is_lost_while_learning(const struct run *mesh, uint32_t call)
     return (is_early || patience_ns < 2 * p->mean_work_ns) && has_outage(&p->shape);
 }
 
+/* A server that refuses calls shows its limit only with the first refusal. The sessions that have
+ * begun in the near zone until then stay there. */
+static bool
+has_begun_before_refusals(const struct run *mesh, uint32_t call)
+{
+    const struct plan *p = mesh->plan;
+    const struct shape *s = &p->shape;
+    uint64_t began_ns = mesh->outcomes[p->calls[call].series].began_ns;
+
+    return s->pace == SESSIONS && s->services == 1 && s->has_zones && s->rule == RULE_BREAKER &&
+           shape_has_no_queue(s) &&
+           !GS_ANY(i, p->call_count,
+                   mesh->outcomes[i].ending == ERROR_STATUS &&
+                       mesh->outcomes[i].ended_ns < began_ns);
+}
+
 /* Is the call lost as soon as its server is full? */
 static bool
 cannot_wait(const struct plan *p, uint32_t call)
@@ -193,7 +209,8 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (s->trouble == LIMITED && rule != RULE_RETRIES && is_series(s) && s->pause < 1 &&
         (with->status == 429 || without->status == 429))
         return LIMIT_RETRY_AFTER;
-    if (has_outage(s) && peak_load(s) > 1)
+    /* In an overload, the queue of a slow server soon makes it too slow for its callers. */
+    if ((has_outage(s) || (s->trouble == SLOW && s->troubled < s->servers)) && peak_load(s) > 1)
         return LIMIT_OUTAGE;
     if (with->has_queued_in_chain && concentrates_calls(s))
         return LIMIT_CHAIN;
@@ -202,7 +219,7 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (s->places == 1 && s->servers > 1 &&
         patience_of(mesh->plan, call) < 2 * mesh->plan->mean_work_ns)
         return LIMIT_COLLISION;
-    if (is_lost_while_learning(mesh, call))
+    if (is_lost_while_learning(mesh, call) || has_begun_before_refusals(mesh, call))
         return LIMIT_FIRST_CALLS;
     if (has_outage(s) && follows_trouble(mesh, with, RETURN_NS) && cannot_wait(mesh->plan, call))
         return LIMIT_RETURN;
