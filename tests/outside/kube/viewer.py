@@ -129,10 +129,15 @@ def viewer():
     lab.wait_for_mesh()
     expect("it works after an update", lambda: developer.gossamer("members").count(" alive "), len(lab.nodes()))
     report("in the same pods", ready(VIEWERS, 2).keys() == before.keys())
-    lost = lab.pods(VIEWERS)[0].node  # the plugin's first choice
+    lost = lab.nodes()[-1]
+    for node in lab.nodes()[:-1]:  # as after a drain, both pods are on one Node
+        kubectl("cordon", f"n{node}")
+    kubectl("-n", VIEWERS, "delete", "pods", "--all")
+    ready(VIEWERS, 2)
+    kubectl("uncordon", *(f"n{node}" for node in lab.nodes()))
     try:
         lab.cluster("crash", lost)
-        expect("it works after the loss of its Node", lambda: developer.gossamer("members"), rf"^n{lost} .* dead ", 120)
+        expect("it works after the loss of its Node", lambda: developer.gossamer("members"), rf"^n{lost} .* dead ", 180)
     finally:
         lab.cluster("boot", lost)
     lab.wait("the node", lambda: lost in lab.daemons() and lab.daemons()[lost].processes(), 180)

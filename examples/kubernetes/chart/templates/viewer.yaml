@@ -51,6 +51,10 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- pick .Values "nodeSelector" "imagePullSecrets" | toYaml | nindent 6 }}
+      # After a drain, both pods may be on one Node. If that is lost, they should not wait the usual five minutes.
+      tolerations:
+        - { key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
+        - { key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10 }
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
