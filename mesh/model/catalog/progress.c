@@ -158,12 +158,30 @@ is_annotated(const struct rollout *r, const char *name, const char *value)
     return p && gs_slice_eq(p->value, gs_slice_str(value));
 }
 
+/* Suppose that the route gives the canary 10 %, and that the first step is 50 %. A commit that only
+ * changes labels has asked for no more than those 10 %. So its run begins with them, as a further
+ * step. */
+static bool
+add_own_step(struct rollout *r)
+{
+    uint64_t canary = r->last->canary_weight.n, total = canary + r->last->stable_weight.n;
+    uint32_t percent = canary > 0 ? (uint32_t)GS_MAX(100 * canary / total, (uint64_t)1) : 0;
+
+    if (r->release == 0 || percent == 0 || percent >= r->steps[0] ||
+        r->step_count == ROLLOUT_STEPS_MAX)
+        return false;
+    memmove(r->steps + 1, r->steps, r->step_count++ * sizeof(r->steps[0]));
+    r->steps[0] = percent;
+    return true;
+}
+
 static void
 read_release(const struct model *m, const struct object *o, uint32_t release, struct rollout *out)
 {
     static const struct rollout_decision none;
     const struct rollout_spec *spec = &o->active->object->rollout;
     const struct rollout_decision *d;
+    bool is_past_steps = false; /* a decision has the step after the last one of the spec */
     uint64_t time_ms;
 
     GS_WORK_ON(object_subject(o));
@@ -186,6 +204,7 @@ read_release(const struct model *m, const struct object *o, uint32_t release, st
         out->decisions++;
         out->promotions += d->state.n == ROLLOUT_PROMOTED;
         out->step = higher(out->step, d->step.n < out->step_count ? d->step.n : 0);
+        is_past_steps |= d->step.n == out->step_count;
         out->pauses = higher(out->pauses, d->pauses.n);
         out->settled = higher(out->settled, d->settled.n);
         out->is_outdated |= d->outdated.yes;
@@ -198,6 +217,8 @@ read_release(const struct model *m, const struct object *o, uint32_t release, st
         out->decided_ms = time_ms;
     }
     out->state = (enum rollout_state)out->last->state.n;
+    if (add_own_step(out) && is_past_steps)
+        out->step = out->step_count - 1;
 }
 
 const struct dr_subset *

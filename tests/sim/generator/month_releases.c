@@ -47,6 +47,7 @@ static struct team {
     struct files judged;        /* the commit with which the last run started */
     uint32_t runs;
     bool is_rolling_out;
+    uint32_t step_percent;       /* of the last run */
     bool has_edited_rollout;     /* that run has never started, so it has no stable version */
     uint32_t granted[RELEASES];  /* in percent, by an operator or a rollout */
     uint32_t before[RELEASES];   /* what each version had before the change that is on its way */
@@ -419,6 +420,14 @@ restarts_rollout(const struct files *next)
             (next->versions[STABLE] != team.judged.versions[STABLE] && !team.has_edited_rollout));
 }
 
+/* A run that new labels start begins with the route's own weight, if that is lower. */
+static uint32_t
+first_percent(const struct files *f)
+{
+    return f->stable_weight < 100 ? GS_MIN(100 - f->stable_weight, (uint32_t)STEP_PERCENT)
+                                  : STEP_PERCENT;
+}
+
 static void
 commit(const char *what, struct files next, bool has_rollout)
 {
@@ -445,11 +454,14 @@ commit(const char *what, struct files next, bool has_rollout)
     (team.uses_kubectl ? sync_with_kubectl : sync_with_apply)(has_rollout);
     end_change();
     read_weights(now);
-    if (may_go_on && now[next.versions[CANARY]] != STEP_PERCENT)
+    if (may_go_on && now[next.versions[CANARY]] != team.step_percent)
         forget_decision();
     if (!starts)
         return;
-    expect(team.mesh, now[next.versions[CANARY]] == STEP_PERCENT);
+    team.step_percent = now[next.versions[CANARY]];
+    /* If the Rollout arrives well before the labels, those start the run. */
+    expect(team.mesh, team.step_percent == first_percent(&next) ||
+                          (has_rollout && team.step_percent == STEP_PERCENT));
     if (!has_rollout)
         memset(team.at_start, 0, sizeof(team.at_start));
     team.judged = next;
@@ -556,7 +568,7 @@ start_rollout(void)
     if (!team.uses_kubectl)
         sync_with_apply(false);
     read_weights(now);
-    expect(team.mesh, now[team.files.versions[CANARY]] == STEP_PERCENT);
+    expect(team.mesh, now[team.files.versions[CANARY]] == team.step_percent);
 }
 
 /* The canary has all requests, so the new run has nothing to release, now or after a later

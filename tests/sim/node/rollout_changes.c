@@ -246,6 +246,20 @@ an_edited_rollout_undoes_no_rollback(struct mesh *m)
     mesh_until(m, are_all(m, ALL, "running"));
 }
 
+/* The route gives the canary 10 %, and the steps are 20 % and 50 %. */
+static void
+the_next_run_begins_with_the_routes_weight(struct mesh *m)
+{
+    promote_over_a_route(m);
+    relabel(m, "tools", "version: v2", "version: v1");
+    mesh_until(m, are_all(m, ALL, "running"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "\"steps\":[10,20,50]"));
+    start_traffic(m, ALL);
+    mesh_run(m, 150 * SECOND);
+    stop_traffic(m);
+    expect(m, are_all(m, ALL, "promoted"));
+}
+
 /* The commit in between starts no run, because its canary has no instance, or is the stable version
  * too. But it ends the promotion. */
 static void
@@ -338,6 +352,8 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.renaming_the_canary_ends_the_run", renaming_the_canary_ends_the_run, FIVE },
     { "rollout.an_edited_rollout_undoes_no_rollback", an_edited_rollout_undoes_no_rollback, FIVE,
       .seeds = 2 },
+    { "rollout.the_next_run_begins_with_the_routes_weight",
+      the_next_run_begins_with_the_routes_weight, FIVE },
     { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
       .seeds = 2 },
     { "rollout.a_pending_canary_fails_no_request", a_pending_canary_fails_no_request, FIVE,
