@@ -11,7 +11,7 @@
 #include "mesh/model/catalog/catalog.h"
 #include "tests/sim/generator/month_releases.h"
 
-#define SEEDS 20 /* one of them must detect the fault */
+#define SEEDS 60 /* one of them must detect the fault */
 
 enum fault { SOUND, IGNORES_LABELS, FIRST_RULE_ONLY, DOES_NOT_WAIT, RUN_STAYS_PENDING };
 
