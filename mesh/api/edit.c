@@ -251,20 +251,18 @@ check_change(struct edit *e)
  * As an exception, a node outside Kubernetes may use `force` to delete the copies of objects that a
  * cluster has left behind.
  *
- * A dry run of security policy only gets a warning, because its preview is also for those who then
+ * A dry run only gets a warning, because it is also for those who then
  * make the change with kubectl. */
 static bool
 check_ownership(struct edit *e)
 {
-    bool only_warns = e->dry_run && edit_preview_is_wanted(e);
-
     for (size_t i = 0; i < e->object_count + e->delete_count; i++) {
         const struct model_key *k = &e->outcomes[i].key;
         struct model_object is;
         bool owned =
             model_find_object(e->node->model, k->kind, k->ns, k->name, &is) && is.from_cluster;
 
-        if (only_warns && (owned || e->node->config->kubernetes.api_policy_only)) {
+        if (e->dry_run && (owned || e->node->config->kubernetes.api_policy_only)) {
             GS_PROBLEM(&e->problems, GS_SEV_WARNING, CODE_POLICY_OWNED,
                        "only kubectl can really change %s %.*s/%.*s", policy_kind_name(k->kind),
                        GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));

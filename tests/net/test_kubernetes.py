@@ -788,6 +788,7 @@ def test_a_split_waits_for_the_labels_that_kubectl_has_written(mesh, api):
     api.put(kube_node("n1"), release("v1", "v2"), routes("web", stable=9, canary=1))
     node = mesh.node([service("web", **{v: mesh.app(v) for v in ("v1", "v2", "v3")})], kubernetes=api.config())
     wait_for("the objects", lambda: all("web" in node.cli("get", kind)[0] for kind in ("vs", "dr")))
+    assert "only kubectl" in node.cli("apply", "--dry-run", "-f", "-", stdin=json.dumps(release("v2", "v3")))[1]
     node.cli("split", "web", "canary=100")
     api.put(release("v2", "v3"))
     wait_for("its arrival", lambda: node.logged("policy.pending"))
