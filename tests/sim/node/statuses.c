@@ -174,6 +174,25 @@ a_revert_ends_the_failure(struct mesh *m)
 }
 
 static void
+a_result_is_shown_only_while_it_holds(struct mesh *m)
+{
+    start_rollout(m);
+    request_end(ROLLOUT_PROMOTE);
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    put(POLICY_DESTINATION_RULE, SUBSETS("v2", "v1"));
+    cluster_run(m, 2 * SECOND);
+    expect(m, has_status(POLICY_ROLLOUT, "Pending", "Reconciling"));
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    request_end(ROLLOUT_ABORT);
+    await_status(m, POLICY_ROLLOUT, "RolledBack", "Stalled");
+    put(POLICY_VIRTUAL_SERVICE, ROUTE(0, 100));
+    await_status(m, POLICY_ROLLOUT, "RolledBack", "Ready");
+    expect(m, !strstr(status_of(POLICY_ROLLOUT), "canary=") &&
+                  strstr(status_of(POLICY_ROLLOUT), "have been changed since"));
+    apiserver_fini();
+}
+
+static void
 one_node_writes_each_change_once(struct mesh *m)
 {
     start(m);
@@ -345,6 +364,7 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(a_rollout_is_steered_with_kubectl),
     SCENARIO(a_finished_release_stays_ready),
     SCENARIO(a_revert_ends_the_failure),
+    SCENARIO(a_result_is_shown_only_while_it_holds),
     SCENARIO(one_node_writes_each_change_once),
     SCENARIO(a_forged_status_changes_nothing),
     SCENARIO(another_node_takes_over),

@@ -28,6 +28,7 @@ struct status {
     enum kube_condition holds;
     const char *message;
     const struct rollout *rollout; /* NULL: it is another kind, or has no valid version */
+    bool is_superseded;            /* the route no longer has the weights of the rollout's result */
 };
 
 /* ---- what to report ---- */
@@ -86,22 +87,34 @@ rollout_status(const struct model *m, const struct rollout *r, struct gs_arena *
         [ROLLOUT_ROLLED_BACK] = { "RolledBack", KUBE_STALLED },
         [ROLLOUT_KEPT] = { "Promoted", KUBE_READY },
     };
+    struct rollout_facts f = rollout_facts(m, r);
     struct status s = by_state[r->state];
+    bool has_all = r->state > ROLLOUT_RUNNING && rollout_canary_has_all(m, r);
 
+    /* New labels wait a few seconds for the rest of their commit. A pipeline that has just applied
+     * them must not take the former result for theirs. */
+    if (r->state > ROLLOUT_RUNNING && f.awaits_subsets)
+        return (struct status){ "Pending", KUBE_RECONCILING, "new subsets are about to apply" };
     /* After a rollback, a commit may point the canary at the stable version again. The failure is
      * then history, and must not keep the application degraded. */
     if (r->state > ROLLOUT_RUNNING && progress_has_other_canary(m, r))
         return (struct status){ "Idle", KUBE_READY, KUBE_IDLE_WHY };
     s.rollout = r;
     /* The run was not needed, or an operator has finished the release by hand. */
-    if (r->state == ROLLOUT_ENDED && rollout_canary_has_all(m, r))
+    if (has_all && (r->state == ROLLOUT_ENDED || r->state == ROLLOUT_ROLLED_BACK))
         s.holds = KUBE_READY;
+    s.is_superseded =
+        f.has_route && (r->state == ROLLOUT_ROLLED_BACK ? !f.is_in_effect
+                                                        : r->state >= ROLLOUT_PROMOTED && !has_all);
     if (progress_is_paused(r))
         s.phase = "Paused";
     if (r->state == ROLLOUT_PENDING)
         s.message = rollout_obstacle(m, r, a) ?: "it is about to start";
     else if (r->state == ROLLOUT_RUNNING)
         s.message = running_message(m, r, a);
+    else if (s.is_superseded)
+        s.message = gs_arena_printf(a, "%.*s; the route's weights have been changed since",
+                                    GS_SLICE_FMT(r->last->reason.text));
     else if (r->requested != ROLLOUT_PENDING &&
              (r->requested == ROLLOUT_PROMOTED) != (s.holds == KUBE_READY))
         s.message = gs_arena_printf(a, "%.*s; the annotation %s came after the end",
@@ -144,13 +157,13 @@ status_of(const struct kube *k, const struct kube_policy *p, struct rollout *r, 
 /* ---- the patch ---- */
 
 static void
-write_rollout(struct json_out *j, const struct rollout *r)
+write_rollout(struct json_out *j, const struct rollout *r, bool is_superseded)
 {
     uint32_t percent = progress_percent(r);
     char text[600];
 
     json_kstr(j, "run", r->run);
-    if (!progress_sets_percent(r))
+    if (is_superseded || !progress_sets_percent(r))
         return;
     json_ku64(j, "canaryWeight", percent);
     (void)snprintf(text, sizeof(text), "%.*s=%u %.*s=%u", GS_SLICE_FMT(r->last->stable.text),
@@ -168,7 +181,7 @@ write_status(struct json_out *j, const struct status *s, uint64_t generation,
     json_ku64(j, "observedGeneration", generation);
     json_kstr(j, "phase", s->phase);
     if (s->rollout)
-        write_rollout(j, s->rollout);
+        write_rollout(j, s->rollout, s->is_superseded);
     json_karr(j, "conditions");
     for (enum kube_condition c = 0; c < KUBE_CONDITIONS; c++) {
         bool is_same = seen->since_ms[c] > 0 && seen->is_true[c] == (c == s->holds);

@@ -203,7 +203,7 @@ rollout_event(const struct model *m, const struct kube_policy *p, struct gs_aren
         [ROLLOUT_PENDING] = { "Pending", NULL, "The rollout starts when that is resolved.",
                               .is_pending = true },
         [ROLLOUT_REFUSED] = { "Refused", NULL, "To try again, delete it and apply it again." },
-        [ROLLOUT_ENDED] = { "Ended", NULL, "The route's own weights apply." },
+        [ROLLOUT_ENDED] = { "Ended", NULL, "The rollout no longer changes the weights." },
         [ROLLOUT_PROMOTED] = { "Promoted", NULL, "The new version gets all requests.", true },
         [ROLLOUT_ROLLED_BACK] = { "RolledBack", NULL, "The stable version gets all requests." },
         [ROLLOUT_KEPT] = { "Promoted", NULL, "The new version gets all requests." },
