@@ -292,7 +292,8 @@ import_endpoint(struct proxy *p, const struct trackers *trackers, const struct e
                                            (float)((double)i->values[1] / RATE_UNITS) };
 
         judgement_set(&more->judgement, shares, now_ms);
-        more->pace.mean_ms = (float)(more->pace.calm_ms = (double)i->values[2] / RATE_UNITS);
+        more->pace.calm_ms = (double)i->values[2] / RATE_UNITS;
+        more->pace.mean_ms = (float)((double)i->values[2] / RATE_UNITS);
         more->pace.at_ms = now_ms;
     } else if (i->kind == COLLAPSE) {
         more->judgement.collapsed_ms = i->values[0];
