@@ -107,7 +107,7 @@ gs_slice_matches(struct gs_slice s, struct gs_slice pattern)
         return false;
     if (!pattern.ptr)
         return s.len == part.len;
-    s = gs_slice_from(s, part.len);
+    s = s.ptr ? gs_slice_from(s, part.len) : GS_SLICE(""); /* memmem() takes no NULL */
     while (gs_slice_cut(&pattern, '*', &part) && pattern.ptr) {
         const char *at = memmem(s.ptr, s.len, part.ptr, part.len);
 

@@ -62,7 +62,7 @@ find_subject(const struct exchange *x, struct subject *out)
         if (worker_tracker(x->worker, out->subset->endpoints[i]) == x->attempt.tracker)
             out->endpoint = out->subset->endpoints[i];
     }
-    return out->endpoint != NULL;
+    return out->subset && out->endpoint;
 }
 
 static uint64_t

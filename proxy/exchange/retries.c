@@ -28,6 +28,7 @@ retries_newest_subset(const struct exchange *x, const struct service **service)
     const struct subset *now;
     uint32_t at;
 
+    GS_ASSERT(x->worker->root);
     if (x->root == x->worker->root && instead.len == 0)
         return NULL;
     s = snapshot_service(x->worker->root, previous->id);

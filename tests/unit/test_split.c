@@ -449,7 +449,9 @@ a_route_waits_for_the_transaction_of_its_override(void **state)
                                    &(struct split_weight){ GS_SLICE("v2"), 100 }, 1, &arena,
                                    &promoted, &problems),
                      GS_E_OK);
-    override = override_for(&w, promoted, &arena);
+    /* Plans borrow from the model, which each flush below changes. */
+    override = policy_copy(override_for(&w, promoted, &arena), &arena);
+    promoted = policy_copy(promoted, &arena);
     deletion.deleted = true;
     for (int record = 0; record < 3; record++) {
         put_object(&w, record < 2 ? override : promoted,
