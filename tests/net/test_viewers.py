@@ -11,7 +11,7 @@ import pytest
 
 from lib.dashboard import Dashboard
 from lib.gossamer import UnixConnection, cli, documents, note, routes, service, subsets
-from lib.wait import DEADLINE_S, ROOT, wait_for
+from lib.wait import BIN, DEADLINE_S, ROOT, wait_for
 
 ROUTES = re.findall(r'^X\("(\w+)", "(.*?)", \w+, (\w+)\)', (ROOT / "mesh/api/routes.def").read_text(), re.M)
 # If you add a route to this list, make sure that it changes nothing and reveals no key.
@@ -135,6 +135,7 @@ def many_routes(count, rules, prefix="r"):
     return "\n".join(["apiVersion: v1", "kind: List", "items:", *items])
 
 
+@pytest.mark.skipif(b"__tsan_init" in pathlib.Path(BIN).read_bytes(), reason="TSan needs too long for this much work")
 def test_a_preview_has_limits_on_memory_and_work(node, tmp_path):
     def preview(*texts, code=1):
         for i, text in enumerate(texts):
