@@ -251,8 +251,8 @@ check_change(struct edit *e)
  * As an exception, a node outside Kubernetes may use `force` to delete the copies of objects that a
  * cluster has left behind.
  *
- * A dry run only gets a warning, because it is also for those who then
- * make the change with kubectl. */
+ * A dry run only gets a warning, because it is also for those who then make the change with
+ * kubectl. */
 static bool
 check_ownership(struct edit *e)
 {
