@@ -270,6 +270,23 @@ trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint)
                            x->worker->loop->now_ms);
 }
 
+static bool
+is_quick(const struct pace_record *r)
+{
+    return r->weight > 0 && fmax(r->mean_ms, r->last_ms) <= JUDGEMENT_LATE_MIN_MS;
+}
+
+/* Many quick polls of a status can hide a few long calls in the endpoint's mean. And a new node
+ * gets the answers to those polls first, so if the kind is unknown, the call's own age decides. */
+bool
+trouble_is_quick(const struct exchange *x)
+{
+    const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
+    const struct pace_record *own = pace_find_record(&x->worker->proxy->paces, key_of(x, e));
+
+    return is_quick(&e->pace) && (own ? is_quick(own) : waited_ms(x) <= JUDGEMENT_LATE_MIN_MS);
+}
+
 /* ---- repeats ---- */
 
 /* Returns the retries that have failed since the subset's last good answer. The time of that answer

@@ -12,12 +12,10 @@
  * moves only when its connection fails (attempt.c). */
 #include "proxy/exchange/exchange.h"
 
-#include <math.h>
-
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
 
-#include "proxy/upstream/judgement.h"
+#include "proxy/exchange/trouble.h"
 
 static bool
 subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
@@ -70,20 +68,13 @@ leave_unhealthy(struct worker *w, const struct service *s, const struct endpoint
     }
 }
 
-/* Suppose that calls take 20 s, and that a network stalls for half a second. To move them all would
- * throw their work away, and give the other instances twice as much to do. Their callers hardly
- * notice one more second of waiting. Until the endpoint's first answer, any call may be such. */
-static bool
-takes_seconds(const struct exchange *x)
-{
-    const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
-
-    return e->pace.weight == 0 || fmax(e->pace.mean_ms, e->pace.last_ms) > JUDGEMENT_LATE_MIN_MS;
-}
-
 /* The more harm a retry does if the node turns out to be healthy, the longer the request waits. A
  * sticky client would lose its state. And a route that retries a POST after a reset
- * does not mean that a few lost packets should run it twice. */
+ * does not mean that a few lost packets should run it twice.
+ *
+ * Suppose that GETs take 20 s, and that a network stalls for half a second. To move them all would
+ * throw their work away, and give the other instances twice as much to do. Their callers hardly
+ * notice one more second of waiting. */
 static enum mesh_silence
 silence_that_moves(const struct exchange *x)
 {
@@ -91,7 +82,7 @@ silence_that_moves(const struct exchange *x)
         return MESH_SILENCE_CERTAIN;
     if (retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED)
         return MESH_SILENCE_BRIEF;
-    return x->head.idempotent && !takes_seconds(x) ? MESH_SILENCE_BRIEF : MESH_SILENCE_LONG;
+    return x->head.idempotent && trouble_is_quick(x) ? MESH_SILENCE_BRIEF : MESH_SILENCE_LONG;
 }
 
 /* Returns when the attempt was sent, or UINT64_MAX if it still waits for a connection. */

@@ -71,13 +71,21 @@ pace_add_kind(struct pace_kinds *all, uint64_t key, double took_ms, uint64_t now
 }
 
 const struct pace_record *
-pace_find_kind(const struct pace_kinds *all, uint64_t key)
+pace_find_record(const struct pace_kinds *all, uint64_t key)
 {
     for (uint64_t way = 0; way < WAYS; way++) {
         const struct pace_kind *k = &all->items[(key + way) % TROUBLE_KINDS_MAX];
 
         if (k->key == key)
-            return k->record.calm_ms > 0 ? &k->record : NULL;
+            return &k->record;
     }
     return NULL;
+}
+
+const struct pace_record *
+pace_find_kind(const struct pace_kinds *all, uint64_t key)
+{
+    const struct pace_record *r = pace_find_record(all, key);
+
+    return r && r->calm_ms > 0 ? r : NULL;
 }

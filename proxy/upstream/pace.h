@@ -36,5 +36,7 @@ pace_usual_ms(const struct pace_record *r)
 struct pace_record *pace_claim_kind(struct pace_kinds *all, uint64_t key, uint64_t now_ms);
 /* Adds the call to the record with this key, unless the table has no room for that. */
 void pace_add_kind(struct pace_kinds *all, uint64_t key, double took_ms, uint64_t now_ms);
-/* Returns NULL if too few calls with this key have been answered. */
+/* Returns NULL if the table has no record with this key. */
+const struct pace_record *pace_find_record(const struct pace_kinds *all, uint64_t key);
+/* Also returns NULL if too few calls with this key have been answered. */
 const struct pace_record *pace_find_kind(const struct pace_kinds *all, uint64_t key);
