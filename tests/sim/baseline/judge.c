@@ -170,28 +170,35 @@ cannot_wait(const struct plan *p, uint32_t call)
 }
 
 /* Has a call of the control that began at about the same time waited for longer than all tries
- * together? It may be another call, because the two runs choose different servers. */
+ * together? It may be another call, because the two runs choose different servers. If callers
+ * retry, any earlier call counts, because their copies of the calls that were cut keep that queue
+ * alive. */
 static bool
 control_has_long_queue(const struct run *control, uint32_t call)
 {
     uint64_t at_ns = control->outcomes[call].began_ns;
 
     GS_EACH(const struct outcome, o, control->outcomes, control->plan->call_count) {
-        if (o->began_ns < at_ns + PER_TRY_NS && at_ns < o->began_ns + PER_TRY_NS &&
+        if (o->began_ns < at_ns + PER_TRY_NS &&
+            (at_ns < o->began_ns + PER_TRY_NS || control->plan->shape.tries > 1) &&
             o->ended_ns - o->began_ns > ALL_TRIES_NS)
             return true;
     }
     return false;
 }
 
-/* Were calls already late when the nodes got their first ones? They then have no calm time with
- * which they could compare. */
+/* Were calls already late when the nodes got their first ones, or had the good servers been without
+ * room since before then? The nodes then have no calm time with which they could compare. */
 static bool
 begins_in_a_queue(const struct run *control)
 {
     const struct plan *p = control->plan;
+    const struct shape *s = &p->shape;
     uint64_t at_ns = control->start_ns + p->meshed_from_ns;
 
+    if (p->trouble_from_ns < p->meshed_from_ns && p->meshed_from_ns < p->trouble_until_ns &&
+        loses_calls(s) && peak_load(s) * s->servers > s->servers - s->share * s->troubled)
+        return true;
     GS_EACH(const struct outcome, o, control->outcomes, p->meshed_from_ns > 0 ? p->call_count : 0) {
         if (o->began_ns < at_ns && at_ns < o->ended_ns &&
             o->ended_ns - o->began_ns > LATE_RATIO * GS_MAX(p->mean_work_ns, o->work_ns))
@@ -217,9 +224,10 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
         (with->work_ns > PER_TRY_NS || mesh->plan->mean_work_ns > PER_TRY_NS ||
          (s->pace == POLLS && with->has_queued_in_chain)))
         return LIMIT_LONG_CALL;
-    if (rule == RULE_RETRIES && (without->ended_ns - without->began_ns > ALL_TRIES_NS ||
-                                 (with->ended_ns - with->began_ns >= ALL_TRIES_NS &&
-                                  with->arrivals == 1 && control_has_long_queue(control, call))))
+    if (rule == RULE_RETRIES &&
+        (without->ended_ns - without->began_ns > ALL_TRIES_NS ||
+         (with->ended_ns - with->began_ns >= ALL_TRIES_NS && with->arrivals <= s->tries &&
+          control_has_long_queue(control, call))))
         return LIMIT_LONG_QUEUE;
     if (s->slots > 0 &&
         (s->pace == POLLS || s->errands > 0 || s->trouble == HANGING || s->trouble == DYING))
