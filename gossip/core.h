@@ -149,8 +149,15 @@ gossip_roots(const struct gossip *g, uint64_t roots[WIRE_CLASSES])
 static inline uint32_t
 gossip_flags(const struct gossip *g)
 {
-    return (g->readiness.ready ? WIRE_READY : 0u) | (g->readiness.lost ? WIRE_LOST : 0u) |
-           (g->records.store.roots[GOSSIP_OPERATOR] != 0 ? WIRE_POLICY : 0u);
+    uint32_t flags = 0;
+
+    if (g->readiness.ready)
+        flags |= WIRE_READY;
+    if (g->readiness.lost)
+        flags |= WIRE_LOST;
+    if (g->records.store.roots[GOSSIP_OPERATOR] != 0)
+        flags |= WIRE_POLICY;
+    return flags;
 }
 
 /* merge.c: merge a record from a trusted sender. False: the record was refused. */

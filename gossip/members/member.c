@@ -152,6 +152,14 @@ gossip_expel(struct gossip *g, uint64_t now_ms, const struct gs_id *id)
 
 /* ---- suspicion (Lifeguard, LHA-Suspicion) ---- */
 
+static double
+suspicion_factor(const struct gossip *g, unsigned confirmations)
+{
+    if (g->probes.health > 0)
+        return 4;
+    return confirmations >= SUSPECT_CONFIRMATIONS ? 1 : 2;
+}
+
 /* Returns how long a member stays suspected before it is declared dead. The base is log10(n) probe
  * periods for n nodes, times a factor of 1 to 4. The time is longer if this node itself is
  * unhealthy, and shorter the more nodes have confirmed the suspicion.
@@ -164,7 +172,7 @@ suspicion_ms(const struct gossip *g, const struct member *m, unsigned confirmati
 {
     size_t mates = m->share && !m->share->is_own ? m->share->live - 1 : 0;
     double nodes = (double)(members_live_shares(&g->members) + mates) + 1;
-    double alpha = g->probes.health > 0 ? 4 : confirmations >= SUSPECT_CONFIRMATIONS ? 1 : 2;
+    double alpha = suspicion_factor(g, confirmations);
     double shortest = alpha * fmax(1, log10(nodes)) * g->tuning.probe_ms;
     double longest, share;
 

@@ -120,9 +120,12 @@ void
 members_draw(struct members *t, struct gs_rng *rng)
 {
     GS_LIST_EACH_ENTRY(struct share, s, &t->shares.all, link) {
-        s->skip = s->live <= 1 ? 0
-                  : rng        ? gs_rng_below(rng, (uint32_t)s->live)
-                               : s->turn++ % s->live;
+        if (s->live <= 1)
+            s->skip = 0;
+        else if (rng)
+            s->skip = gs_rng_below(rng, (uint32_t)s->live);
+        else
+            s->skip = s->turn++ % s->live;
     }
 }
 

@@ -65,7 +65,7 @@ probe_health(struct gossip *g, int by)
 {
     int health = (int)g->probes.health + by;
 
-    g->probes.health = health < 0 ? 0 : health > HEALTH_MAX ? HEALTH_MAX : (uint32_t)health;
+    g->probes.health = health < 0 ? 0 : (uint32_t)GS_MIN(health, HEALTH_MAX);
 }
 
 /* ---- packets ---- */
@@ -415,8 +415,10 @@ death_check_place(struct gossip *g, const struct member *m)
     }
     if (invite != 0)
         return same < INVITE_DEATH_CHECKS_MAX ? place : NULL;
-    if (!place && of_limited)
-        death_check_end(g, place = of_limited);
+    if (!place && of_limited) {
+        place = of_limited;
+        death_check_end(g, place);
+    }
     return place;
 }
 

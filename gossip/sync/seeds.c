@@ -335,5 +335,7 @@ gossip_responded_ms(struct gossip *g, const struct gs_id *id, const struct gs_ad
     const struct member *m = id ? members_find(&g->members, id) : NULL;
     const struct seed *seed = id ? NULL : find(&g->seeds, address);
 
-    return m ? m->acked_ms : seed ? seed->datagram_ms : 0;
+    if (m)
+        return m->acked_ms;
+    return seed ? seed->datagram_ms : 0;
 }

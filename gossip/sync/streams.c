@@ -303,15 +303,22 @@ pick_victim(struct gossip *g, uint64_t now_ms, size_t newcomer)
     return victim;
 }
 
+/* `m` is the member at the host that a stream comes from, or NULL if there is none. */
+static enum role
+role_of(const struct member *m)
+{
+    if (!m)
+        return ROLE_STRANGER;
+    return m->share ? ROLE_LIMITED : ROLE_FULL;
+}
+
 uint32_t
 gossip_stream_accept(struct gossip *g, uint64_t now_ms, const struct gs_addr *from)
 {
     const struct member *m = find_member_at_host(&g->members, from);
     struct sync newcomer = { .address = *from,
                              .invite = m ? invites_hash(g, &m->terms) : 0,
-                             .role = !m         ? ROLE_STRANGER
-                                     : m->share ? ROLE_LIMITED
-                                                : ROLE_FULL };
+                             .role = role_of(m) };
     struct sync *s;
 
     if (!g->sessions || g->members.leaving || g->clone.state == CLONE_SILENT)

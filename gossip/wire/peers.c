@@ -70,9 +70,12 @@ sessions_touch(struct sessions *ss, struct peer *p)
     p->heard_ms = ss->now_ms;
     gs_list_remove(&p->link);
     ss->counts[p->list]--;
-    p->list = p->is_member          ? PEERS_MEMBERS
-              : peer_is_verified(p) ? PEERS_VERIFIED
-                                    : PEERS_UNVERIFIED;
+    if (p->is_member)
+        p->list = PEERS_MEMBERS;
+    else if (peer_is_verified(p))
+        p->list = PEERS_VERIFIED;
+    else
+        p->list = PEERS_UNVERIFIED;
     ss->counts[p->list]++;
     gs_list_push_back(&ss->lists[p->list], &p->link);
 }

@@ -16,7 +16,9 @@ static const uint8_t mapped_prefix[12] = { 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0
 static size_t
 ip_bytes(const struct gs_addr *a)
 {
-    return a->family == 4 ? 4 : a->family == 6 ? 16 : 0;
+    if (a->family == 4)
+        return 4;
+    return a->family == 6 ? 16 : 0;
 }
 
 static gs_err
@@ -36,7 +38,9 @@ ip_parse(struct gs_addr *a, struct gs_slice host)
     memcpy(text, host.ptr, host.len);
     text[host.len] = '\0';
     a->family = bracketed ? 6 : 4;
-    return inet_pton(bracketed ? AF_INET6 : AF_INET, text, a->ip) == 1 ? GS_E_OK : GS_E_INVALID;
+    if (inet_pton(bracketed ? AF_INET6 : AF_INET, text, a->ip) != 1)
+        return GS_E_INVALID;
+    return GS_E_OK;
 }
 
 gs_err

@@ -316,8 +316,10 @@ invite_rules_judge(const struct invite_rules *r, const struct gs_id *node,
         return INVITE_ADMITS;
     if (memcmp(key, renewed, sizeof(renewed)) == 0)
         return is_newest || has_rule_for(r, node, terms) ? INVITE_ADMITS : INVITE_STALE;
+    if (!rule && !is_newest)
+        return INVITE_STALE;
     if (!rule)
-        return !is_newest ? INVITE_STALE : r->is_partial ? INVITE_WAITS : INVITE_UNKNOWN;
+        return r->is_partial ? INVITE_WAITS : INVITE_UNKNOWN;
     return rule->admits && gs_digest_eq(&rule->terms, terms) ? INVITE_ADMITS : INVITE_REFUSES;
 }
 

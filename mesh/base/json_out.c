@@ -98,7 +98,12 @@ json_utf8_len(const unsigned char *s, size_t left)
         return 1;
     if (s[0] < 0xc2 || s[0] > 0xf4)
         return 0;
-    len = s[0] < 0xe0 ? 2 : s[0] < 0xf0 ? 3 : 4;
+    if (s[0] < 0xe0)
+        len = 2;
+    else if (s[0] < 0xf0)
+        len = 3;
+    else
+        len = 4;
     if (left < len)
         return 0;
     if (s[0] == 0xe0)

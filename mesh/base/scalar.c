@@ -24,7 +24,12 @@ read_int(const char *text, int64_t *out)
     if (digits[0] == '0' && digits[1] != '\0') {
         char mark = (char)(digits[1] | 0x20);
 
-        base = mark == 'x' ? 16 : mark == 'b' ? 2 : 8;
+        if (mark == 'x')
+            base = 16;
+        else if (mark == 'b')
+            base = 2;
+        else
+            base = 8;
         digits += mark == 'x' || mark == 'b' || mark == 'o' ? 2 : 1;
     }
     if (*digits == '\0' || digits[strspn(digits, "0123456789abcdefABCDEF")] != '\0')

@@ -22,10 +22,12 @@
 static gs_err
 refuse_read(struct gs_why *why, int error)
 {
-    gs_err e = error == ENOENT || error == ENOTDIR ? GS_E_NOT_FOUND
-               : error == EACCES                   ? GS_E_DENIED
-                                                   : GS_E_IO;
+    gs_err e = GS_E_IO;
 
+    if (error == ENOENT || error == ENOTDIR)
+        e = GS_E_NOT_FOUND;
+    else if (error == EACCES)
+        e = GS_E_DENIED;
     return gs_refuse(why, e, "cannot be read: %s", strerror(error));
 }
 
@@ -34,12 +36,13 @@ read_all(int fd, struct gs_buf *out, struct gs_why *why)
 {
     for (;;) {
         size_t room = out->max - out->len;
-        char *at = gs_buf_reserve(out, room < READ_BYTES ? room : READ_BYTES);
+        size_t wanted = GS_MIN(room, READ_BYTES);
+        char *at = gs_buf_reserve(out, wanted);
         char more;
         ssize_t n;
 
         GS_ASSERT(at);
-        n = room > 0 ? read(fd, at, room < READ_BYTES ? room : READ_BYTES) : read(fd, &more, 1);
+        n = room > 0 ? read(fd, at, wanted) : read(fd, &more, 1);
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0)
@@ -184,8 +187,11 @@ sync_dir_of(const char *path)
     int len = slash ? (int)(slash - path) : 0;
     int fd;
 
-    (void)snprintf(dir, sizeof(dir), "%.*s", len, path);
-    fd = open(len > 0 ? dir : slash ? "/" : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (len > 0)
+        (void)snprintf(dir, sizeof(dir), "%.*s", len, path);
+    else
+        (void)snprintf(dir, sizeof(dir), "%s", slash ? "/" : ".");
+    fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     return fd >= 0 && close_synced(fd);
 }
 

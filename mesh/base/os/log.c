@@ -78,12 +78,14 @@ put_text(struct gs_buf *out, struct gs_slice s)
     for (size_t i = 0; i < s.len; i++) {
         size_t control = gs_slice_control(gs_slice_from(s, i));
 
-        if (s.ptr[i] == '\n')
+        if (s.ptr[i] == '\n') {
             (void)gs_buf_put(out, "\\n", 2);
-        else if (control > 0)
-            (void)gs_buf_printf(out, "\\x%02x", (uint8_t)s.ptr[i += control - 1]);
-        else
+        } else if (control > 0) {
+            i += control - 1;
+            (void)gs_buf_printf(out, "\\x%02x", (uint8_t)s.ptr[i]);
+        } else {
             (void)gs_buf_put(out, &s.ptr[i], 1);
+        }
     }
 }
 

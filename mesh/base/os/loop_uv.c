@@ -32,8 +32,17 @@
 static uint32_t
 epoll_events(int events)
 {
-    return (events & UV_READABLE ? EPOLLIN : 0u) | (events & UV_WRITABLE ? EPOLLOUT : 0u) |
-           (events & UV_DISCONNECT ? EPOLLRDHUP : 0u) | (events & UV_PRIORITIZED ? EPOLLPRI : 0u);
+    uint32_t wanted = 0;
+
+    if (events & UV_READABLE)
+        wanted |= EPOLLIN;
+    if (events & UV_WRITABLE)
+        wanted |= EPOLLOUT;
+    if (events & UV_DISCONNECT)
+        wanted |= EPOLLRDHUP;
+    if (events & UV_PRIORITIZED)
+        wanted |= EPOLLPRI;
+    return wanted;
 }
 
 bool
@@ -41,10 +50,14 @@ gs_poll_set(struct gs_loop *l, struct gs_poll *p, int events)
 {
     struct gs_loop_uv *uv = gs_loop_uv_of(l);
     struct epoll_event e = { epoll_events(events), { .ptr = p } };
-    int op = p->events == 0 ? EPOLL_CTL_ADD : events == 0 ? EPOLL_CTL_DEL : EPOLL_CTL_MOD;
+    int op = EPOLL_CTL_MOD;
 
     if (p->events == events)
         return true;
+    if (p->events == 0)
+        op = EPOLL_CTL_ADD;
+    else if (events == 0)
+        op = EPOLL_CTL_DEL;
     if (epoll_ctl(uv->epoll_fd, op, p->fd, &e) != 0) {
         GS_ASSERT(op == EPOLL_CTL_ADD);
         return false;
@@ -72,13 +85,28 @@ gs_poll_close(struct gs_loop *l, struct gs_poll *p)
     gs_list_push_back(&gs_loop_uv_of(l)->closed, &p->link);
 }
 
+static int
+events_from_epoll(uint32_t found)
+{
+    int events = 0;
+
+    if (found & EPOLLIN)
+        events |= UV_READABLE;
+    if (found & EPOLLOUT)
+        events |= UV_WRITABLE;
+    if (found & EPOLLRDHUP)
+        events |= UV_DISCONNECT;
+    if (found & EPOLLPRI)
+        events |= UV_PRIORITIZED;
+    return events;
+}
+
 /* Passes epoll's events to the socket's callback, but only those that it still waits for. An
  * earlier callback of the same turn may have changed that. */
 static void
 report(struct gs_loop *l, struct gs_poll *p, uint32_t found)
 {
-    int events = (found & EPOLLIN ? UV_READABLE : 0) | (found & EPOLLOUT ? UV_WRITABLE : 0) |
-                 (found & EPOLLRDHUP ? UV_DISCONNECT : 0) | (found & EPOLLPRI ? UV_PRIORITIZED : 0);
+    int events = events_from_epoll(found);
 
     events &= p->events;
     if (p->events != 0 && (found & EPOLLERR) && !(events & UV_PRIORITIZED)) {

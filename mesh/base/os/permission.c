@@ -147,9 +147,9 @@ check_parts(const char *path, unsigned *links, struct stat *st, struct gs_why *w
         }
         exists = exists && stat(part, st) == 0;
     }
-    return exists
-               ? GS_E_OK
-               : gs_refuse(why, errno == ENOENT ? GS_E_NOT_FOUND : GS_E_IO, "%s", strerror(errno));
+    if (exists)
+        return GS_E_OK;
+    return gs_refuse(why, errno == ENOENT ? GS_E_NOT_FOUND : GS_E_IO, "%s", strerror(errno));
 }
 
 gs_err

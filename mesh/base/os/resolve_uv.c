@@ -182,7 +182,10 @@ set_result(struct gs_lookup *q)
 {
     struct gs_resolve *r = q->owner;
 
-    r->result = r->count > 0 ? GS_RESOLVED : q->failed ? GS_RESOLVE_FAILED : GS_RESOLVE_UNKNOWN;
+    if (r->count > 0)
+        r->result = GS_RESOLVED;
+    else
+        r->result = q->failed ? GS_RESOLVE_FAILED : GS_RESOLVE_UNKNOWN;
     if (r->count == 0 || q->failed)
         r->ttl_ms = RESOLVE_RETRY_MS;
     for (uint32_t i = 0, fresh = r->count; q->failed && fresh > 0 && i < r->known_count; i++) {
@@ -218,7 +221,12 @@ query(struct gs_lookup *q, uint8_t family)
     struct ares_addrinfo_hints hints = { .ai_flags = ARES_AI_NOSORT, .ai_socktype = SOCK_STREAM };
 
     q->family = family;
-    hints.ai_family = family == 4 ? AF_INET : family == 6 ? AF_INET6 : AF_UNSPEC;
+    if (family == 4)
+        hints.ai_family = AF_INET;
+    else if (family == 6)
+        hints.ai_family = AF_INET6;
+    else
+        hints.ai_family = AF_UNSPEC;
     ares_getaddrinfo(q->channel, q->owner->host, NULL, &hints, on_result, q);
     process(q, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
 }

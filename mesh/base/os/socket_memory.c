@@ -63,6 +63,14 @@ round_trip_us(int fd)
     return info.tcpi_min_rtt;
 }
 
+static enum socket_limits
+limits_of(const struct gs_loop *l)
+{
+    if (l->blocks.pressure != GS_PRESSURE_NONE)
+        return BUFFERS_TIGHT;
+    return l->blocks.frugal ? BUFFERS_FRUGAL : BUFFERS_USUAL;
+}
+
 /* Limits the socket's buffers. The less memory is free, the lower the limits are. Linux lets each
  * buffer grow to megabytes, which only a long round trip needs. The limit for output applies only
  * to unsent bytes, not to those in transit. We never shrink a receive buffer, because the kernel
@@ -72,9 +80,7 @@ static void
 set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
 {
     bool tight = l->blocks.pressure != GS_PRESSURE_NONE;
-    enum socket_limits limits = tight              ? BUFFERS_TIGHT
-                                : l->blocks.frugal ? BUFFERS_FRUGAL
-                                                   : BUFFERS_USUAL;
+    enum socket_limits limits = limits_of(l);
     uint32_t unsent = limits == BUFFERS_USUAL ? SOCKET_UNSENT_BYTES : STREAM_TIGHT_BYTES;
     uint32_t wanted = limits == BUFFERS_USUAL ? SOCKET_RECEIVE_BYTES : SOCKET_RECEIVE_BYTES / 2;
     uint32_t rtt_us;

@@ -429,16 +429,26 @@ group(struct parser *p, bool *atom)
     return put_save(p, number, 1);
 }
 
+/* Returns the length of the UTF-8 character that begins with `lead`, or 0 if there is none. */
+static size_t
+utf8_len(unsigned char lead)
+{
+    if (lead < 0x80)
+        return 1;
+    if (lead >= 0xc2 && lead < 0xe0)
+        return 2;
+    if (lead >= 0xe0 && lead < 0xf0)
+        return 3;
+    if (lead >= 0xf0 && lead < 0xf5)
+        return 4;
+    return 0;
+}
+
 /* Emits one UTF-8 character, with an instruction for each of its bytes. */
 static gs_err
 literal_character(struct parser *p)
 {
-    unsigned char lead = (unsigned char)peek(p);
-    size_t len = lead < 0x80                   ? 1
-                 : lead >= 0xf0 && lead < 0xf5 ? 4
-                 : lead >= 0xe0 && lead < 0xf0 ? 3
-                 : lead >= 0xc2 && lead < 0xe0 ? 2
-                                               : 0;
+    size_t len = utf8_len((unsigned char)peek(p));
 
     if (len == 0 || p->in.len - p->at < len)
         return refuse(p, GS_E_INVALID, "not UTF-8");
