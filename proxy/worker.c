@@ -635,13 +635,12 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
 {
     struct worker *w = gs_zalloc(sizeof(*w));
     static const char *const names[] = { "worker0", "worker1", "worker2", "worker3" };
+    const char *name = index < GS_COUNT(names) ? names[index] : "worker";
 
     w->proxy = p;
     w->opts = o;
     w->index = index;
-    w->loop = o->shared ? o->shared
-                        : gs_loop_new(index < GS_COUNT(names) ? names[index] : "worker",
-                                      o->seed + index + 1);
+    w->loop = o->shared ? o->shared : gs_loop_new(name, o->seed + index + 1);
     w->stats = stat_table_new();
     w->records = record_table_new(o->seed);
     w->h1 = h1_pool_new();

@@ -65,7 +65,9 @@ mcp_key_of(struct gs_slice header)
 static inline uint8_t
 mcp_reading_of(enum mcp_key key)
 {
-    return key == MCP_KEYS ? 0 : key == MCP_MODEL ? READS_MODEL : READS_MCP;
+    if (key == MCP_KEYS)
+        return 0;
+    return key == MCP_MODEL ? READS_MODEL : READS_MCP;
 }
 
 /* Returns true if the request's value for this key is unknown. A condition on the key is then

@@ -269,7 +269,9 @@ api_relay_refuse(struct api_relay *c, struct side *downstream, enum reason why)
 static uint32_t
 rank_of(const struct call_places *p)
 {
-    return p->open + (!p->member ? 2 * CALLS_MAX : p->invite != 0 ? CALLS_MAX : 0);
+    if (!p->member)
+        return p->open + 2 * CALLS_MAX;
+    return p->open + (p->invite != 0 ? CALLS_MAX : 0);
 }
 
 /* Returns true if one more request from another node can be relayed. At most CALLS_MAX are in

@@ -182,10 +182,13 @@ callers_label_version(struct worker *w, const char *label, struct gs_slice versi
 struct gs_slice
 callers_write_client(const struct exchange_source *s, char out[static CALLERS_CLIENT_TEXT])
 {
-    (void)snprintf(out, CALLERS_CLIENT_TEXT, "%s%s", GS_ADDR_IP_TEXT_OF(&s->client),
-                   s->is_local       ? ";local"
-                   : s->unidentified ? ";unidentified"
-                                     : "");
+    const char *suffix = "";
+
+    if (s->is_local)
+        suffix = ";local";
+    else if (s->unidentified)
+        suffix = ";unidentified";
+    (void)snprintf(out, CALLERS_CLIENT_TEXT, "%s%s", GS_ADDR_IP_TEXT_OF(&s->client), suffix);
     return gs_slice_str(out);
 }
 

@@ -430,9 +430,9 @@ outbound_port_of(struct outbound_port *port, int fd, struct gs_addr *to)
 void
 outbound_set_captured(struct conn *c, const struct worker *w, const struct gs_addr *to)
 {
-    const char *host = addresses_host(w->root->addresses, to);
     char ip[GS_ADDR_TEXT], suffix[sizeof(":65535")], *at = suffix + sizeof(suffix);
-    size_t len = strlen(host = host ? host : gs_addr_ip_text(to, ip)), rest;
+    const char *host = addresses_host(w->root->addresses, to) ?: gs_addr_ip_text(to, ip);
+    size_t len = strlen(host), rest;
 
     /* Write the port by hand, because snprintf() would cost as much as all the rest of capture. */
     *--at = '\0';

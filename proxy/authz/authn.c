@@ -181,9 +181,13 @@ check_signature(struct judging *j, const struct authn_rule *rule, struct jwt_sou
      * source `s` is missing, we expect it in the next snapshot, unless the table of sources has no
      * room for it. */
     bool follows = !s && jwt_sources_have_room(j->q->sources, rule->source);
-    uint64_t fetch_ms = s ? s->next_fetch_ms : follows ? 0 : UINT64_MAX;
+    uint64_t fetch_ms = UINT64_MAX;
     enum jwt_fault fault = JWT_NO_KEYS;
 
+    if (s)
+        fetch_ms = s->next_fetch_ms;
+    else if (follows)
+        fetch_ms = 0;
     if (s && s->keys) {
         if (jwt_was_verified(j->jwt, s->keys))
             return JWT_VALID;

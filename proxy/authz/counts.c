@@ -74,6 +74,15 @@ find_client(struct worker *w, struct gs_slice service, struct authz_verdict v,
     return insert(&w->counts, key, service, v, ip);
 }
 
+static const char *
+caller_name(struct worker *w, const struct authz_source *from,
+            char text[static CALLER_NAME_MAX + 1])
+{
+    if (from->principal.len > 0)
+        return authz_caller_name(from->principal, secure_trust_domain(w), text);
+    return from->unidentified ? "unidentified" : gs_addr_ip_text(&from->addr, text);
+}
+
 /* Finds or adds the counter of one caller whom a dry run would deny. Returns NULL if the worker
  * already has AUTHZ_CALLERS_MAX of them. */
 static struct count *
@@ -81,10 +90,7 @@ find_caller(struct worker *w, struct gs_slice service, struct authz_verdict v,
             const struct authz_source *from)
 {
     char text[CALLER_NAME_MAX + 1];
-    const char *name = from->principal.len > 0
-                           ? authz_caller_name(from->principal, secure_trust_domain(w), text)
-                       : from->unidentified ? "unidentified"
-                                            : gs_addr_ip_text(&from->addr, text);
+    const char *name = caller_name(w, from, text);
     uint64_t key = gs_hash(name, strlen(name), key_of(v) ^ w->opts->seed);
     struct count *c = find(&w->counts, key);
 
@@ -101,10 +107,12 @@ counts_add(struct worker *w, struct gs_slice service, struct authz_verdict v,
     static const struct authz_name other = { STAT_OTHER, STAT_OTHER, 0 };
     bool plaintext = v.result == AUTHZ_PLAINTEXT || v.result == AUTHZ_PLAINTEXT_REFUSED;
     bool is_named = plaintext || v.result == AUTHZ_WOULD_DENY;
-    struct count *c = !is_named   ? NULL
-                      : plaintext ? find_client(w, service, v, &from->addr)
-                                  : find_caller(w, service, v, from);
+    struct count *c = NULL;
 
+    if (plaintext)
+        c = find_client(w, service, v, &from->addr);
+    else if (is_named)
+        c = find_caller(w, service, v, from);
     if (!c)
         c = find(&w->counts, key_of(v));
     if (!c && w->counts.used >= AUTHZ_COUNTS_MAX) {

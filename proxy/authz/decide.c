@@ -675,13 +675,22 @@ authz_caller_name(struct gs_slice principal, struct gs_slice domain,
     return out;
 }
 
+static struct gs_slice
+caller_text(const struct authz_source *from)
+{
+    if (from->principal.len > 0)
+        return without_scheme(from->principal);
+    if (from->unidentified)
+        return GS_SLICE("that could not be identified");
+    return GS_SLICE("without a certificate");
+}
+
 const char *
 authz_describe(const struct authz_ruleset *g, struct authz_verdict v,
                const struct authz_source *from, char out[AUTHZ_TEXT])
 {
-    struct gs_slice who = from->principal.len > 0 ? without_scheme(from->principal)
-                          : from->unidentified    ? GS_SLICE("that could not be identified")
-                                                  : GS_SLICE("without a certificate");
+    struct gs_slice who = caller_text(from);
+    const char *token = "";
     char why[AUTHZ_TEXT / 2], ip[GS_ADDR_TEXT];
 
     /* Only the fallback has no kind. Its address is no help, because a call to the address of a pod
@@ -693,10 +702,10 @@ authz_describe(const struct authz_ruleset *g, struct authz_verdict v,
                        g->allowing);
     else
         (void)snprintf(why, sizeof(why), ": no rule denies it");
+    if (g->jwt_rule_count != 0)
+        token = from->token_count == 0 ? "; no token" : "; valid token";
     (void)snprintf(out, AUTHZ_TEXT, "%s%s%s; caller %.*s at %s", results[v.result].words, why,
-                   g->jwt_rule_count == 0   ? ""
-                   : from->token_count == 0 ? "; no token"
-                                            : "; valid token",
-                   (int)(who.len < 110 ? who.len : 110), who.ptr, gs_addr_ip_text(&from->addr, ip));
+                   token, (int)(who.len < 110 ? who.len : 110), who.ptr,
+                   gs_addr_ip_text(&from->addr, ip));
     return out;
 }

@@ -496,12 +496,12 @@ pass_ruleset(struct exchange *x, const struct endpoint *e)
 struct step_result
 enforce_admit(struct exchange *x)
 {
-    /* A held request was routed by an older snapshot, but the newest policy decides. */
-    const struct endpoint *e = x->root == x->worker->root
-                                   ? NULL
-                                   : (current_pod_endpoint(x) ?: enforce_current_endpoint(x));
+    const struct endpoint *e = NULL;
     struct authz_source from;
 
+    /* A held request was routed by an older snapshot, but the newest policy decides. */
+    if (x->root != x->worker->root)
+        e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
     if (!e)
         e = x->attempt.endpoint;
     if (e->excluded != EXCLUDE_NONE) /* the endpoint was excluded after it had been chosen */
@@ -578,9 +578,10 @@ enforce_admit_pod(struct exchange *x)
 void
 enforce_on_trailers(struct exchange *x, struct head *t)
 {
-    const struct endpoint *e =
-        x->attempt.tracker ? (current_pod_endpoint(x) ?: enforce_current_endpoint(x)) : NULL;
+    const struct endpoint *e = NULL;
 
+    if (x->attempt.tracker)
+        e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
     for (struct field *f = t->fields; f < t->fields + t->count; f++)
         f->dropped = f->dropped || !e || (e->ruleset && authn_uses_header(e->ruleset, f->name));
 }

@@ -154,11 +154,13 @@ struct gs_slice
 login_on_refusal(struct exchange *x, struct head *response)
 {
     const struct gs_slice prefix = GS_SLICE(AUTHN_METADATA_PATH);
-    struct gs_slice known = x->attempt.mesh ? head_value(response, GS_SLICE(FIELD_METADATA))
-                            : x->user       ? x->user->metadata
-                                            : GS_SLICE_NONE;
+    struct gs_slice known = GS_SLICE_NONE;
     const char *resource;
 
+    if (x->attempt.mesh)
+        known = head_value(response, GS_SLICE(FIELD_METADATA));
+    else if (x->user)
+        known = x->user->metadata;
     if (x->attempt.mesh && (response->status == 401 || response->status == 403))
         correct_challenge(x, response);
     /* A 429 does not show that the server lacks metadata of its own. */

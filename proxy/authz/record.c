@@ -196,7 +196,9 @@ source_of(const struct authz_source *from)
 {
     if (from->principal.len > 0)
         return VERIFIED;
-    return from->is_on_node ? LOCAL : from->unidentified ? UNIDENTIFIED : PLAINTEXT;
+    if (from->is_on_node)
+        return LOCAL;
+    return from->unidentified ? UNIDENTIFIED : PLAINTEXT;
 }
 
 static const struct gs_slice methods[] = {

@@ -66,9 +66,10 @@ seen_set_endpoint(struct seen_call *c, const struct endpoint *e, uint16_t port, 
     digits = room->len;
     has_labels = put_labels(e, room);
     c->texts[SEEN_SERVICE] = e->service;
-    c->texts[SEEN_PLACE] = gs_slice_str(!e->origin             ? SEEN_AT_INSTANCE
-                                        : e->origin->is_target ? SEEN_AT_TARGET
-                                                               : SEEN_AT_ENTRY);
+    if (e->origin)
+        c->texts[SEEN_PLACE] = gs_slice_str(e->origin->is_target ? SEEN_AT_TARGET : SEEN_AT_ENTRY);
+    else
+        c->texts[SEEN_PLACE] = gs_slice_str(SEEN_AT_INSTANCE);
     c->texts[SEEN_PORT] = gs_slice(room->ptr, digits);
     c->texts[SEEN_LABELS] =
         has_labels ? gs_slice_from(gs_buf_slice(room), digits) : GS_SLICE(STAT_OTHER);

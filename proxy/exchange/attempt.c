@@ -343,6 +343,14 @@ await_response(struct exchange *x)
         mesh_out_watch(w->upstream.mesh_out, at);
 }
 
+static struct gs_slice
+origin_text(const struct exchange *x, const struct endpoint *e)
+{
+    if (x->route.egress)
+        return x->head.authority;
+    return e->origin ? e->origin->text : GS_SLICE_NONE;
+}
+
 static void
 use_endpoint(struct exchange *x, const struct endpoint *e)
 {
@@ -355,10 +363,7 @@ use_endpoint(struct exchange *x, const struct endpoint *e)
     x->retries.tried.limited = x->retries.tried.may_return = false;
     x->to.addr = x->route.headless.len > 0 ? x->route.original : e->addr;
     x->to.node = copy_text(x, ACCESS_NODE_MAX, e->origin ? GS_SLICE_NONE : e->node);
-    x->to.origin = copy_text(x, ACCESS_NAME_MAX,
-                             x->route.egress ? x->head.authority
-                             : e->origin     ? e->origin->text
-                                             : GS_SLICE_NONE);
+    x->to.origin = copy_text(x, ACCESS_NAME_MAX, origin_text(x, e));
     x->to.service =
         copy_text(x, ACCESS_NAME_MAX, x->route.headless.len > 0 ? x->route.headless : e->service);
     x->to.version = copy_text(x, ACCESS_VERSION_MAX, endpoint_version(x->route.subset, e));

@@ -127,6 +127,17 @@ begin_egress(struct exchange *x)
     counter_add(&x->worker->counters.egress_open, 1);
 }
 
+/* Returns the id under which a request that is not egress is counted. */
+static uint32_t
+stat_of(const struct exchange_route *route)
+{
+    if (route->is_part)
+        return NO_ID;
+    if (route->headless.len > 0)
+        return route->stat;
+    return route->inbound ? route->subset->stat_in : route->subset->stat_out;
+}
+
 static void
 take_route(struct exchange *x, const struct exchange_route *route)
 {
@@ -141,11 +152,7 @@ take_route(struct exchange *x, const struct exchange_route *route)
         count_request(x, route, route->stat);
         begin_egress(x);
     } else {
-        count_request(x, route,
-                      route->is_part            ? NO_ID
-                      : route->headless.len > 0 ? route->stat
-                      : route->inbound          ? route->subset->stat_in
-                                                : route->subset->stat_out);
+        count_request(x, route, stat_of(route));
         copy_head(x);
     }
     if (exchange_is_balanced(x))

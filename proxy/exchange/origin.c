@@ -123,10 +123,13 @@ use_corporate_proxy(struct exchange *x, struct dial_target *t)
     const char *exceptions = x->worker->opts->corporate->exceptions, *host = t->host, *to;
     char ip[GS_ADDR_TEXT];
 
-    if (!p || (!host &&
-               corporate_is_bypassed(exceptions, gs_slice_str(host = gs_addr_ip_text(&t->addr, ip)),
-                                     t->addr.port)))
+    if (!p)
         return;
+    if (!host) {
+        host = gs_addr_ip_text(&t->addr, ip);
+        if (corporate_is_bypassed(exceptions, gs_slice_str(host), t->addr.port))
+            return;
+    }
     /* Prefer the name to the address, because the allow lists of proxies have names. */
     if (o->host.len > 0 && !o->follows_address)
         host = o->host.ptr;

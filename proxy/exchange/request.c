@@ -218,9 +218,11 @@ may_get_client_host(const struct exchange *x)
 
     if (!head_split_authority(x->route.client_host, host, &len, &port))
         return false;
-    named = snapshot_find(x->root, gs_slice(host, len), port, own->ns).service
-                ?: snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service
-                ?: snapshot_find_on_any_port(x->root, gs_slice(host, len), own->ns);
+    named = snapshot_find(x->root, gs_slice(host, len), port, own->ns).service;
+    if (!named)
+        named = snapshot_find(x->root, gs_slice(host, len), own->port, own->ns).service;
+    if (!named)
+        named = snapshot_find_on_any_port(x->root, gs_slice(host, len), own->ns);
     if (named)
         return same_service(named, own);
     return request_host_is_address(x->route.client_host) || !is_shared_server(x);

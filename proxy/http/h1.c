@@ -184,11 +184,11 @@ static enum reason
 refuse(struct codec *c, enum reason r, const char *text)
 {
     snprintf(c->why->text, sizeof(c->why->text), "%s", text);
-    if (c->role == H1_RESPONSES)
-        r = r == REASON_BAD_FRAMING      ? REASON_UPSTREAM_FRAMING
-            : r == REASON_HEAD_TOO_LARGE ? REASON_UPSTREAM_HEAD_LARGE
-                                         : REASON_UPSTREAM_HEAD;
-    return r;
+    if (c->role != H1_RESPONSES)
+        return r;
+    if (r == REASON_BAD_FRAMING)
+        return REASON_UPSTREAM_FRAMING;
+    return r == REASON_HEAD_TOO_LARGE ? REASON_UPSTREAM_HEAD_LARGE : REASON_UPSTREAM_HEAD;
 }
 
 /* Fails the message after a GS_HOLDS() has failed. The caller of h1_feed() then ends the

@@ -108,8 +108,12 @@ make_json(struct head *h, const char *shape, const struct reason_info *info, str
             json_slice(&j, gs_slice_head(gs_buf_slice(&line), line.len - (line.len > 0)));
         else if (*c == 'C')
             json_u64(&j, h->status);
+        else if (*c == 'S')
+            json_str(&j, names->google);
+        else if (*c == 'T')
+            json_str(&j, names->type);
         else
-            json_str(&j, *c == 'S' ? names->google : *c == 'T' ? names->type : info->name);
+            json_str(&j, info->name);
     }
     gs_buf_fini(&line);
     h->fields[1].value = GS_SLICE("application/json");

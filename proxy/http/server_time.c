@@ -335,7 +335,9 @@ usage(struct conn *base)
     if (gs_fsm_is(&c->fsm, CONN_CLOSING))
         return (struct conn_usage){ 0 };
     u.bytes = input + stream_held(s) + side_held(c->request);
-    u.endpoint = side_endpoint(c->request) ?: (input > 0 ? 0 : c->endpoint);
+    u.endpoint = side_endpoint(c->request);
+    if (!u.endpoint && input == 0)
+        u.endpoint = c->endpoint;
     u.stalled_ms = stream_stalled_ms(s);
     u.quiet_ms = stream_quiet_ms(s, c->input_ms);
     /* Without a request in flight, no server is involved, so the whole wait is the client's. */

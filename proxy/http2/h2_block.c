@@ -51,13 +51,26 @@ pass_string(struct gs_buf *in, size_t *at)
     }
 }
 
+/* Returns the bits of a field's first byte that belong to its integer. */
+static uint8_t
+prefix_mask(uint8_t first)
+{
+    if (first >= 0x80)
+        return 0x7f;
+    if (first >= 0x40)
+        return 0x3f;
+    if (first >= 0x20)
+        return 0x1f;
+    return 0x0f;
+}
+
 /* Walks through the fields of a block (RFC 7541 6), and shortens each string that is too long. */
 static void
 shorten_strings(struct gs_buf *in)
 {
     for (size_t at = 0; at < in->len;) {
         uint8_t first = (uint8_t)in->ptr[at];
-        uint8_t mask = first >= 0x80 ? 0x7f : first >= 0x40 ? 0x3f : first >= 0x20 ? 0x1f : 0x0f;
+        uint8_t mask = prefix_mask(first);
         size_t name_index = read_integer(in, &at, mask);
 
         if (mask == 0x7f || mask == 0x1f) /* an indexed field, or the size of the table */

@@ -415,12 +415,18 @@ hs_stale(struct stream *s)
 }
 
 static size_t
+charged_for(const struct h2_head *h)
+{
+    return h ? h->charged : 0;
+}
+
+static size_t
 hs_held(const struct stream *s)
 {
     const struct h2_stream *hs = h2_stream_of((struct stream *)(uintptr_t)s);
 
-    return gs_blocks_held(&hs->in) + (hs->head ? hs->head->charged : 0) +
-           (hs->kept ? hs->kept->charged : 0) + (hs->trailers ? hs->trailers->charged : 0);
+    return gs_blocks_held(&hs->in) + charged_for(hs->head) + charged_for(hs->kept) +
+           charged_for(hs->trailers);
 }
 
 size_t

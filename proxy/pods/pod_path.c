@@ -174,9 +174,11 @@ pod_path_prepare(struct exchange *x)
         affinity_remember(x);
     o->address = to;
     o->source = e->is_far ? NULL : source; /* our pods' addresses mean nothing in another site */
-    o->path_key = e->origin ? 0
-                            : gs_hash(source->ip, source->family == 6 ? sizeof(source->ip) : 4,
-                                      x->worker->opts->seed + to->port);
+    if (e->origin)
+        o->path_key = 0;
+    else
+        o->path_key = gs_hash(source->ip, source->family == 6 ? sizeof(source->ip) : 4,
+                              x->worker->opts->seed + to->port);
     if (!needs_knock(x, e) || knock_is_allowed(x->worker, x->route.source.netns, to) ||
         !is_pod(x, e))
         return true;

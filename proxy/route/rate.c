@@ -407,6 +407,7 @@ rate_explain(const struct rate_limit *l, const struct rate_request *q,
     uint64_t now_ms = q->now_ns / 1000000;
     char time[GS_TIME_TEXT], text[SPENDING_VALUE_MAX + 1];
     const char *value = rate_value(l, q->head, text);
+    const char *before_value = "";
     enum spending_state state;
 
     if (l->allowance == 0) {
@@ -425,13 +426,13 @@ rate_explain(const struct rate_limit *l, const struct rate_request *q,
         *wait_s = RATE_RESERVED_WAIT_S;
         return REASON_RATE_LIMITED;
     }
+    if (value)
+        before_value = " ";
+    else if (l->per_header.len > 0)
+        before_value = ", for all calls without one";
     (void)snprintf(
         details, ROUTE_DETAILS_BYTES, "%s: %s%s%s; it is reset at %s",
-        reason_info(REASON_BUDGET)->text, l->text.ptr,
-        value                   ? " "
-        : l->per_header.len > 0 ? ", for all calls without one"
-                                : "",
-        value ?: "",
+        reason_info(REASON_BUDGET)->text, l->text.ptr, before_value, value ?: "",
         gs_time_text(spending_window(l->reset, spending_wall_ms(q->spending, now_ms)).end_ms,
                      time));
     return REASON_BUDGET;

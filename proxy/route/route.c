@@ -47,8 +47,12 @@ query_text_matches(const struct text_match *m, struct gs_slice sent)
         int high = sent.ptr[i] == '%' && i + 2 < sent.len ? gs_hex_value(sent.ptr[i + 1]) : -1;
         int low = high >= 0 ? gs_hex_value(sent.ptr[i + 2]) : -1;
 
-        plain[len++] = low >= 0 ? (char)(high << 4 | low) : sent.ptr[i] == '+' ? ' ' : sent.ptr[i];
-        i += low >= 0 ? 2 : 0;
+        if (low >= 0) {
+            plain[len++] = (char)(high << 4 | low);
+            i += 2;
+        } else {
+            plain[len++] = sent.ptr[i] == '+' ? ' ' : sent.ptr[i];
+        }
     }
     return route_text_matches(m, gs_slice(plain, len));
 }
@@ -91,11 +95,14 @@ route_value(const struct head *h, struct gs_slice name, size_t *at, struct gs_sl
     if (gs_slice_starts(name, GS_SLICE(":"))) {
         if (gs_slice_starts(name, GS_SLICE(":grpc-")))
             return (*at)++ == 0 && grpc_value(h->path, name, value);
-        /* The scheme is always "http", because clients never use TLS here. */
-        *value = gs_slice_eq(name, GS_SLICE(":method"))   ? h->method
-                 : gs_slice_eq(name, GS_SLICE(":path"))   ? h->path
-                 : gs_slice_eq(name, GS_SLICE(":scheme")) ? GS_SLICE("http")
-                                                          : h->authority;
+        if (gs_slice_eq(name, GS_SLICE(":method")))
+            *value = h->method;
+        else if (gs_slice_eq(name, GS_SLICE(":path")))
+            *value = h->path;
+        else if (gs_slice_eq(name, GS_SLICE(":scheme")))
+            *value = GS_SLICE("http"); /* always, because clients never use TLS here */
+        else
+            *value = h->authority;
         return (*at)++ == 0;
     }
     while (*at < h->count) {

@@ -83,10 +83,14 @@ static void
 put_headers(struct head *h, const struct header_value *values, uint32_t count, struct editing *e)
 {
     GS_EACH(const struct header_value, v, values, count) {
-        struct gs_slice value = v->parts       ? expand(e, v)
-                                : v->is_secret ? gs_arena_copy_secret(e->arena, v->value)
-                                               : gs_arena_copy(e->arena, v->value);
+        struct gs_slice value;
 
+        if (v->parts)
+            value = expand(e, v);
+        else if (v->is_secret)
+            value = gs_arena_copy_secret(e->arena, v->value);
+        else
+            value = gs_arena_copy(e->arena, v->value);
         if (v->parts && value.len == 0)
             continue; /* an empty value adds no header, as in Envoy */
         if (h->is_request && gs_slice_eq(v->name, GS_SLICE("host")))
@@ -169,9 +173,9 @@ changed_path(const struct exchange_route *r, struct gs_slice path, struct gs_are
         return join_path(a->path, gs_slice_find(a->path, '?') < 0 ? query : GS_SLICE(""), arena);
     (void)gs_replace_all(a->replace,
                          mark == 0 ? GS_SLICE("/") : gs_slice_head(path, path.len - query.len), &b);
-    path = b.failed ? GS_SLICE_NONE
-                    : join_path(b.len > 0 ? gs_buf_slice(&b) : GS_SLICE("/"), query, arena);
-    return path;
+    if (b.failed)
+        return GS_SLICE_NONE;
+    return join_path(b.len > 0 ? gs_buf_slice(&b) : GS_SLICE("/"), query, arena);
 }
 
 bool

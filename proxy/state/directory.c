@@ -112,8 +112,10 @@ build(const struct worker *w)
 
             if (!may_be_pod(e) || is_taken)
                 continue;
-            if (!t)
-                (void)gs_map_put(&d->by_ip, key_of(&e->addr), t = &d->entries[--count]);
+            if (!t) {
+                t = &d->entries[--count];
+                (void)gs_map_put(&d->by_ip, key_of(&e->addr), t);
+            }
             *t = (struct entry){ { root->services[i], e } };
         }
     }

@@ -266,9 +266,12 @@ overload_update(struct worker *w)
     watch_heap(w);
     o->replay_reported = o->replay_bytes;
     p->promised_max = limit / 4 / w->opts->workers;
-    p->pressure = total >= limit      ? GS_PRESSURE_FULL
-                  : total > limit / 2 ? GS_PRESSURE_TIGHT
-                                      : GS_PRESSURE_NONE;
+    if (total >= limit)
+        p->pressure = GS_PRESSURE_FULL;
+    else if (total > limit / 2)
+        p->pressure = GS_PRESSURE_TIGHT;
+    else
+        p->pressure = GS_PRESSURE_NONE;
     p->frugal = used_bytes(w, 0) > limit / 8;
     if (!p->frugal && w->exchanges.has_paused_uploads)
         worker_wake(w);

@@ -481,6 +481,14 @@ put_request(struct access_log *l, struct access_entry *e)
         put_entry(l, e);
 }
 
+static const char *
+direction_of(const struct exchange *x)
+{
+    if (x->route.inbound)
+        return "inbound";
+    return x->route.egress ? "egress" : "outbound";
+}
+
 /* The entry may point to *last. */
 static struct access_entry
 entry_of(const struct exchange *x, enum access_state state, struct access_try *last)
@@ -492,9 +500,7 @@ entry_of(const struct exchange *x, enum access_state state, struct access_try *l
                                   .head = &x->head,
                                   .id = exchange_id(x),
                                   .caller = x->caller,
-                                  .direction = x->route.inbound  ? "inbound"
-                                               : x->route.egress ? "egress"
-                                                                 : "outbound",
+                                  .direction = direction_of(x),
                                   .status = x->result.status,
                                   .reason = x->result.reason,
                                   .details = x->result.details,

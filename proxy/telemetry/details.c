@@ -71,14 +71,19 @@ const char *
 details_of_last_attempt(struct exchange *x, enum reason r, const char *withheld)
 {
     const struct endpoint *e = x->attempt.endpoint;
+    const char *before_node;
+    struct gs_slice node;
+    unsigned attempts_max;
     char addr[GS_ADDR_TEXT], text[400];
 
     if (x->route.egress)
         return details_of_egress(x, r);
+    node = e->origin ? GS_SLICE("") : e->node;
+    attempts_max = exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX;
+    before_node = e->origin ? "" : " node ";
     (void)snprintf(text, sizeof(text), "%s, endpoint %s%s%.*s, attempt %u/%u%s%s",
-                   details_of_reason(x, r), endpoint_address(e, addr), e->origin ? "" : " node ",
-                   e->origin ? 0 : (int)e->node.len, e->node.ptr, x->retries.attempts,
-                   exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX,
+                   details_of_reason(x, r), endpoint_address(e, addr), before_node,
+                   GS_SLICE_FMT(node), x->retries.attempts, attempts_max,
                    withheld ? "; not retried: " : "", withheld ?: "");
     return gs_arena_strdup(&x->arena, gs_slice_str(text));
 }
@@ -101,11 +106,12 @@ details_of_subset(struct exchange *x)
                                           [TIER_PENDING] =
                                               "waiting for a successful health check" };
     const struct subset *s = x->route.subset;
+    struct gs_slice subset = s->name.len > 0 ? s->name : GS_SLICE("");
+    const char *noun = exchange_is_to_holder(x) ? "holder" : "instance";
     const char *text = gs_arena_printf(
         &x->arena, "%s: %.*s%s%.*s has %u %s%s", reason_info(REASON_NO_ENDPOINT)->text,
-        GS_SLICE_FMT(x->route.service->name), s->name.len > 0 ? " subset " : "", (int)s->name.len,
-        s->name.len > 0 ? s->name.ptr : "", s->other_count,
-        exchange_is_to_holder(x) ? "holder" : "instance", s->other_count == 1 ? "" : "s");
+        GS_SLICE_FMT(x->route.service->name), subset.len > 0 ? " subset " : "",
+        GS_SLICE_FMT(subset), s->other_count, noun, s->other_count == 1 ? "" : "s");
     uint32_t counts[GS_COUNT(states)] = { 0 };
 
     if (x->route.service->is_over_quota)

@@ -154,6 +154,14 @@ path_of(const struct head *h)
     return path;
 }
 
+static const char *
+http_version(const struct head *h)
+{
+    if (h->http2)
+        return "2";
+    return h->minor == 0 ? "1.0" : "1.1";
+}
+
 static void
 put_http(const struct draft *d, const struct head *h, unsigned status)
 {
@@ -167,7 +175,7 @@ put_http(const struct draft *d, const struct head *h, unsigned status)
         i++;
     d->span->name = i < GS_COUNT(methods) - 1 ? methods[i] : "HTTP";
     put_text(d, "http.request.method", methods[i]);
-    put_text(d, "network.protocol.version", h->http2 ? "2" : h->minor == 0 ? "1.0" : "1.1");
+    put_text(d, "network.protocol.version", http_version(h));
     if (status > 0)
         put_number(d, "http.response.status_code", status);
     if (d->span->kind == SPAN_SERVER) {
@@ -308,6 +316,7 @@ put_error(const struct draft *d, const struct access_try *t)
     enum request_result result = result_classify(t->status, t->reason);
     bool is_grpc_status =
         t->reason >= REASON_GRPC_CANCELLED && t->reason <= REASON_GRPC_UNAUTHENTICATED;
+    const char *type;
 
     if (!gs_slice_eq(t->flag, GS_SLICE("-")))
         put_slice(d, "gossamer.response_flags", t->flag);
@@ -316,11 +325,15 @@ put_error(const struct draft *d, const struct access_try *t)
     if (result != RESULT_FAILURE && (result != RESULT_CLIENT_ERROR || d->span->kind == SPAN_SERVER))
         return;
     d->span->error = t->reason != REASON_NONE ? reason_info(t->reason)->text : "";
-    put_text(d, "error.type",
-             is_grpc_status             ? grpc_name_of(d, grpc_code_of(t->status, t->reason))
-             : t->reason != REASON_NONE ? reason_info(t->reason)->name
-             : t->status > 0            ? gs_arena_printf(d->arena, "%u", t->status)
-                                        : "_OTHER");
+    if (is_grpc_status)
+        type = grpc_name_of(d, grpc_code_of(t->status, t->reason));
+    else if (t->reason != REASON_NONE)
+        type = reason_info(t->reason)->name;
+    else if (t->status > 0)
+        type = gs_arena_printf(d->arena, "%u", t->status);
+    else
+        type = "_OTHER";
+    put_text(d, "error.type", type);
 }
 
 /* Sets the service that the span belongs to. `name` is "NS/NAME" or "node/NAME", or NULL for this

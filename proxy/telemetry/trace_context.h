@@ -27,10 +27,15 @@ trace_context_is_likely(const struct head *h)
 {
     for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
         const char *name = f->name.ptr;
+        bool is_likely;
 
-        if (f->name.len == 11   ? (name[0] | 0x20) == 't'
-            : f->name.len >= 10 ? name[3] == '3'
-                                : f->name.len == 2)
+        if (f->name.len == 11)
+            is_likely = (name[0] | 0x20) == 't';
+        else if (f->name.len >= 10)
+            is_likely = name[3] == '3';
+        else
+            is_likely = f->name.len == 2;
+        if (is_likely)
             return true;
     }
     return false;

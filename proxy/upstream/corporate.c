@@ -93,9 +93,11 @@ corporate_is_bypassed(const char *exceptions, struct gs_slice host, uint16_t por
     if (is_address ? corporate_is_internal(&addr) : !is_public_name(host))
         return true;
     while (gs_slice_cut(&rest, ',', &item)) {
-        ptrdiff_t colon = gs_slice_rfind(item = gs_slice_trim(item), ':');
+        ptrdiff_t colon;
         uint64_t only_port;
 
+        item = gs_slice_trim(item);
+        colon = gs_slice_rfind(item, ':');
         if (gs_slice_eq(item, GS_SLICE("*")) || (is_address && is_in_range(&addr, item)))
             return true;
         if (colon > 0 && gs_slice_to_u64(gs_slice_from(item, (size_t)colon + 1), &only_port) &&
@@ -118,10 +120,12 @@ corporate_authority(const char *host, uint16_t port, struct gs_arena *arena)
 const char *
 corporate_connect(const struct corporate_proxy *p, const char *authority, struct gs_arena *arena)
 {
-    return gs_arena_printf(arena, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s%s%s\r\n", authority,
-                           authority, p->authorization ? "Proxy-Authorization: " : "",
-                           p->authorization ? p->authorization : "",
-                           p->authorization ? "\r\n" : "");
+    if (!p->authorization)
+        return gs_arena_printf(arena, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n\r\n", authority,
+                               authority);
+    return gs_arena_printf(arena,
+                           "CONNECT %s HTTP/1.1\r\nHost: %s\r\nProxy-Authorization: %s\r\n\r\n",
+                           authority, authority, p->authorization);
 }
 
 bool

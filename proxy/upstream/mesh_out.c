@@ -742,7 +742,12 @@ link_to(struct mesh_out *o, const struct mesh_target *to)
     GS_ASSERT(usable == 0 || least_loaded);
     if (unproven)
         return unproven;
-    return usable > 1 ? least_loaded : link_new(o, to) ?: least_loaded ?: lost;
+    if (usable > 1)
+        return least_loaded;
+    l = link_new(o, to);
+    if (l)
+        return l;
+    return least_loaded ?: lost;
 }
 
 static struct link *

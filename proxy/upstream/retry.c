@@ -65,9 +65,12 @@ retry_decide(const struct retry_facts *f)
         d.limit = f->refused_by;
     } else if (f->body != BODY_KEPT) {
         d.action = RETRY_GIVE_UP;
-        d.limit = f->body == BODY_TOO_LARGE   ? RETRY_TOO_LARGE
-                  : f->body == BODY_NO_MEMORY ? RETRY_NO_MEMORY
-                                              : RETRY_UNLIMITED;
+        if (f->body == BODY_TOO_LARGE)
+            d.limit = RETRY_TOO_LARGE;
+        else if (f->body == BODY_NO_MEMORY)
+            d.limit = RETRY_NO_MEMORY;
+        else
+            d.limit = RETRY_UNLIMITED;
     }
     return d;
 }

@@ -34,7 +34,9 @@ find(struct silences *all, uint64_t key)
 static uint64_t
 used_ms(const struct silence *s)
 {
-    return s->trial_ms > 0 ? s->trial_ms : s->calls > 0 ? s->round_ms : s->content_ms;
+    if (s->trial_ms > 0)
+        return s->trial_ms;
+    return s->calls > 0 ? s->round_ms : s->content_ms;
 }
 
 static struct silence *

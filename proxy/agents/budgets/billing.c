@@ -208,7 +208,8 @@ struct billing_parties
 billing_keep_parties(struct exchange *x)
 {
     const struct virtual_host *v = x->route.called_host;
-    const struct service *s = v ? snapshot_service(x->first_root ?: x->root, v->service) : NULL;
+    const struct snapshot *root = x->first_root ?: x->root;
+    const struct service *s = v ? snapshot_service(root, v->service) : NULL;
     const struct service *to = x->route.service;
     struct billing_parties p = { .from = billing_keep_caller(x),
                                  .is_held = exchange_is_to_holder(x) };

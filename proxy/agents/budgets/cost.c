@@ -275,10 +275,12 @@ struct spending_amount
 cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens)
 {
     const struct price_table *t = x->worker->root->prices;
-    const struct price *p = t ? likely_price(x, model) ?: &t->highest : NULL;
+    const struct price *p = NULL;
     struct billed_tokens call = {
         .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS }
     };
 
+    if (t)
+        p = likely_price(x, model) ?: &t->highest;
     return (struct spending_amount){ tokens, p ? prices_nanos(p, call) : 0 };
 }

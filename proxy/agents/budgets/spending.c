@@ -344,8 +344,10 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
                           accounts_have_room(s, key, s->source)))
         key = accounts_key(l->id, w, l->per_caller ? caller : "", bytes);
     a = accounts_find(s, key);
-    if (l->per_caller && !accounts_key_has_value(key) && must_pool(s, a, key, l))
-        a = accounts_find(s, key = accounts_key(l->id, w, SPENDING_OTHERS, bytes));
+    if (l->per_caller && !accounts_key_has_value(key) && must_pool(s, a, key, l)) {
+        key = accounts_key(l->id, w, SPENDING_OTHERS, bytes);
+        a = accounts_find(s, key);
+    }
     if (a && accounts_used(a) >= l->allowance)
         state =
             l->counts_tokens && accounts_since_reset(a, CHARGED) < l->allowance - l->allowance / 5

@@ -417,10 +417,10 @@ fail(struct exchange *x, enum reason r, const char *before, const char *after)
 {
     const struct method *m = x->call->request.method;
     const char *tool = call_tool(x);
+    const char *protocol = m->protocol == PROTOCOL_MCP ? "MCP" : "A2A";
 
     x->result.reason = r;
-    x->result.details = gs_arena_printf(&x->arena, "%sthe %s %s %s%s", before,
-                                        m->protocol == PROTOCOL_MCP ? "MCP" : "A2A",
+    x->result.details = gs_arena_printf(&x->arena, "%sthe %s %s %s%s", before, protocol,
                                         tool ? "tool" : "call", tool ? tool : m->name, after);
 }
 

@@ -385,6 +385,7 @@ search_on(struct exchange *x, struct search *s)
 {
     struct place next;
     bool has_next, has_asked_all, is_left_out = has_closed_service(x);
+    const char *obstacle;
 
     note_asked(s, x->attempt.endpoint->hash);
     if (s->chosen != 0 && s->chosen != x->attempt.endpoint->hash) {
@@ -408,12 +409,15 @@ search_on(struct exchange *x, struct search *s)
     has_asked_all = !has_next && !is_left_out && !s->has_gap && x->retries.attempts == 1;
     if (x->call->request.is_doubtful || (has_asked_all && !is_home_away(x, s)))
         return false;
+    if (has_next)
+        obstacle = "a request may not ask any more";
+    else if (is_left_out)
+        obstacle = "another service of the route could not be asked";
+    else
+        obstacle = "another one is unavailable";
     exchange_fail(x, REASON_NO_ENDPOINT,
                   gs_arena_printf(&x->arena, "%u instances do not have the task, but %s; try again",
-                                  s->count,
-                                  has_next      ? "a request may not ask any more"
-                                  : is_left_out ? "another service of the route could not be asked"
-                                                : "another one is unavailable"));
+                                  s->count, obstacle));
     return true;
 }
 

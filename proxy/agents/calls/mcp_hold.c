@@ -88,8 +88,12 @@ mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
         return keep(x, (struct mcp_call){ .unreadable = reads & READS_MCP ? TOO_LATE : NULL,
                                           .model_unreadable = reads & READS_MODEL ? TOO_LATE : NULL,
                                           .unread = READS_MCP | READS_MODEL });
-    if (bytes > 0 && (reads & (READS_MODEL | READS_USER)))
-        facts = x->request_ended ? body_facts(x) : hold_has_other_body(x) ? &no_json : NULL;
+    if (bytes > 0 && (reads & (READS_MODEL | READS_USER))) {
+        if (x->request_ended)
+            facts = body_facts(x);
+        else if (hold_has_other_body(x))
+            facts = &no_json;
+    }
     return keep(
         x, read_call(h, reads, gs_buf_slice(&x->body.kept), x->body.outline, facts, &x->arena));
 }

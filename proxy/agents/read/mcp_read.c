@@ -317,6 +317,16 @@ read_message(struct reader *r)
         note_flaw(r, "it is not one JSON object in UTF-8");
 }
 
+/* Takes the bracket that opens an object or an array, and returns the one that will close it.
+ * Returns '\0' if neither begins here. */
+static inline char
+take_opener(struct reader *r)
+{
+    if (take(r, '{'))
+        return '}';
+    return take(r, '[') ? ']' : '\0';
+}
+
 bool
 mcp_read_next(struct mcp_part *p)
 {
@@ -326,7 +336,7 @@ mcp_read_next(struct mcp_part *p)
 
     skip_blanks(&r);
     if (is_first)
-        p->closer = take(&r, '{') ? '}' : take(&r, '[') ? ']' : '\0';
+        p->closer = take_opener(&r);
     p->is_broken |= !p->closer;
     if (p->is_broken)
         return false;
@@ -389,7 +399,7 @@ begin_value(struct mcp_outline *o, struct reader *r)
         o->starts[o->depth - 1] = (uint32_t)(r->at - o->text.ptr);
     if (take(r, '"'))
         return OUTLINE_STRING;
-    closer = take(r, '{') ? '}' : take(r, '[') ? ']' : '\0';
+    closer = take_opener(r);
     if (!closer)
         return read_value(r, ELSEWHERE, 0) ? end_value(o, r) : end_as_invalid(o);
     if (o->depth == MCP_DEPTH_MAX)
@@ -597,6 +607,15 @@ header_has(struct gs_slice header, struct gs_slice value)
                        base64_encode(value, BASE64_STANDARD, text));
 }
 
+/* Returns the key of the body that this header repeats, or MCP_KEYS if it repeats none. */
+static enum mcp_key
+key_repeated_by(struct gs_slice name)
+{
+    if (field_names_alike(name, GS_SLICE("mcp-method")))
+        return MCP_METHOD;
+    return field_names_alike(name, GS_SLICE("mcp-name")) ? MCP_NAME : MCP_KEYS;
+}
+
 /* Do Mcp-Method and Mcp-Name match the body? They must, because a server or a gateway behind this
  * node may act on the headers. Extensions of MCP also send Mcp-Name with methods whose name the
  * node does not read; that header is ignored. */
@@ -604,9 +623,7 @@ static bool
 headers_agree(const struct head *h, const struct mcp_call *c)
 {
     for (const struct field *f = h->fields; f < h->fields + h->count; f++) {
-        enum mcp_key key = field_names_alike(f->name, GS_SLICE("mcp-method")) ? MCP_METHOD
-                           : field_names_alike(f->name, GS_SLICE("mcp-name")) ? MCP_NAME
-                                                                              : MCP_KEYS;
+        enum mcp_key key = key_repeated_by(f->name);
 
         if (key == MCP_KEYS || field_is_void(f))
             continue;

@@ -145,13 +145,14 @@ read_body(struct named_model *m, unsigned traits, const struct prompt_facts *bod
           struct gs_arena *arena)
 {
     char plain[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
-    struct gs_slice name, json = !body               ? GS_SLICE_NONE
-                                 : traits & API_NAME ? body->model_or_name_json
-                                                     : body->model_json;
+    struct gs_slice name, json;
 
-    if (!body)
+    if (!body) {
         m->unreadable = "its body is too large, or has not arrived in time";
-    else if (!body->is_readable)
+        return;
+    }
+    json = traits & API_NAME ? body->model_or_name_json : body->model_json;
+    if (!body->is_readable)
         m->unreadable = "its body is not plain JSON";
     else if (body->has_fallbacks)
         m->unreadable = "it names several models";

@@ -402,8 +402,12 @@ protocol_read_request(struct protocol_request *r, struct lexer *l, struct gs_sli
             r->method = t.kind == LEXER_STRING ? find_method(t.text) : NULL;
         else if (t.id == NAME && t.kind == LEXER_STRING && is_tool_name(t.text))
             memcpy(r->tool, t.text.ptr, t.text.len);
-        else if (t.id == ID || t.id == TASK || t.id == CONTEXT)
-            *(t.id == ID ? &r->id : t.id == TASK ? &r->task : &r->context) = handle_of(&t);
+        else if (t.id == ID)
+            r->id = handle_of(&t);
+        else if (t.id == TASK)
+            r->task = handle_of(&t);
+        else if (t.id == CONTEXT)
+            r->context = handle_of(&t);
     }
 }
 

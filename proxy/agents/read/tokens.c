@@ -280,9 +280,9 @@ stage_of(struct gs_slice type)
                        "session conversation input_audio_buffer output_audio_buffer") ||
         gs_slice_eq(type, GS_SLICE("response.cancel")))
         return STAGE_OTHER_INPUT;
-    return gs_slice_eq(type, GS_SLICE("response.created")) ? STAGE_CREATED
-           : gs_slice_eq(type, GS_SLICE("error"))          ? STAGE_ERROR
-                                                           : STAGE_NONE;
+    if (gs_slice_eq(type, GS_SLICE("response.created")))
+        return STAGE_CREATED;
+    return gs_slice_eq(type, GS_SLICE("error")) ? STAGE_ERROR : STAGE_NONE;
 }
 
 /* Given a string value in the root object, returns true if the document is {"error": "TEXT"} or
@@ -401,10 +401,16 @@ is_place_of(enum scope s, int field, bool is_at_root)
 static enum price_kind
 price_kind_of(int field)
 {
-    return field == USAGE_OUTPUT        ? PRICE_OUTPUT
-           : field == USAGE_CACHE_READ  ? PRICE_CACHED_INPUT
-           : field == USAGE_CACHE_WRITE ? PRICE_CACHE_WRITE
-                                        : PRICE_INPUT;
+    switch (field) {
+    case USAGE_OUTPUT:
+        return PRICE_OUTPUT;
+    case USAGE_CACHE_READ:
+        return PRICE_CACHED_INPUT;
+    case USAGE_CACHE_WRITE:
+        return PRICE_CACHE_WRITE;
+    default:
+        return PRICE_INPUT;
+    }
 }
 
 /* This count is in an object inside the usage or inside one of its iterations. With LiteLLM, that
@@ -595,7 +601,8 @@ skim_line(struct tokens *t, const char *p, const char *end)
     len = (size_t)(skim_values(t, p, end) - p); /* stops at the first number of a usage */
     if (p + len < end && p[len] == '"' && t->doc.key == KEY_TEXT && len < sizeof(last->bytes)) {
         feed_json(t, p[len++]);
-        memcpy(last->bytes, p, last->len = len);
+        last->len = len;
+        memcpy(last->bytes, p, last->len);
         memcpy(&last->doc, &t->doc, sizeof(t->doc));
     }
     return p + len;
@@ -613,9 +620,11 @@ skim(struct tokens *t, const char *p, const char *end)
     if ((t->events && t->column != LINE_DATA) || (unsigned char)*p < ' ')
         return p;
     t->doc.has_data = t->events;
-    return t->doc.state == IN_SPACE    ? skim_values(t, p, end)
-           : t->doc.state == IN_STRING ? skim_string(t, p, end)
-                                       : p;
+    if (t->doc.state == IN_SPACE)
+        return skim_values(t, p, end);
+    if (t->doc.state == IN_STRING)
+        return skim_string(t, p, end);
+    return p;
 }
 
 /* ---- events ---- */

@@ -16,7 +16,9 @@ length_bytes(const struct unframe_socket *f)
 {
     unsigned length = f->head[1] & ~MASK_BIT;
 
-    return length == 126 ? 2 : length == 127 ? 8 : 0;
+    if (length == 126)
+        return 2;
+    return length == 127 ? 8 : 0;
 }
 
 static void
@@ -148,10 +150,13 @@ unframe_feed_aws(struct unframe_aws *f, struct tokens *t, struct gs_slice bytes)
             *f = (struct unframe_aws){ f->is_wrapped };
             continue;
         } else {
-            len = (in_payload                         ? end - CHECKSUM_BYTES
-                   : f->at < payload && payload < end ? payload
-                                                      : end) -
-                  f->at;
+            uint64_t part_end = end;
+
+            if (in_payload)
+                part_end = end - CHECKSUM_BYTES;
+            else if (f->at < payload && payload < end)
+                part_end = payload;
+            len = part_end - f->at;
             len = len < bytes.len ? len : bytes.len;
         }
         if (in_payload)
