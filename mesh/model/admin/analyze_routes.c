@@ -311,6 +311,14 @@ check_rule(const struct analyzing *z, struct reader *r, const struct hr_rule *ru
                                 http_route_host(&rule->backends.items[0].to, z->a->o->ns, text));
 }
 
+static const char *
+effect_of_bad_reference(enum field_type type)
+{
+    if (type == TYPE_hr_ref)
+        return ": nothing is mirrored";
+    return type == TYPE_gr_backend ? ": calls for it get UNAVAILABLE" : ": requests for it get 500";
+}
+
 static void
 check_part(struct reader *r, enum field_type type, const void *message, void *arg)
 {
@@ -324,10 +332,7 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
     if (field_base(type) == TYPE_hr_rule)
         check_rule(arg, r, message);
     if (to)
-        check_reference(arg, r, to,
-                        type == TYPE_hr_ref       ? ": nothing is mirrored"
-                        : type == TYPE_gr_backend ? ": calls for it get UNAVAILABLE"
-                                                  : ": requests for it get 500");
+        check_reference(arg, r, to, effect_of_bad_reference(type));
     else if (type == TYPE_hr_parent && http_route_is_service(message))
         check_parent(arg, r, message);
     else if (field_base(type) == TYPE_hr_rule && !can_respond(message))

@@ -209,9 +209,10 @@ find_http_field(enum field_type type, const void *message, struct http_field *ou
         out->has_port = out->has_port || f->key == AUTHZ_PORT;
         if (out->name || !authz_key_needs_http(f->key))
             continue;
-        out->name = type == TYPE_az_when ? "this condition"
-                    : v->any.count > 0   ? f->name
-                                         : f->not_name;
+        if (type == TYPE_az_when)
+            out->name = "this condition";
+        else
+            out->name = v->any.count > 0 ? f->name : f->not_name;
         out->place = (v->any.count > 0 ? v->any.items : v->none.items)->place;
     }
 }
@@ -593,13 +594,14 @@ note_use(struct header_use *u, struct gs_slice name, const struct policy_place *
 static void
 find_use(struct reader *r GS_UNUSED, enum field_type type, const void *message, void *use)
 {
-    const struct policy_text *key = type == TYPE_rl_per ? &((const struct rl_per *)message)->header
-                                    : type == TYPE_dr_hash
-                                        ? &((const struct dr_hash *)message)->header
-                                        : NULL;
+    const struct policy_text *key = NULL;
     const struct vs_match *vs = message;
     const struct hr_match *hr = message;
 
+    if (type == TYPE_rl_per)
+        key = &((const struct rl_per *)message)->header;
+    else if (type == TYPE_dr_hash)
+        key = &((const struct dr_hash *)message)->header;
     if (key)
         note_use(use, key->text, &key->place);
     for (size_t i = 0; type == TYPE_vs_match && i < vs->headers.count; i++)

@@ -109,10 +109,11 @@ report_needed(const struct model_change *c, const struct analyze_set *after,
               struct gs_problems *problems)
 {
     const struct policy_object *dr = changed_rule(after, host);
+    struct policy_place at = dr ? dr->place : (struct policy_place){ .line = 0 };
+    enum gs_severity severity = c->force ? GS_SEV_WARNING : GS_SEV_ERROR;
 
     gs_problems_add(
-        problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NEEDED,
-        dr ? dr->file : NULL, dr ? dr->place.line : 0, dr ? dr->place.column : 0,
+        problems, severity, CODE_POLICY_NEEDED, dr ? dr->file : NULL, at.line, at.column,
         dr ? "spec.subsets" : NULL,
         "VirtualService %.*s/%.*s needs subset \"%.*s\" of %.*s, which this change removes",
         GS_SLICE_FMT(vs->ns), GS_SLICE_FMT(vs->name), GS_SLICE_FMT(d->to.subset.text),
@@ -428,15 +429,16 @@ report_refused(const struct model_change *c, const struct capacity_claim *claim,
 {
     struct model_object o = name_of(claim->o);
     const struct policy_object *p = replacement(c, &o);
+    struct policy_place at = p ? p->place : (struct policy_place){ .line = 0 };
 
     if (!p && (claim->v->rejected || claim->rank != CLAIM_TRUSTED))
         /* The change does not touch this object. That is no error if the object did not fit before
          * either, or if it belongs to a tenant, whose objects must give way to others. */
         return;
-    gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, p ? p->file : NULL,
-                    p ? p->place.line : 0, p ? p->place.column : 0, p ? "spec" : NULL,
-                    "no room for %s %.*s/%.*s: %s", policy_kind_name(o.kind), GS_SLICE_FMT(o.ns),
-                    GS_SLICE_FMT(o.name), claim->refused);
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, p ? p->file : NULL, at.line,
+                    at.column, p ? "spec" : NULL, "no room for %s %.*s/%.*s: %s",
+                    policy_kind_name(o.kind), GS_SLICE_FMT(o.ns), GS_SLICE_FMT(o.name),
+                    claim->refused);
     if (o.kind != POLICY_SERVICE_ENTRY)
         gs_problem_hint(problems, "delete unused rules, or use prefixes instead of regexes");
 }

@@ -393,11 +393,13 @@ why_object(const struct subject *j)
 static bool
 is_rolling_out(const struct model *m, const struct object *route)
 {
-    size_t hosts = route->kind == POLICY_VIRTUAL_SERVICE  ? route->active->object->vs.hosts.count
-                   : policy_kind_has_parents(route->kind) ? route->active->host_count
-                                                          : 0;
+    size_t hosts = 0;
     struct rollout r;
 
+    if (route->kind == POLICY_VIRTUAL_SERVICE)
+        hosts = route->active->object->vs.hosts.count;
+    else if (policy_kind_has_parents(route->kind))
+        hosts = route->active->host_count;
     for (size_t i = 0; i < hosts && m->objects.rollouts.count > 0; i++) {
         if (rollout_find(m, route->active->hosts[i], route->ns, &r) && r.state == ROLLOUT_RUNNING &&
             !progress_is_relabeled(m, &r))

@@ -138,8 +138,10 @@ write_failure(const struct endpoint *e, const struct model_runtime *run, const c
     char why[512];
     const char *failure = endpoint_why(e, run);
 
-    (void)snprintf(why, sizeof(why), "%s%s%s%s%s", state, failure ? " (" : "",
-                   failure ? failure : "", failure ? ")" : "", rest);
+    if (failure)
+        (void)snprintf(why, sizeof(why), "%s (%s)%s", state, failure, rest);
+    else
+        (void)snprintf(why, sizeof(why), "%s%s", state, rest);
     json_kstr(j, "why", why);
 }
 

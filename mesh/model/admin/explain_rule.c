@@ -64,6 +64,21 @@ explain_edits(const struct header_edits *const edits[EDITS], struct json_out *j)
     end(&c);
 }
 
+static void
+add_redirect(struct changes *c, const struct route_actions *a)
+{
+    const char *scheme = a->to_scheme.len > 0 ? a->to_scheme.ptr : "http";
+    const char *host = a->to_authority.len > 0 ? a->to_authority.ptr : "HOST";
+    const char *before_port = "";
+
+    if (a->to_service_port)
+        before_port = ":PORT";
+    else if (a->to_port > 0)
+        before_port = ":";
+    add(c, "redirects with status %u to %s://%s%s%.0u", a->status, scheme, host, before_port,
+        a->to_port);
+}
+
 void
 explain_actions(const struct route_actions *a, struct json_out *j)
 {
@@ -73,13 +88,7 @@ explain_actions(const struct route_actions *a, struct json_out *j)
     struct changes c = { .j = j, .key = "changes" };
 
     if (a->redirects)
-        add(&c, "redirects with status %u to %s://%s%s%.0u", a->status,
-            a->to_scheme.len > 0 ? a->to_scheme.ptr : "http",
-            a->to_authority.len > 0 ? a->to_authority.ptr : "HOST",
-            a->to_service_port ? ":PORT"
-            : a->to_port > 0   ? ":"
-                               : "",
-            a->to_port);
+        add_redirect(&c, a);
     else if (a->status > 0)
         add(&c, "responds with status %u and %zu bytes", a->status, a->body.len);
     if (a->path_change != PATH_KEPT)
@@ -129,10 +138,13 @@ add_balance(struct changes *c, const struct balance_policy *p)
     char text[GS_ADDR_TEXT];
 
     add(c, "balances by %s", kinds[p->kind]);
-    if (p->hash.source != HASH_NONE)
+    if (p->hash.source != HASH_NONE) {
+        const char *hashed =
+            p->hash.source == HASH_SOURCE ? "the client's address" : p->hash.name.ptr;
+
         add(c, "hashes %s%s into %u entries", p->hash.source == HASH_COOKIE ? "the cookie " : "",
-            p->hash.source == HASH_SOURCE ? "the client's address" : p->hash.name.ptr,
-            p->group_count > 0 ? p->groups[0].table_size : 0);
+            hashed, p->group_count > 0 ? p->groups[0].table_size : 0);
+    }
     if (p->hash.cookie_attributes)
         add(c, "sets a missing cookie%s", p->hash.cookie_attributes);
     if (p->warmup.duration_ms > 0)
@@ -141,11 +153,11 @@ add_balance(struct changes *c, const struct balance_policy *p)
             p->warmup.aggression);
     for (uint32_t i = 0; p->group_count > 1 && i < p->group_count; i++) {
         const struct endpoint_group *g = &p->groups[i];
+        const char *first = g->count > 0 ? endpoint_address(g->endpoints[0], text) : "none";
+        const char *others = g->count > 1 ? " and others" : "";
 
         add(c, "%s %u: %s%s (%u of %u usable)", p->distributes ? "weight" : "priority",
-            p->distributes ? g->weight : i + 1,
-            g->count > 0 ? endpoint_address(g->endpoints[0], text) : "none",
-            g->count > 1 ? " and others" : "", g->count, g->members);
+            p->distributes ? g->weight : i + 1, first, others, g->count, g->members);
     }
 }
 

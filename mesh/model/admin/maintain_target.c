@@ -38,7 +38,8 @@ read_instance(struct maintaining *t, struct gs_slice text, struct typed *out)
         out->node = text;
         return text.len > 0 || !REPORT(t, "an instance or a node is missing after the slash");
     }
-    if (host_instance(out->instance = addr, &out->addr) && (at < 0 || out->node.len > 0))
+    out->instance = addr;
+    if (host_instance(addr, &out->addr) && (at < 0 || out->node.len > 0))
         return true;
     REPORT(t, "\"%.*s\" is not an instance", GS_SLICE_FMT(text));
     gs_problem_hint(t->problems,

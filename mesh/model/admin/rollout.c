@@ -354,9 +354,9 @@ main_rule(const struct start *s)
         if (rule->backend_count == 1 && rule->match_count == 0 && !general)
             general = rule;
     }
-    if (s->promotion.is_plain && general)
+    if ((s->promotion.is_plain && general) || (!both && !weighted))
         return general;
-    return both ? both : weighted ? weighted : general;
+    return both ? both : weighted;
 }
 
 /* Notes a version that gets requests now, as a candidate for the stable version. *count is the
@@ -857,9 +857,10 @@ plan_route(const struct model *m, const struct rollout *r, struct rollout_decisi
                           problems);
 
     if (e == GS_E_OK && (plan.left_alone || plan.moved_too) && winner == ROLLOUT_CANARY) {
-        const char *reason = gs_arena_printf(a, "%.*s%s%s%s%s", GS_SLICE_FMT(d->reason.text),
-                                             plan.left_alone ? "; " : "", plan.left_alone ?: "",
-                                             plan.moved_too ? "; " : "", plan.moved_too ?: "");
+        const char *left = plan.left_alone ? gs_arena_printf(a, "; %s", plan.left_alone) : "";
+        const char *moved = plan.moved_too ? gs_arena_printf(a, "; %s", plan.moved_too) : "";
+        const char *reason =
+            gs_arena_printf(a, "%.*s%s%s", GS_SLICE_FMT(d->reason.text), left, moved);
 
         d->reason = copy_text(a, gs_slice(reason, strnlen(reason, ROLLOUT_REASON_MAX)));
         split_rules_warn(&plan, problems);

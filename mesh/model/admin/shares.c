@@ -329,8 +329,10 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
             to = find_harmful(&unrouted, &is, NULL, &a);
     }
     if (to) {
-        gs_problems_add(problems, c->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_NOBODY,
-                        route->o->file, to->name.place.line, to->name.place.column, NULL,
+        enum gs_severity severity = c->force ? GS_SEV_WARNING : GS_SEV_ERROR;
+
+        gs_problems_add(problems, severity, CODE_POLICY_NOBODY, route->o->file, to->name.place.line,
+                        to->name.place.column, NULL,
                         "%s %s requests to %.*s, which has no healthy instance%s",
                         shares_rule_text(route->o, to->rule, &a), is_unsure ? "may move" : "moves",
                         GS_SLICE_FMT(to->name.text),

@@ -416,9 +416,12 @@ charge_all(struct capacity_claims *c, size_t *bytes)
         if (cost.may_be_of_tenant && !gs_slice_eq(claim->o->ns, claim->o->root_ns)) {
             cost.tenant_hosts = claim->o->kind == POLICY_VIRTUAL_SERVICE ? cost.host_count : 0;
             add_copies(&cost, c->catalog, claim->o->ns);
-            claim->rank = cost.is_foreign                                   ? CLAIM_FOREIGN
-                          : add_to_share(group_of(&u, claim->o->ns), &cost) ? CLAIM_IN_SHARE
-                                                                            : CLAIM_BEYOND_SHARE;
+            if (cost.is_foreign)
+                claim->rank = CLAIM_FOREIGN;
+            else if (add_to_share(group_of(&u, claim->o->ns), &cost))
+                claim->rank = CLAIM_IN_SHARE;
+            else
+                claim->rank = CLAIM_BEYOND_SHARE;
         }
         claim->refused = claim->o->kind == POLICY_SERVICE_ENTRY ? charge_entry(&u.entries, &cost)
                                                                 : charge(&u, &cost);

@@ -352,7 +352,9 @@ catalog_next(const struct catalog_service *s, struct catalog_cursor *at,
     const struct policy_object *o = catalog_selector(s);
     const struct catalog_offer *unused;
 
-    return o ? next_selected(s, o, at, offer ? offer : &unused) : next_own(s, at, offer);
+    if (!o)
+        return next_own(s, at, offer);
+    return next_selected(s, o, at, offer ? offer : &unused);
 }
 
 size_t

@@ -9,7 +9,9 @@ object_precedence(const struct policy_object *a, uint64_t a_born, const struct p
                   uint64_t b_born)
 {
     GS_ASSERT(a->kind == b->kind);
-    return GS_CMP(a_born, b_born) ?: gs_slice_cmp(a->name, b->name) ?: gs_slice_cmp(a->ns, b->ns);
+    if (a_born != b_born)
+        return GS_CMP(a_born, b_born);
+    return gs_slice_cmp(a->name, b->name) ?: gs_slice_cmp(a->ns, b->ns);
 }
 
 static int

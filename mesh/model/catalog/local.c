@@ -151,7 +151,10 @@ port_of(const struct local *w, const struct local_record *r, const struct catalo
                              gs_arena_zalloc(arena, offer->count * sizeof(*e->instances)),
                              offer->count, offer->service->port,
                              .is_exported = !r || offer_is_exported(offer) };
-    e->selector = !r ? UINT64_MAX : listed ? listed->selector : 0;
+    if (!r)
+        e->selector = UINT64_MAX;
+    else
+        e->selector = listed ? listed->selector : 0;
     for (size_t i = 0; i < offer->count; i++) {
         const struct catalog_instance *from = &offer->instances[i];
         struct policy_pair *labels =

@@ -58,7 +58,8 @@ compare(const void *a, const void *b)
 
     /* If several entries affect an endpoint, the first one is shown as the cause. So break ties by
      * the object's namespace and name, which makes all nodes show the same entry. */
-    return order ?: gs_slice_cmp(x->o->ns, y->o->ns) ?: gs_slice_cmp(x->o->name, y->o->name);
+    order = order ?: gs_slice_cmp(x->o->ns, y->o->ns);
+    return order ?: gs_slice_cmp(x->o->name, y->o->name);
 }
 
 void

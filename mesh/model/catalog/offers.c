@@ -791,7 +791,10 @@ update_instance(struct catalog *c, const struct catalog_offer *offer, struct cat
     uint64_t until = trusted_until(i, &t, trackers, now_ms);
     struct catalog_service *s = offer->service;
 
-    i->found_silent_ms = i->is_silent ? i->found_silent_ms ?: now_ms : 0;
+    if (!i->is_silent)
+        i->found_silent_ms = 0;
+    else if (i->found_silent_ms == 0)
+        i->found_silent_ms = now_ms;
     if (until > 0) {
         c->overridden += !i->overridden;
         i->overridden = true;

@@ -55,11 +55,11 @@ hash_destinations(const struct virtual_service *vs, size_t i)
      * get different hashes. Otherwise a pinned rule, such as one for certain callers
      * (overrides_is_pinned()), could get the weights that are meant for another rule. */
     bool is_special = r->destinations.count == 1 && r->matches.count > 0;
-    uint64_t hash = gs_hash(section, strlen(section),
-                            !is_special              ? 0
-                            : overrides_is_pinned(r) ? 1
-                                                     : 2);
+    uint64_t seed = 0, hash;
 
+    if (is_special)
+        seed = overrides_is_pinned(r) ? 1 : 2;
+    hash = gs_hash(section, strlen(section), seed);
     GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
         hash = gs_hash(d->to.host.text.ptr, d->to.host.text.len, hash + d->weight.n);
         hash = gs_hash(d->to.subset.text.ptr, d->to.subset.text.len, hash + d->to.port.number.n);

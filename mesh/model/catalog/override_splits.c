@@ -207,7 +207,8 @@ compare_entries(const void *left, const void *right)
     const struct override_entry *a = left, *b = right;
     int order = compare_key(a, b->ns, b->key) ?: GS_CMP(b->hlc, a->hlc);
 
-    return order ?: gs_slice_cmp(a->name, b->name) ?: GS_CMP(a->subject, b->subject);
+    order = order ?: gs_slice_cmp(a->name, b->name);
+    return order ?: GS_CMP(a->subject, b->subject);
 }
 
 void
@@ -650,10 +651,10 @@ overrides_shares_text(const struct override_split *rule, struct gs_arena *a)
     for (size_t i = 0; i < named; i++) {
         const struct override_destination *d = &rule->destinations.items[i];
         const char *separator = i + 1 == count ? " and " : ", ";
+        double percent = total > 0 ? 100 * d->weight.n / total : 0;
 
         text = gs_arena_printf(a, "%s%s%s%s %.3g %%", text, i == 0 ? "" : separator,
-                               version_text(d, a), i == 0 ? " gets" : "",
-                               total > 0 ? 100 * d->weight.n / total : 0);
+                               version_text(d, a), i == 0 ? " gets" : "", percent);
     }
     return named < count ? gs_arena_printf(a, "%s and %zu more", text, count - named) : text;
 }

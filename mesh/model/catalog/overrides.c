@@ -397,9 +397,13 @@ overrides_mark_waiting(struct objects *s, uint64_t now_ms)
         bool may_end = s->overrides.table.count > 0 && may_end_a_split(&s->overrides, o);
 
         o->awaits_commit = false;
-        o->commit_ms = may_end ? o->commit_ms ?: now_ms + OVERRIDE_COMMIT_MS : 0;
-        if (may_end)
-            *GS_VEC_PUSH(&ending) = o;
+        if (!may_end) {
+            o->commit_ms = 0;
+            continue;
+        }
+        if (o->commit_ms == 0)
+            o->commit_ms = now_ms + OVERRIDE_COMMIT_MS;
+        *GS_VEC_PUSH(&ending) = o;
     }
     GS_VEC_EACH_POINTER(struct object, o, &ending) {
         uint64_t until_ms = 0;

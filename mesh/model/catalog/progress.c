@@ -254,9 +254,12 @@ read_release(const struct model *m, const struct object *o, uint32_t release, st
     name_run(&base, release, out->run);
     out->trigger = base.trigger;
     out->is_held = is_annotated(out, ROLLOUT_PAUSED, "true");
-    out->requested = is_annotated(out, ROLLOUT_ABORT, out->run)     ? ROLLOUT_ROLLED_BACK
-                     : is_annotated(out, ROLLOUT_PROMOTE, out->run) ? ROLLOUT_PROMOTED
-                                                                    : ROLLOUT_PENDING;
+    if (is_annotated(out, ROLLOUT_ABORT, out->run))
+        out->requested = ROLLOUT_ROLLED_BACK;
+    else if (is_annotated(out, ROLLOUT_PROMOTE, out->run))
+        out->requested = ROLLOUT_PROMOTED;
+    else
+        out->requested = ROLLOUT_PENDING;
     for (size_t i = 0; i < spec->steps.count; i++)
         out->steps[i] = spec->steps.items[i].n;
     for (size_t at = 0; (d = progress_next_decision(m, out, &at, &time_ms));) {

@@ -23,6 +23,14 @@ update_owner(struct catalog *c, struct catalog_owner *o)
     }
 }
 
+static enum far_use
+far_use_of(const struct maint_effect *w)
+{
+    if (!maint_is_open(w))
+        return FAR_CLOSED;
+    return w->drained ? FAR_DRAINED : FAR_OPEN;
+}
+
 /* Other sites do not see our Maintenance objects. So for each exported instance of this node, its
  * record states what those objects do to it. */
 static void
@@ -32,7 +40,7 @@ update_maintenance(struct model *m)
         for (size_t k = 0; offer_is_exported(offer) && k < offer->count; k++) {
             struct catalog_instance *i = &offer->instances[k];
             struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
-            enum far_use use = !maint_is_open(&w) ? FAR_CLOSED : w.drained ? FAR_DRAINED : FAR_OPEN;
+            enum far_use use = far_use_of(&w);
 
             if (i->far_use != use)
                 local_mark_stale(&m->catalog.local);

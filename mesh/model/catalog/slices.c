@@ -102,9 +102,12 @@ match_offer(struct catalog_offer *listed, const struct catalog_offer *offer)
 
         if (!i || i->use == LISTED_MESHED)
             continue;
-        i->use = !slices_is_unmeshed(offer, from)         ? LISTED_MESHED
-                 : offer->owner->state == MODEL_NODE_DOWN ? LISTED_LOST
-                                                          : LISTED_UNMESHED;
+        if (!slices_is_unmeshed(offer, from))
+            i->use = LISTED_MESHED;
+        else if (offer->owner->state == MODEL_NODE_DOWN)
+            i->use = LISTED_LOST;
+        else
+            i->use = LISTED_UNMESHED;
         i->labels = from->labels;
         i->label_count = from->label_count;
     }

@@ -155,10 +155,12 @@ build_redirect(struct gs_arena *a, const struct vs_redirect *from, struct route_
 static uint32_t
 share_of(const struct vs_percent *p, const struct policy_int *percent)
 {
-    uint64_t share = p->place.given ? p->value.millionths / 100
-                     : percent      ? (uint64_t)percent->n * (SHARE_ALL / 100)
-                                    : 0;
+    uint64_t share = 0;
 
+    if (p->place.given)
+        share = p->value.millionths / 100;
+    else if (percent)
+        share = (uint64_t)percent->n * (SHARE_ALL / 100);
     GS_ASSERT(share <= SHARE_ALL);
     return (uint32_t)share;
 }

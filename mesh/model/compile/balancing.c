@@ -284,7 +284,13 @@ build_hash(const struct dr_hash *h, struct gs_arena *a)
 static uint32_t
 entries_max(size_t tables)
 {
-    return tables <= 4 ? HASH_TABLE_MAX : tables <= 32 ? 8191 : tables <= 256 ? 1021 : 127;
+    if (tables <= 4)
+        return HASH_TABLE_MAX;
+    if (tables <= 32)
+        return 8191;
+    if (tables <= 256)
+        return 1021;
+    return 127;
 }
 
 static uint32_t

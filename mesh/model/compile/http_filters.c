@@ -68,11 +68,13 @@ static struct route_mirror
 build_mirror(const struct http_building *b, const struct hr_mirror *from)
 {
     struct resolved r = http_routes_resolve(b, &from->to);
-    uint64_t part = from->fraction.place.given  ? from->fraction.numerator.n
-                    : from->percent.place.given ? from->percent.n
-                                                : 100;
+    uint64_t part = 100;
     uint32_t whole = from->fraction.denominator.place.given ? from->fraction.denominator.n : 100;
 
+    if (from->fraction.place.given)
+        part = from->fraction.numerator.n;
+    else if (from->percent.place.given)
+        part = from->percent.n;
     GS_ASSERT(part <= whole && whole > 0);
     return (struct route_mirror){ .service = r.service ? r.service->id : NO_ID,
                                   .subset = r.subset,

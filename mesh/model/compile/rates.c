@@ -22,15 +22,14 @@ static struct gs_slice
 describe(struct gs_arena *a, const struct object *o, size_t index, uint64_t period_ms)
 {
     const struct rl_limit *l = &o->active->object->rate.limits.items[index];
+    const char *name =
+        l->name.place.given ? l->name.text.ptr : gs_arena_printf(a, "limits[%zu]", index);
+    const char *burst = l->burst.place.given ? gs_arena_printf(a, ", burst %u", l->burst.n) : "";
     char period[32];
 
-    return GS_ARENA_SLICE(
-        a, "RateLimit %.*s/%.*s %s: %u request%s in %s%s%s", GS_SLICE_FMT(o->ns),
-        GS_SLICE_FMT(o->name),
-        l->name.place.given ? l->name.text.ptr : gs_arena_printf(a, "limits[%zu]", index),
-        l->requests.n, l->requests.n == 1 ? "" : "s", scalar_duration_text(period_ms, period),
-        l->burst.place.given ? gs_arena_printf(a, ", burst %u", l->burst.n) : "",
-        per_text(a, &l->per));
+    return GS_ARENA_SLICE(a, "RateLimit %.*s/%.*s %s: %u request%s in %s%s%s", GS_SLICE_FMT(o->ns),
+                          GS_SLICE_FMT(o->name), name, l->requests.n, l->requests.n == 1 ? "" : "s",
+                          scalar_duration_text(period_ms, period), burst, per_text(a, &l->per));
 }
 
 /* The id of a rate is a hash of its description, so its state is reset when its name or its numbers
@@ -59,6 +58,14 @@ allowance_text(struct gs_arena *a, const struct rate_limit *l, const char *unit)
                            l->allowance == 1 ? "" : "s");
 }
 
+static const char *
+unit_of(const struct rl_limit *l)
+{
+    if (l->cost.place.given)
+        return "cost";
+    return l->tokens.place.given ? "token" : "request";
+}
+
 /* The id of a budget leaves out its amount, so it keeps its usage when the amount changes. Other
  * nodes and later versions must compute the same id. */
 static void
@@ -66,18 +73,19 @@ build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *
              struct rate_limit *out)
 {
     static const char *const windows[] = { "an hour", "a day", "a month" };
-    const char *unit = from->cost.place.given     ? "cost"
-                       : from->tokens.place.given ? "token"
-                                                  : "request";
+    const char *unit = unit_of(from);
     const char *id;
 
     out->is_money = from->cost.place.given;
     out->counts_tokens = from->tokens.place.given || out->is_money;
     /* Only one of the three is given, and the others are 0. */
     out->allowance = from->cost.millionths + from->tokens.n + from->requests.n;
-    out->reset = gs_slice_among(from->reset.text, "hourly")  ? BUDGET_HOURLY
-                 : gs_slice_among(from->reset.text, "daily") ? BUDGET_DAILY
-                                                             : BUDGET_MONTHLY;
+    if (gs_slice_among(from->reset.text, "hourly"))
+        out->reset = BUDGET_HOURLY;
+    else if (gs_slice_among(from->reset.text, "daily"))
+        out->reset = BUDGET_DAILY;
+    else
+        out->reset = BUDGET_MONTHLY;
     for (size_t i = 0; i < from->uncounted.count; i++)
         out->allowed |= (uint8_t)(1U << uncounted_of_name(from->uncounted.items[i].text));
     out->object = GS_ARENA_SLICE(a, "%.*s/%.*s", GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));

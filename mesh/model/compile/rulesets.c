@@ -338,6 +338,16 @@ build_deny_all(const struct building *b, const struct object *o)
     return p;
 }
 
+static enum authz_action
+action_of(const struct authorization *a)
+{
+    if (gs_slice_eq(a->action.text, GS_SLICE("DENY")))
+        return AUTHZ_DENY;
+    if (gs_slice_eq(a->action.text, GS_SLICE("AUDIT")))
+        return AUTHZ_AUDIT;
+    return AUTHZ_ALLOW;
+}
+
 static const struct authz_policy *
 build_policy(const struct building *b, const struct object *o)
 {
@@ -355,9 +365,7 @@ build_policy(const struct building *b, const struct object *o)
     gs_free(c.conditions.items);
     (void)security_targets(a, &targets);
     *p = (struct authz_policy){
-        .action = gs_slice_eq(a->action.text, GS_SLICE("DENY"))    ? AUTHZ_DENY
-                  : gs_slice_eq(a->action.text, GS_SLICE("AUDIT")) ? AUTHZ_AUDIT
-                                                                   : AUTHZ_ALLOW,
+        .action = action_of(a),
         .dry_run = security_is_dry_run(o->active->object),
         .reads_path = c.reads_path,
         .reads_body = c.reads_body,
@@ -411,11 +419,13 @@ add_policies(struct building *b, const struct endpoint *e, struct authz_ruleset 
         g->reads_path = g->reads_path || c->built->reads_path;
         g->reads_body |= c->built->reads_body;
         g->has_dry_run = g->has_dry_run || c->built->dry_run;
-        if (c->built->action == AUTHZ_ALLOW && allowing++ <= NAMES_SHOWN)
+        if (c->built->action == AUTHZ_ALLOW && allowing++ <= NAMES_SHOWN) {
+            const char *name = allowing > NAMES_SHOWN ? "..." : name_of(b, c->o, "").policy;
+
             g->allowing =
-                gs_arena_printf(b->arena, "%s%s%s%s", g->allowing, allowing > 1 ? ", " : "",
-                                allowing > NAMES_SHOWN ? "..." : name_of(b, c->o, "").policy,
+                gs_arena_printf(b->arena, "%s%s%s%s", g->allowing, allowing > 1 ? ", " : "", name,
                                 c->built->dry_run ? " (dry run)" : "");
+        }
     }
 }
 
@@ -537,9 +547,12 @@ find_strict(const struct building *b, const struct endpoint *e, uint16_t port)
             return o;
         if (!rulesets_select(b->m, o->active->object, b->service, e))
             continue;
-        at = &oldest[o->active->object->peer.selector.labels.count > 0 ? WORKLOAD
-                     : gs_slice_eq(o->ns, b->service->ns)              ? NAMESPACE
-                                                                       : MESH];
+        if (o->active->object->peer.selector.labels.count > 0)
+            at = &oldest[WORKLOAD];
+        else if (gs_slice_eq(o->ns, b->service->ns))
+            at = &oldest[NAMESPACE];
+        else
+            at = &oldest[MESH];
         if (!*at || object_precedence(o->active->object, o->active->born_hlc, (*at)->active->object,
                                       (*at)->active->born_hlc) < 0)
             *at = o;

@@ -299,10 +299,12 @@ refuse_type(struct reader *r)
 static bool
 get_number(struct reader *r, const struct field *f, const msgpack_object *o, void *out)
 {
-    uint64_t most = f->type == TYPE_policy_bool   ? 1
-                    : f->type == TYPE_policy_time ? INT64_MAX / 1000000 /* must fit in ns */
-                                                  : INT64_MAX;
+    uint64_t most = INT64_MAX;
 
+    if (f->type == TYPE_policy_bool)
+        most = 1;
+    else if (f->type == TYPE_policy_time)
+        most = INT64_MAX / 1000000; /* must fit in ns */
     if (o->type != MSGPACK_OBJECT_POSITIVE_INTEGER || o->via.u64 > most)
         return refuse_type(r);
     if (f->type == TYPE_policy_bool)

@@ -19,7 +19,9 @@ _Static_assert(ENDPOINTS_KEY_TEXT <= RECORD_KEY_MAX, "every service can be publi
 int
 endpoints_key_compare(const struct endpoints_key *a, const struct endpoints_key *b)
 {
-    return gs_slice_cmp(a->ns, b->ns) ?: gs_slice_cmp(a->name, b->name) ?: a->port - b->port;
+    int order = gs_slice_cmp(a->ns, b->ns) ?: gs_slice_cmp(a->name, b->name);
+
+    return order ?: a->port - b->port;
 }
 
 gs_err

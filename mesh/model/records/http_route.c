@@ -71,7 +71,9 @@ http_route_weight(const struct hr_backend *b)
 static const char *
 override_suffix(enum policy_kind kind)
 {
-    return kind == POLICY_HTTP_ROUTE ? ".httproute" : kind == POLICY_GRPC_ROUTE ? ".grpcroute" : "";
+    if (kind == POLICY_HTTP_ROUTE)
+        return ".httproute";
+    return kind == POLICY_GRPC_ROUTE ? ".grpcroute" : "";
 }
 
 struct gs_slice
