@@ -847,9 +847,7 @@ def errors():
 # Findings whose name or message is made elsewhere: (group, name in the call): [(name, level, message)]
 COMPOSED = {
     ("capture", "parts[i].part"): [],  # findings() reads that table
-    ("configuration", "p->field?p->field:p->code"): [
-        ("KEY", "error or warning", "a problem of that key, with its line")
-    ],
+    ("configuration", "name"): [("KEY", "error or warning", "a problem of that key, with its line")],
     ("data plane", '"service-failing"'): [("service-failing", "warning", "a service fails at all instances")],
     ("data plane", '"service-overloaded"'): [
         ("service-overloaded", "warning", "a service is overloaded: calls are late, or refused")

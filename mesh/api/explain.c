@@ -307,9 +307,10 @@ explain_host(struct report *t)
             step(t, "egress", "a name of the mesh leaves it only with a ServiceEntry");
         return;
     }
-    near = gs_arena_printf(a->arena, "%s%.*s", routes ? "routed by " : "without a VirtualService",
-                           routes ? (int)policy_name(routes).len : 0,
-                           routes ? policy_name(routes).ptr : "");
+    if (routes)
+        near = gs_arena_printf(a->arena, "routed by %.*s", GS_SLICE_FMT(policy_name(routes)));
+    else
+        near = "without a VirtualService";
     step(t, "host",
          s ? gs_arena_printf(a->arena, "\"%.*s\" on port %u is service %.*s.%.*s:%u, %s",
                              GS_SLICE_FMT(a->host_text), a->port, GS_SLICE_FMT(s->name),
@@ -580,18 +581,21 @@ explain_tokens(struct report *t, const struct authz_ruleset *g, struct head *h,
         assumed[q.proof_count++] = r->lacking;
         authn_verify(&q, r);
     }
-    line = r->fault == JWT_VALID && r->is_for_login
-               ? "clients need this document to log in, so it needs no token, and conditions on "
-                 "tokens do not apply"
-           : r->fault == JWT_VALID && r->count == 0
-               ? "the request has no token where a RequestAuthentication looks for one"
-               : gs_arena_printf(t->a->arena, "%s%s",
-                                 q.proof_count > 0 ? "if its signature is right, which only the "
-                                                     "instance's node can check: "
-                                                   : "",
-                                 authn_describe(r, text));
-    if (!t->last_token || strcmp(line, t->last_token) != 0)
-        step(t, "token", t->last_token = line);
+    if (r->fault == JWT_VALID && r->is_for_login)
+        line = "clients need this document to log in, so it needs no token, and conditions on "
+               "tokens do not apply";
+    else if (r->fault == JWT_VALID && r->count == 0)
+        line = "the request has no token where a RequestAuthentication looks for one";
+    else
+        line = gs_arena_printf(t->a->arena, "%s%s",
+                               q.proof_count > 0 ? "if its signature is right, which only the "
+                                                   "instance's node can check: "
+                                                 : "",
+                               authn_describe(r, text));
+    if (!t->last_token || strcmp(line, t->last_token) != 0) {
+        t->last_token = line;
+        step(t, "token", line);
+    }
     if (r->fault != JWT_VALID)
         return authn_reason(r);
     return authn_edit(g, r, h, t->a->arena) ? REASON_NONE : REASON_HEAD_TOO_LARGE;
@@ -741,13 +745,14 @@ answer_json(struct report *t, double percent, enum reason r, unsigned status)
         json_nil(&t->j);
     } else {
         json_u64(&t->j, status > 0 ? status : info->status);
-        if (r != REASON_NONE)
+        if (r != REASON_NONE) {
             json_kstr(&t->j, "flag", info->flag);
-        json_kstr(&t->j, "why",
-                  r != REASON_NONE ? info->text
-                  : t->decision.rule
-                      ? "the response of the rule"
-                      : "the node accepts the tunnel, and routes the requests in it");
+            json_kstr(&t->j, "why", info->text);
+        } else if (t->decision.rule) {
+            json_kstr(&t->j, "why", "the response of the rule");
+        } else {
+            json_kstr(&t->j, "why", "the node accepts the tunnel, and routes the requests in it");
+        }
     }
     json_obj_end(&t->j);
 }

@@ -179,17 +179,17 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
     struct tree *item;
     gs_err e = tree_next_item(from->body, g->o.list, at, &arena, &item, cost);
 
-    if (e == GS_E_OK) {
-        if (g->o.node_key)
-            set_node(item, g->o.node_key, from->node, &arena);
-        if (from->is_limited && g->o.merge_limited)
-            g->o.merge_limited(g->o.arg, item, from, cost);
-        else if (g->o.merge)
-            g->o.merge(g->o.arg, item);
-        else
-            keep(g, from->is_limited ? without_odd_members(item) : item, *cost, from);
-    }
-    return e == GS_E_OK ? SURVEY_PIECE : e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
+    if (e != GS_E_OK)
+        return e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
+    if (g->o.node_key)
+        set_node(item, g->o.node_key, from->node, &arena);
+    if (from->is_limited && g->o.merge_limited)
+        g->o.merge_limited(g->o.arg, item, from, cost);
+    else if (g->o.merge)
+        g->o.merge(g->o.arg, item);
+    else
+        keep(g, from->is_limited ? without_odd_members(item) : item, *cost, from);
+    return SURVEY_PIECE;
 }
 
 static void

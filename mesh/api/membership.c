@@ -120,13 +120,14 @@ on_opened_from(struct gossip_call *call)
         admin_error(c->admin, 409, "GS0409", "gossamer get -A",
                     "this node has policy, so it takes none from %.*s", GS_SLICE_FMT(c->name));
         gs_free(c);
-    } else {
-        admin_error(c->admin, c->live == 1 ? 503 : 404, c->live == 1 ? "GS0503" : "GS0404",
-                    "gossamer members",
-                    c->live == 1
-                        ? "the policy of %.*s did not arrive. It may belong to another mesh"
-                        : "no single node that is alive has the name or id %.*s",
+    } else if (c->live == 1) {
+        admin_error(c->admin, 503, "GS0503", "gossamer members",
+                    "the policy of %.*s did not arrive. It may belong to another mesh",
                     GS_SLICE_FMT(c->name));
+        gs_free(c);
+    } else {
+        admin_error(c->admin, 404, "GS0404", "gossamer members",
+                    "no single node that is alive has the name or id %.*s", GS_SLICE_FMT(c->name));
         gs_free(c);
     }
 }

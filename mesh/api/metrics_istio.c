@@ -44,12 +44,13 @@ put_labels(struct metrics_row *r)
     const struct config *c = r->node->config;
     const struct stat_label *l = r->label;
     const struct stat_caller *k = r->key;
-    struct gs_slice from = gs_slice_str(k->name), from_ns = UNKNOWN;
+    struct gs_slice from = gs_slice_str(k->name), from_ns = UNKNOWN, workload = UNKNOWN;
     bool is_host = gs_slice_find(l->service, '.') >= 0, is_inbound = l->direction == STAT_INBOUND;
     bool is_outside = is_host || k->provider[0];
     bool has_workload = is_inbound || k->workload[0] || k->version[0] || !is_outside;
     bool is_plain = k->sum.plaintext > 0 || c->identity.mode == CONFIG_IDENTITY_OFF ||
                     strcmp(k->name, "unmeshed") == 0;
+    const char *security = is_plain ? "none" : "mutual_tls";
     struct gs_buf *o = &r->labels;
 
     if (l->direction == STAT_TARGET)
@@ -60,11 +61,11 @@ put_labels(struct metrics_row *r)
         from = UNKNOWN; /* a client outside the mesh */
     metrics_label(o, "reporter", gs_slice_str(is_inbound ? "destination" : "source"));
     put_workload(o, ",source_", from_ns, from, k->caller_version);
-    put_workload(o, ",destination_", has_workload ? l->ns : UNKNOWN,
-                 k->workload[0] ? gs_slice_str(k->workload)
-                 : has_workload ? l->service
-                                : UNKNOWN,
-                 k->version);
+    if (k->workload[0])
+        workload = gs_slice_str(k->workload);
+    else if (has_workload)
+        workload = l->service;
+    put_workload(o, ",destination_", has_workload ? l->ns : UNKNOWN, workload, k->version);
     metrics_label(o, ",destination_service", l->service);
     if (!is_host) {
         o->len--; /* removes the closing quote, to extend the name */
@@ -73,9 +74,7 @@ put_labels(struct metrics_row *r)
     metrics_label(o, ",destination_service_name", l->service);
     metrics_label(o, ",destination_service_namespace", l->ns);
     metrics_label(o, ",connection_security_policy",
-                  gs_slice_str(!is_inbound ? "unknown"
-                               : is_plain  ? "none"
-                                           : "mutual_tls"));
+                  gs_slice_str(is_inbound ? security : "unknown"));
     (void)gs_buf_printf(o, ",destination_port=\"%u\"", l->port);
     if (l->subset.len > 0)
         metrics_label(o, ",gossamer_subset", l->subset);
@@ -114,13 +113,14 @@ static void
 put_response(const struct metrics_row *r, struct response of, uint64_t count)
 {
     const char *flag = of.retries_used && of.flag[0] == '-' ? "" : of.flag;
+    const char *protocol = of.grpc >= 0 ? "grpc" : "http";
 
     metrics_begin(r, "");
     (void)gs_buf_printf(r->out,
                         ",request_protocol=\"%s\",response_code=\"%u\",response_flags=\"%s%s%s\""
                         ",grpc_response_status=\"",
-                        of.grpc >= 0 ? "grpc" : "http", of.status, flag,
-                        flag[0] && of.retries_used ? "," : "", of.retries_used ? "URX" : "");
+                        protocol, of.status, flag, flag[0] && of.retries_used ? "," : "",
+                        of.retries_used ? "URX" : "");
     if (of.grpc >= 0)
         (void)gs_buf_printf(r->out, "%d", of.grpc);
     (void)gs_buf_printf(r->out, "\"} %" PRIu64 "\n", count);

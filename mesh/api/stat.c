@@ -433,10 +433,14 @@ read_history_view(struct admin_call *c, const struct admin_request *r, struct vi
                         error.why.text);
             return false;
         }
-        v->options |= gs_slice_eq(word, GS_SLICE("tool"))    ? TRAFFIC_BY_TOOL
-                      : gs_slice_eq(word, GS_SLICE("site"))  ? TRAFFIC_BY_SITE
-                      : gs_slice_eq(word, GS_SLICE("route")) ? TRAFFIC_BY_ROUTE
-                                                             : 1u << index;
+        if (gs_slice_eq(word, GS_SLICE("tool")))
+            v->options |= TRAFFIC_BY_TOOL;
+        else if (gs_slice_eq(word, GS_SLICE("site")))
+            v->options |= TRAFFIC_BY_SITE;
+        else if (gs_slice_eq(word, GS_SLICE("route")))
+            v->options |= TRAFFIC_BY_ROUTE;
+        else
+            v->options |= 1u << index;
     }
     return true;
 }

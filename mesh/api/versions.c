@@ -54,11 +54,13 @@ run(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED, uint64_t
 static void
 put_weight(struct gs_buf *out, size_t index, struct gs_slice name, unsigned weight)
 {
-    gs_buf_printf(out, "%s%.*s=%u",
-                  index > 0      ? " "
-                  : out->len > 0 ? "; "
-                                 : "",
-                  GS_SLICE_FMT(name), weight);
+    const char *separator = "";
+
+    if (index > 0)
+        separator = " ";
+    else if (out->len > 0)
+        separator = "; ";
+    gs_buf_printf(out, "%s%.*s=%u", separator, GS_SLICE_FMT(name), weight);
 }
 
 /* Writes "weights", such as "v1=90 v2=10", for the rules of a route that have several
@@ -105,7 +107,10 @@ version_json(const struct history *h, size_t i, struct json_out *j)
     json_kstr(j, "version", gs_version_text(&r->version, version));
     json_ku64(j, "written_ms", gs_hlc_ms(r->version.hlc));
     json_kslice(j, "writer", roster_label(h->node->peers.members, &r->version.writer, id));
-    json_kstr(j, "state", r->tombstone ? "deleted" : i == 0 ? "current" : "former");
+    if (r->tombstone)
+        json_kstr(j, "state", "deleted");
+    else
+        json_kstr(j, "state", i == 0 ? "current" : "former");
     json_kbool(j, "conflict", h->versions[i].conflict);
     weights_json(h, r, j);
     json_obj_end(j);

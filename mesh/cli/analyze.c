@@ -27,6 +27,12 @@ read_file(struct manifest *m, struct gs_problems *problems, const struct files_i
 }
 
 static void
+put_count(struct gs_buf *out, const char *separator, size_t count, const char *noun)
+{
+    (void)gs_buf_printf(out, "%s%zu %s%s", separator, count, noun, count == 1 ? "" : "s");
+}
+
+static void
 print_findings(const struct manifest *m, const struct gs_problems *problems, enum cli_format format)
 {
     GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
@@ -41,10 +47,9 @@ print_findings(const struct manifest *m, const struct gs_problems *problems, enu
         cli_print_json(format, gs_buf_slice(&out));
     } else {
         cli_problems_print(problems, &out);
-        (void)gs_buf_printf(&out, "%zu object%s, %zu error%s, %zu warning%s", m->count,
-                            m->count == 1 ? "" : "s", problems->errors,
-                            problems->errors == 1 ? "" : "s", problems->warnings,
-                            problems->warnings == 1 ? "" : "s");
+        put_count(&out, "", m->count, "object");
+        put_count(&out, ", ", problems->errors, "error");
+        put_count(&out, ", ", problems->warnings, "warning");
         if (m->skipped_count > 0)
             (void)gs_buf_printf(&out, ", %zu skipped", m->skipped_count);
         (void)gs_buf_put_str(&out, "\n");

@@ -77,10 +77,12 @@ ask_try(struct ask *a, const char *method, const char *path, struct gs_slice bod
 static int
 refused(const struct ask *a)
 {
-    enum cli_exit code = a->status == 409   ? CLI_CONFLICT
-                         : a->status == 504 ? CLI_TIMEOUT
-                                            : CLI_REFUSED;
+    enum cli_exit code = CLI_REFUSED;
 
+    if (a->status == 409)
+        code = CLI_CONFLICT;
+    else if (a->status == 504)
+        code = CLI_TIMEOUT;
     if (ask_print_json(a))
         return code;
     (void)fflush(stdout);
@@ -213,6 +215,15 @@ ask_short_version(struct gs_arena *arena, const char *version)
     return gs_version_short(&v, gs_arena_bytes(arena, GS_VERSION_TEXT));
 }
 
+/* Returns the severity of the findings that a response lists under `key`. */
+static enum gs_severity
+severity_of(const char *key)
+{
+    if (strcmp(key, "errors") == 0)
+        return GS_SEV_ERROR;
+    return strcmp(key, "notes") == 0 ? GS_SEV_NOTE : GS_SEV_WARNING;
+}
+
 size_t
 ask_print_findings(const struct tree *object, const char *key, FILE *to)
 {
@@ -222,9 +233,7 @@ ask_print_findings(const struct tree *object, const char *key, FILE *to)
 
     GS_VEC_EACH_POINTER(const struct tree, f, list) {
         struct gs_problem p = {
-            .severity = strcmp(key, "errors") == 0  ? GS_SEV_ERROR
-                        : strcmp(key, "notes") == 0 ? GS_SEV_NOTE
-                                                    : GS_SEV_WARNING,
+            .severity = severity_of(key),
             .code = tree_text_or(f, "code", "?"),
             .message = tree_text_or(f, "message", "?"),
             .file = tree_text(f, "file"),

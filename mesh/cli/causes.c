@@ -95,9 +95,10 @@ causes_short_name(struct gs_arena *a, const char *name)
     int ns_len =
         slash && strncmp(name, "default/", strlen("default/")) != 0 ? (int)(slash - name) : 0;
 
-    return !slash ? name
-                  : gs_arena_printf(a, "%.*s%s%.*s", (int)strcspn(slash + 1, ":"), slash + 1,
-                                    ns_len > 0 ? "." : "", ns_len, name);
+    if (!slash)
+        return name;
+    return gs_arena_printf(a, "%.*s%s%.*s", (int)strcspn(slash + 1, ":"), slash + 1,
+                           ns_len > 0 ? "." : "", ns_len, name);
 }
 
 const char *
@@ -126,11 +127,10 @@ outcome_text(struct gs_arena *a, const struct tree *t, const char *reason, const
     const char *flag = has_flag(t) ? tree_text(t, "flag") : "";
     /* The endpoint is cut off the reason, because the table has a column for it. */
     const char *instance = strstr(reason, ", endpoint ");
+    size_t reason_len = instance ? (size_t)(instance - reason) : strlen(reason);
 
     return gs_arena_printf(a, "%s%s%s%s%.*s%s", status, status[0] && flag[0] ? " " : "", flag,
-                           status[0] || flag[0] ? ": " : "",
-                           (int)(instance ? (size_t)(instance - reason) : strlen(reason)), reason,
-                           sequel);
+                           status[0] || flag[0] ? ": " : "", (int)reason_len, reason, sequel);
 }
 
 /* Returns what the table adds to the reason of a failed attempt. */
@@ -188,6 +188,14 @@ count_cause(struct causes *c, struct cause new, const struct tree *request,
     }
 }
 
+static enum harm
+harm_of(const struct tree *request, bool is_last_attempt)
+{
+    if (is_failure(request))
+        return HARM_FAILED;
+    return is_last_attempt ? HARM_CALLER : HARM_RETRIED;
+}
+
 static void
 add_attempt(struct causes *c, const struct tree *request, const struct tree *attempt, bool is_last)
 {
@@ -202,9 +210,7 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
         .service = causes_service_of(c->arena, request),
         .instance = tree_text_or(attempt, "endpoint", "-"),
         .node = tree_text_or(attempt, "node", "-"),
-        .harm = is_failure(request) ? HARM_FAILED
-                : is_last           ? HARM_CALLER
-                                    : HARM_RETRIED,
+        .harm = harm_of(request, is_last),
         .may_be_relayed = !has_flag(outcome) || tree_is(outcome, "flag", "UT"),
         .is_cancelled = tree_is(outcome, "flag", "DC"),
     };

@@ -54,12 +54,26 @@ print_objects(struct change *c, const char *list_name)
         }
         if (c->ask->format != CLI_WIDE)
             version = ask_short_version(&c->ask->arena, version);
-        cli_printf("%s %s/%s: %s%s%s%s%s%s\n", tree_text_or(o, "kind", "?"),
+        cli_printf("%s %s/%s: %s%s", tree_text_or(o, "kind", "?"),
                    tree_text_or(o, "namespace", "-"), tree_text_or(o, "name", "?"),
-                   would ? "would be " : "", state, version ? ", version " : "",
-                   version ? version : "", why ? ": " : "", why ? why : "");
+                   would ? "would be " : "", state);
+        if (version)
+            cli_printf(", version %s", version);
+        if (why)
+            cli_printf(": %s", why);
+        cli_printf("\n");
         print_difference(o);
     }
+}
+
+static const char *
+preview_verdict(const struct tree *preview)
+{
+    if (tree_is(preview, "result", "denied"))
+        return "some would be denied";
+    if (tree_is(preview, "result", "unknown"))
+        return "cannot tell for some";
+    return tree_list(preview, "calls")->count > 0 ? "none would be denied" : "none is affected";
 }
 
 /* The warnings have the details of a preview. This line shows what it was based on, because a
@@ -73,11 +87,7 @@ print_preview(const struct tree *preview)
     if (preview)
         cli_printf("tested against %.0f call%s since %s, and %.0f open: %s\n", calls,
                    calls == 1 ? "" : "s", tree_text_or(preview, "since", "?"),
-                   tree_number(tested, "open"),
-                   tree_is(preview, "result", "denied")     ? "some would be denied"
-                   : tree_is(preview, "result", "unknown")  ? "cannot tell for some"
-                   : tree_list(preview, "calls")->count > 0 ? "none would be denied"
-                                                            : "none is affected");
+                   tree_number(tested, "open"), preview_verdict(preview));
 }
 
 static void
@@ -122,12 +132,14 @@ check_unconfirmed(const struct change *c)
 int
 change_request(struct change *c, const char *method, const char *path, struct gs_slice body)
 {
-    uint64_t wait_ms = c->no_wait ? 0 : c->timeout_ms > 0 ? c->timeout_ms : WAIT_MS;
+    uint64_t wait_ms = c->timeout_ms > 0 ? c->timeout_ms : WAIT_MS;
     char wait[32];
     int code;
 
     if (c->no_wait && c->timeout_ms > 0)
         return cli_fail(CLI_USAGE, NULL, "--timeout cannot be combined with --no-wait");
+    if (c->no_wait)
+        wait_ms = 0;
     (void)snprintf(wait, sizeof(wait), "%llums", (unsigned long long)wait_ms);
     path = ask_param(c->ask, path, "wait", wait);
     path = ask_param(c->ask, path, "if_version", c->if_version);

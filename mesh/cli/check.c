@@ -99,6 +99,9 @@ check_config(struct check *c)
     if (c->config && c->pre)
         config_check_services_dir(c->config, &c->problems);
     GS_VEC_EACH(const struct gs_problem, p, &c->problems) {
+        enum check_result result = p->severity == GS_SEV_ERROR ? CHECK_ERROR : CHECK_WARNING;
+        const char *name = p->field ?: p->code;
+        const char *hint = p->hint ?: "gossamer config --help";
         char place[300] = "";
 
         /* Skip notes, and the problem of identity.mode: off, which the node reports itself. */
@@ -108,9 +111,7 @@ check_config(struct check *c)
             (void)snprintf(place, sizeof(place), "%.200s:%u:%u: ", p->file, p->line, p->column);
         else if (p->file && strcmp(p->code, CODE_CONFIG_KEYS) == 0)
             (void)snprintf(place, sizeof(place), "%.200s: ", p->file);
-        check_put(&c->lines, "configuration", p->field ? p->field : p->code,
-                  p->severity == GS_SEV_ERROR ? CHECK_ERROR : CHECK_WARNING,
-                  p->hint ? p->hint : "gossamer config --help", "%s%s%s%s", place,
+        check_put(&c->lines, "configuration", name, result, hint, "%s%s%s%s", place,
                   p->field ? p->field : "", p->field ? ": " : "", p->message);
     }
 }
@@ -190,11 +191,11 @@ static void
 take_line(struct check *c, const struct tree *at)
 {
     const char *hint = tree_text(at, "hint");
+    enum check_result result = CHECK_OK;
 
-    check_put(&c->lines, tree_text_or(at, "group", "node"), tree_text_or(at, "name", "?"),
-              !hint                              ? CHECK_OK
-              : tree_is(at, "result", "warning") ? CHECK_WARNING
-                                                 : CHECK_ERROR,
+    if (hint)
+        result = tree_is(at, "result", "warning") ? CHECK_WARNING : CHECK_ERROR;
+    check_put(&c->lines, tree_text_or(at, "group", "node"), tree_text_or(at, "name", "?"), result,
               hint, "%s", tree_text_or(at, "message", "?"));
 }
 
@@ -411,7 +412,9 @@ ask_all(struct check *c)
 static const char *
 result_of(const struct check *c)
 {
-    return c->lines.errors > 0 ? "error" : c->lines.warnings > 0 ? "warning" : "ok";
+    if (c->lines.errors > 0)
+        return "error";
+    return c->lines.warnings > 0 ? "warning" : "ok";
 }
 
 static const char *
@@ -492,14 +495,25 @@ is_utf8(void)
 void
 cli_put_finding(struct gs_buf *out, const struct tree *line, struct gs_arena *arena)
 {
+    static const struct {
+        const char *utf8, *ascii;
+        int colour;
+    } marks[] = {
+        [CHECK_OK] = { "√", "[ok]", 32 },
+        [CHECK_WARNING] = { "‼", "[!!]", 33 },
+        [CHECK_ERROR] = { "×", "[XX]", 31 },
+    };
     const char *hint = cli_hint(arena, tree_text(line, "hint"));
-    bool ok = tree_is(line, "result", "ok"), error = tree_is(line, "result", "error");
-    const char *mark = ok ? "√" : error ? "×" : "‼";
+    enum check_result result = CHECK_WARNING;
+    const char *mark;
 
-    if (!is_utf8())
-        mark = ok ? "[ok]" : error ? "[XX]" : "[!!]";
+    if (tree_is(line, "result", "ok"))
+        result = CHECK_OK;
+    else if (tree_is(line, "result", "error"))
+        result = CHECK_ERROR;
+    mark = is_utf8() ? marks[result].utf8 : marks[result].ascii;
     if (cli_colour(stdout))
-        (void)gs_buf_printf(out, "\033[%dm%s\033[0m", ok ? 32 : error ? 31 : 33, mark);
+        (void)gs_buf_printf(out, "\033[%dm%s\033[0m", marks[result].colour, mark);
     else
         (void)gs_buf_put_str(out, mark);
     (void)gs_buf_put_str(out, " ");

@@ -60,11 +60,11 @@ refuse_connect(struct gs_why *why, int error)
 {
     if (error == EAGAIN) /* the queue of a unix socket is full */
         return gs_refuse(why, GS_E_TIMEOUT, "it accepts no connections");
-    return gs_refuse(why,
-                     error == ENOENT || error == ECONNREFUSED ? GS_E_NOT_FOUND
-                     : error == EACCES || error == EPERM      ? GS_E_DENIED
-                                                              : GS_E_IO,
-                     "%s", strerror(error));
+    if (error == ENOENT || error == ECONNREFUSED)
+        return gs_refuse(why, GS_E_NOT_FOUND, "%s", strerror(error));
+    if (error == EACCES || error == EPERM)
+        return gs_refuse(why, GS_E_DENIED, "%s", strerror(error));
+    return gs_refuse(why, GS_E_IO, "%s", strerror(error));
 }
 
 /* Sends the request, and waits for its end. The caller has set the server, the request and the

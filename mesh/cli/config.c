@@ -27,11 +27,12 @@ show(struct invocation *in GS_UNUSED)
         return code;
     if (!c->file && gs_file_exists(CONFIG_SYSTEM_FILE))
         (void)fputs("note: these are your user's defaults; for the service, use sudo\n", stderr);
-    config_show(c,
-                format == CLI_JSON              ? CONFIG_SHOW_JSON
-                : format == CLI_YAML && !origin ? CONFIG_SHOW_YAML
-                                                : CONFIG_SHOW_ORIGIN,
-                &out);
+    if (format == CLI_JSON)
+        config_show(c, CONFIG_SHOW_JSON, &out);
+    else if (format == CLI_YAML && !origin)
+        config_show(c, CONFIG_SHOW_YAML, &out);
+    else
+        config_show(c, CONFIG_SHOW_ORIGIN, &out);
     cli_print(gs_buf_slice(&out));
     config_free(c);
     return CLI_GOOD;

@@ -121,14 +121,16 @@ put_text(struct gs_buf *out, struct gs_slice text, bool quote)
         unsigned char c = (unsigned char)text.ptr[i];
         size_t control = gs_slice_control(gs_slice_from(text, i));
 
-        if ((c == '"' && quote) || c == '\\')
+        if ((c == '"' && quote) || c == '\\') {
             (void)gs_buf_printf(out, "\\%c", c);
-        else if (c == '\n')
+        } else if (c == '\n') {
             (void)gs_buf_put(out, "\\n", 2);
-        else if (control > 0)
-            (void)gs_buf_printf(out, "\\x%02x", (uint8_t)text.ptr[i += control - 1]);
-        else
+        } else if (control > 0) {
+            i += control - 1;
+            (void)gs_buf_printf(out, "\\x%02x", (uint8_t)text.ptr[i]);
+        } else {
             (void)gs_buf_put(out, &text.ptr[i], 1);
+        }
     }
     if (quote)
         (void)gs_buf_put(out, "\"", 1);

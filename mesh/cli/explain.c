@@ -56,10 +56,16 @@ print_backends(const struct tree *list)
         const char *service = tree_text(b, "service"), *problem = tree_text(b, "problem");
         const char *subset = tree_text_or(b, "subset", "");
 
-        cli_printf("backend  %5.1f %%  %s%s%s%s%s%s%s\n", tree_number(b, "percent"),
-                   service ? service : tree_text_or(b, "host", "?"), service ? "." : "",
-                   service ? tree_text_or(b, "namespace", "?") : "", subset[0] ? " subset " : "",
-                   subset, problem ? ": " : "", problem ? problem : "");
+        cli_printf("backend  %5.1f %%  ", tree_number(b, "percent"));
+        if (service)
+            cli_printf("%s.%s", service, tree_text_or(b, "namespace", "?"));
+        else
+            cli_printf("%s", tree_text_or(b, "host", "?"));
+        if (subset[0])
+            cli_printf(" subset %s", subset);
+        if (problem)
+            cli_printf(": %s", problem);
+        cli_printf("\n");
         if (tree_find(b, "limits") && tree_find(b, "limits")->count > 0)
             print_limits(tree_find(b, "limits"));
         print_changes(b, "changes", "");

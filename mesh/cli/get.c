@@ -47,8 +47,9 @@ get_list(struct get *g)
 {
     bool json = g->ask->format == CLI_JSON || g->ask->format == CLI_YAML;
     const char *path = ask_param(g->ask, "/api/v1/objects", "kind", g->kind);
+    const char *ns = g->ns ?: "-";
 
-    path = ask_param(g->ask, path, "namespace", g->all ? NULL : g->ns ? g->ns : "-");
+    path = ask_param(g->ask, path, "namespace", g->all ? NULL : ns);
     path = ask_param(g->ask, path, "manifests", json ? "true" : NULL);
     return ask_get(g->ask, path);
 }
@@ -82,6 +83,7 @@ static int
 warn_of_conflicts(struct get *g)
 {
     const struct tree *list;
+    const char *plural;
     size_t count = 0;
     int code;
 
@@ -92,12 +94,12 @@ warn_of_conflicts(struct get *g)
     list = tree_list(g->ask->root, "history");
     for (size_t i = 0; i < list->count; i++)
         count += tree_is(list->items[i], "conflict", "true");
+    plural = count == 1 ? "" : "s";
     if (count > 0)
         (void)fprintf(stderr,
                       "%zu version%s lost against another one written at the same time: see "
                       "--history, and gossamer rollback %s %s%s%s --to VERSION\n",
-                      count, count == 1 ? "" : "s", g->kind, g->name, g->ns ? " -n " : "",
-                      g->ns ? g->ns : "");
+                      count, plural, g->kind, g->name, g->ns ? " -n " : "", g->ns ? g->ns : "");
     return CLI_GO_ON;
 }
 

@@ -247,9 +247,12 @@ list_print(const struct list_column *columns, size_t count, struct tree *const *
         cli_table_row(&t, cells);
     }
     cli_table_render(&t, cli_colour(stdout), &out);
-    (void)gs_buf_printf(&out, "%s%s%s", has_estimates || has_unpriced ? "\n" : "",
-                        has_estimates ? "~ marks an estimate, in whole or in part.\n" : "",
-                        has_unpriced ? "COST leaves out the models that have no price.\n" : "");
+    if (has_estimates || has_unpriced)
+        (void)gs_buf_put_str(&out, "\n");
+    if (has_estimates)
+        (void)gs_buf_put_str(&out, "~ marks an estimate, in whole or in part.\n");
+    if (has_unpriced)
+        (void)gs_buf_put_str(&out, "COST leaves out the models that have no price.\n");
     cli_print(gs_buf_slice(&out));
     cli_table_fini(&t);
     gs_free(headers);
@@ -311,7 +314,7 @@ refuse_unless_listed(struct ask *a, const char *command, const char *service, co
 {
     const struct tree *list = tree_list(a->root, "services");
     const char **names = gs_arena_alloc(&a->arena, (list->count + 1) * sizeof(*names));
-    const char *near;
+    const char *near, *hint;
 
     for (size_t i = 0; i < list->count; i++) {
         names[i] = tree_text_or(list->items[i], "service", "");
@@ -319,11 +322,10 @@ refuse_unless_listed(struct ask *a, const char *command, const char *service, co
             return CLI_GO_ON;
     }
     near = gs_did_you_mean(service, strlen(service), names, list->count);
-    return cli_fail(CLI_REFUSED,
-                    near ? gs_arena_printf(&a->arena, "did you mean %s?", near)
-                         : "gossamer services lists them",
-                    "%s: there is no service %s%s%s", command, service, ns ? " in namespace " : "",
-                    ns ? ns : "");
+    hint = near ? gs_arena_printf(&a->arena, "did you mean %s?", near)
+                : "gossamer services lists them";
+    return cli_fail(CLI_REFUSED, hint, "%s: there is no service %s%s%s", command, service,
+                    ns ? " in namespace " : "", ns ? ns : "");
 }
 
 int

@@ -94,7 +94,7 @@ buffer_auto_mb(void)
     uint64_t bytes = limit > 0 && (machine == 0 || limit < machine) ? limit / 2 : machine / 8;
     uint64_t mb = bytes >> 20 < BUFFER_AUTO_MAX_MB ? bytes >> 20 : BUFFER_AUTO_MAX_MB;
 
-    return bytes == 0 ? 0 : mb < BUFFER_MIN_MB ? BUFFER_MIN_MB : (uint32_t)mb;
+    return bytes == 0 ? 0 : (uint32_t)GS_MAX(mb, BUFFER_MIN_MB);
 }
 
 /* Moves the node to the background. It forks twice, so that the node becomes a child of the service
@@ -235,7 +235,10 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     o.source = &source;
     o.notify = &notify;
     o.sockets = &sockets;
-    o.workers = o.one_thread ? 1 : c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
+    if (o.one_thread)
+        o.workers = 1;
+    else
+        o.workers = c->proxy.workers > 0 ? c->proxy.workers : workers_auto();
     o.buffer_mb = buffer_auto_mb();
     o.ends_container = container_ends_with("", getpid());
     if (!aborts_on("assertions"))

@@ -128,7 +128,7 @@ find_service(const struct tap *t, struct ask *a)
     const struct tree *list = tree_list(a->root, "services");
     const char **names = gs_arena_alloc(&a->arena, (list->count + 1) * sizeof(*names));
     const char *typed = gs_arena_strdup(&a->arena, gs_slice(t->service, strcspn(t->service, ":")));
-    const char *near;
+    const char *near, *hint;
 
     for (size_t i = 0; i < list->count; i++) {
         const char *ns = tree_text_or(list->items[i], "namespace", "");
@@ -144,11 +144,10 @@ find_service(const struct tap *t, struct ask *a)
         return CLI_GO_ON;
     }
     near = gs_did_you_mean(typed, strlen(typed), names, list->count);
-    return cli_fail(CLI_REFUSED,
-                    near ? gs_arena_printf(&a->arena, "did you mean %s?", near)
-                         : "gossamer services lists them",
-                    "tap: there is no service %s%s%s", typed, t->ns ? " in namespace " : "",
-                    t->ns ? t->ns : "");
+    hint = near ? gs_arena_printf(&a->arena, "did you mean %s?", near)
+                : "gossamer services lists them";
+    return cli_fail(CLI_REFUSED, hint, "tap: there is no service %s%s%s", typed,
+                    t->ns ? " in namespace " : "", t->ns ? t->ns : "");
 }
 
 static int

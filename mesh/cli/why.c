@@ -126,20 +126,23 @@ table_row(struct cli_table *t, const char *first, const struct tree *r, bool is_
     struct gs_arena *a = &t->arena;
     const char *flag = tree_is(r, "flag", "-") ? NULL : tree_text(r, "flag");
     const char *node = is_wide ? tree_text(r, "node") : NULL;
+    const char *status = tree_text(r, "open") ? "open" : tree_text_or(r, "status", "?");
+    const char *endpoint = tree_text_or(r, "endpoint", "-");
     const char *what = tree_text_or(r, "tool", tree_text_or(r, "path", ""));
 
-    cli_table_row(
-        t, (const char *[]){
-               first, list_ms_text(a, latency_ms(r)),
-               causes_short_name(a, tree_text_or(r, "caller", "-")), causes_service_of(a, r),
-               is_wide ? gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"), what)
-                       : gs_arena_printf(a, "%.20s", what),
-               gs_arena_printf(a, "%s%s%s",
-                               tree_text(r, "open") ? "open" : tree_text_or(r, "status", "?"),
-                               flag ? " " : "", flag ? flag : ""),
-               gs_arena_printf(a, "%s%s%s", tree_text_or(r, "endpoint", "-"), node ? " on " : "",
-                               node ? node : ""),
-               causes_short_id(a, tree_text_or(r, "id", "-")), largest_part(r) });
+    if (is_wide)
+        what = gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"), what);
+    else
+        what = gs_arena_printf(a, "%.20s", what);
+    if (flag)
+        status = gs_arena_printf(a, "%s %s", status, flag);
+    if (node)
+        endpoint = gs_arena_printf(a, "%s on %s", endpoint, node);
+    cli_table_row(t, (const char *[]){ first, list_ms_text(a, latency_ms(r)),
+                                       causes_short_name(a, tree_text_or(r, "caller", "-")),
+                                       causes_service_of(a, r), what, status, endpoint,
+                                       causes_short_id(a, tree_text_or(r, "id", "-")),
+                                       largest_part(r) });
 }
 
 static void
@@ -235,6 +238,15 @@ span_text(struct gs_arena *a, double ms)
     return ms < 1000 ? gs_arena_printf(a, "%.0fms", ms) : list_age_text(a, ms / 1000);
 }
 
+static const char *
+open_request_text(struct gs_arena *a, const struct tree *r)
+{
+    if (tree_is(r, "method", "CONNECT"))
+        return "TCP";
+    return gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"),
+                           tree_text_or(r, "tool", tree_text_or(r, "path", "")));
+}
+
 /* `held` has the requests that their instance's node has not sent on yet. The caller's node sees of
  * those only that no response has come, so the other node's wait is the more exact one. */
 static void
@@ -256,10 +268,7 @@ add_open_row(struct cli_table *t, const struct tree *r, const struct gs_map *hel
         tree_text_or(waiting, "due_to", "?"),
         tree_text_or(r, "at", "?"),
         tree_text_or(r, "node", "-"),
-        tree_is(r, "method", "CONNECT")
-            ? "TCP"
-            : gs_arena_printf(a, "%s %.80s", tree_text_or(r, "method", "?"),
-                              tree_text_or(r, "tool", tree_text_or(r, "path", ""))),
+        open_request_text(a, r),
     };
 
     cli_table_row(t, cells);
@@ -327,10 +336,13 @@ print_try(struct gs_arena *a, const struct tree *t, bool is_running)
 {
     const char *version = tree_text(t, "version"), *node = tree_text(t, "node");
 
-    cli_printf("      at %s to %s%s%s%s%s, for %s:", list_ms_text(a, tree_number(t, "start_ms")),
-               tree_text_or(t, "endpoint", "?"), version ? " version " : "", version ? version : "",
-               node ? " on node " : "", node ? node : "",
-               list_ms_text(a, tree_number(t, "duration_ms")));
+    cli_printf("      at %s to %s", list_ms_text(a, tree_number(t, "start_ms")),
+               tree_text_or(t, "endpoint", "?"));
+    if (version)
+        cli_printf(" version %s", version);
+    if (node)
+        cli_printf(" on node %s", node);
+    cli_printf(", for %s:", list_ms_text(a, tree_number(t, "duration_ms")));
     if (is_running)
         cli_printf(" still running%s", tree_number(t, "status") > 0 ? "," : "");
     if (tree_number(t, "status") > 0)
@@ -347,11 +359,12 @@ print_request(struct ask *a, const struct tree *r)
     bool has_flag = tree_text(r, "flag") && !tree_is(r, "flag", "-");
     bool is_open = tree_text(r, "waits_for");
 
-    cli_printf("%s  node %s  %s %s  %s%s%s", tree_text_or(r, "time", "?"),
-               tree_text_or(r, "at", "?"), tree_text_or(r, "method", "?"), url_of(&a->arena, r),
+    cli_printf("%s  node %s  %s %s  %s", tree_text_or(r, "time", "?"), tree_text_or(r, "at", "?"),
+               tree_text_or(r, "method", "?"), url_of(&a->arena, r),
                is_open && tree_is(r, "status", "0") ? "no response yet"
-                                                    : tree_text_or(r, "status", "?"),
-               has_flag ? " " : "", has_flag ? tree_text(r, "flag") : "");
+                                                    : tree_text_or(r, "status", "?"));
+    if (has_flag)
+        cli_printf(" %s", tree_text(r, "flag"));
     cli_printf("%s%s\n", why ? ": " : "", why ? why : "");
     if (is_open)
         cli_printf("    %s %s is still open: it has waited %s for %s\n",
@@ -382,10 +395,13 @@ print_request(struct ask *a, const struct tree *r)
     for (size_t i = 0; i < tree_list(r, "tries")->count; i++)
         print_try(&a->arena, tree_list(r, "tries")->items[i],
                   is_open && i + 1 == tree_list(r, "tries")->count && !tree_is(r, "wait", "pause"));
-    cli_printf("    %s %s%s%s%s%s\n", is_open ? "open for" : "took",
-               list_ms_text(&a->arena, tree_number(r, "ms")),
-               tree_text(r, "caller") ? ", from " : "", tree_text_or(r, "caller", ""),
-               tree_text(r, "trace") ? ", trace " : "", tree_text_or(r, "trace", ""));
+    cli_printf("    %s %s", is_open ? "open for" : "took",
+               list_ms_text(&a->arena, tree_number(r, "ms")));
+    if (tree_text(r, "caller"))
+        cli_printf(", from %s", tree_text(r, "caller"));
+    if (tree_text(r, "trace"))
+        cli_printf(", trace %s", tree_text(r, "trace"));
+    cli_printf("\n");
     print_parts(&a->arena, r);
     if (tree_is(r, "method", "CONNECT") && tree_is(r, "status", "200"))
         cli_printf("    received %s bytes from the client, sent %s\n",
@@ -445,10 +461,12 @@ fetch_path(struct ask *a, const char *path)
 static int
 fetch(struct ask *a, const char *id, const struct list_period *period)
 {
-    const char *list = given.slow   ? "/api/v1/why?slow=true"
-                       : given.open ? "/api/v1/why?open=true"
-                                    : "/api/v1/why";
+    const char *list = "/api/v1/why";
 
+    if (given.slow)
+        list = "/api/v1/why?slow=true";
+    else if (given.open)
+        list = "/api/v1/why?open=true";
     return fetch_path(a, ask_param(a, list_period_path(a, list, period), "id", id));
 }
 
@@ -570,7 +588,12 @@ run(struct invocation *in)
     list_print_missing(a->root);
     if (list->count > 0)
         take_notes(tree_find(a->root, "why"), given.service);
-    period = is_recent ? "the last 5 minutes" : has_period ? "this period" : "the last day";
+    if (is_recent)
+        period = "the last 5 minutes";
+    else if (has_period)
+        period = "this period";
+    else
+        period = "the last day";
     if (list->count == 0 && id && !given.open)
         return cli_fail(CLI_REFUSED,
                         "for a service, use --service NAME. Nodes keep the last 256 failures, and "

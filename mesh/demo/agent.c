@@ -37,9 +37,11 @@ put_result(struct calls *c, enum kind k, const char *service)
     (void)gs_buf_put_str(&c->results, c->at > 0 ? "," : "[");
     if (k >= KIND_A2A)
         (void)gs_buf_put(&c->results, body, strcspn(body, "\n"));
+    else if (model)
+        (void)gs_buf_printf(&c->results, "{\"service\":\"%s\",%.*s}", service,
+                            (int)strcspn(model, ",}"), model);
     else
-        (void)gs_buf_printf(&c->results, "{\"service\":\"%s\"%s%.*s}", service, model ? "," : "",
-                            model ? (int)strcspn(model, ",}") : 0, model ? model : "");
+        (void)gs_buf_printf(&c->results, "{\"service\":\"%s\"}", service);
 }
 
 static void

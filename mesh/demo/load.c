@@ -108,10 +108,12 @@ ask(const struct load_client *c, bool *backup, char *failure, size_t size)
     }
     body = gs_buf_cstr(&answer.body);
     *backup = strstr(body, "backup-llm") != NULL;
-    if (answer.status == 200 && !strstr(body, "TASK_STATE_FAILED"))
-        version = strstr(body, "\"service\":\"specialist\",\"version\":\"v1\"")   ? 1
-                  : strstr(body, "\"service\":\"specialist\",\"version\":\"v2\"") ? 2
-                                                                                  : 0;
+    if (answer.status == 200 && !strstr(body, "TASK_STATE_FAILED")) {
+        if (strstr(body, "\"service\":\"specialist\",\"version\":\"v1\""))
+            version = 1;
+        else if (strstr(body, "\"service\":\"specialist\",\"version\":\"v2\""))
+            version = 2;
+    }
     (void)snprintf(failure, size, "%u %.*s", answer.status, (int)strcspn(body, "\r\n"), body);
     gs_buf_fini(&answer.body);
     return version;

@@ -406,7 +406,10 @@ on_signal(void *arg, int signum)
         _exit(CLI_GOOD); /* without waiting for calls: there is nothing to save */
     s->fails_tasks = signum == SIGALRM;
     s->scores_low = signum == SIGURG;
-    s->status = signum != SIGUSR1 ? s->configured : s->role == ROLE_MODEL ? 429 : 500;
+    if (signum == SIGUSR1)
+        s->status = s->role == ROLE_MODEL ? 429 : 500;
+    else
+        s->status = s->configured;
 }
 
 static int

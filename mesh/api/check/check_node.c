@@ -95,6 +95,7 @@ put_reload(struct check_lines *l, const struct node *n)
 {
     struct reload_last last;
     const struct gs_problem *p;
+    const char *hint;
     char place[300] = "";
 
     if (!node_reload_last(n->reload, &last) || last.result != RELOAD_REJECTED)
@@ -104,12 +105,12 @@ put_reload(struct check_lines *l, const struct node *n)
         (void)snprintf(place, sizeof(place), "%.200s:%u:%u: ", p->file, p->line, p->column);
     else if (p->file)
         (void)snprintf(place, sizeof(place), "%.200s: ", p->file);
-    check_put(l, "node", "reload", CHECK_ERROR,
-              p->hint ? p->hint
-                      : advice(n, "correct that, then run: systemctl reload gossamer",
-                               "correct that, and reload the node again"),
-              "the last reload was rejected: %s%s%s%s", place, p->field ? p->field : "",
-              p->field ? ": " : "", p->message);
+    hint = p->hint;
+    if (!hint)
+        hint = advice(n, "correct that, then run: systemctl reload gossamer",
+                      "correct that, and reload the node again");
+    check_put(l, "node", "reload", CHECK_ERROR, hint, "the last reload was rejected: %s%s%s%s",
+              place, p->field ? p->field : "", p->field ? ": " : "", p->message);
 }
 
 /* Warns if the binary or the configuration file has changed since the node loaded it. Linux appends
@@ -209,6 +210,16 @@ put_sandbox(struct check_lines *l, const struct node *n)
                   "systemd or Docker");
 }
 
+/* Returns the hint on where to find the log of a process that has crashed. */
+static const char *
+log_hint(const struct node *n)
+{
+    if (n->has_parent)
+        return "read the log of the gossamer pod; try kubectl logs --previous, too";
+    return advice(n, "journalctl -u gossamer --since yesterday",
+                  "read the log of the node or its container");
+}
+
 /* Reports the recent crashes of the node, with one finding for each cause, the latest first. */
 static void
 put_crashes(struct check_lines *l, const struct node *n)
@@ -228,11 +239,7 @@ put_crashes(struct check_lines *l, const struct node *n)
             }
         }
         if (all[i].cause[0])
-            check_put(l, "node", "crashes", CHECK_WARNING,
-                      n->has_parent
-                          ? "read the log of the gossamer pod; try kubectl logs --previous, too"
-                          : advice(n, "journalctl -u gossamer --since yesterday",
-                                   "read the log of the node or its container"),
+            check_put(l, "node", "crashes", CHECK_WARNING, log_hint(n),
                       "the node died %s%zu time%s in the last day, last %" PRIu64 "h%02" PRIu64
                       "m ago (%s)",
                       count == CRASHES_MAX ? "at least " : "", times, times == 1 ? "" : "s",
@@ -252,6 +259,7 @@ put_old_processes(struct check_lines *l, const struct node *n)
         uint64_t now_ms = n->loop->now_ms;
         uint64_t minutes = now_ms > p->retired_ms ? (now_ms - p->retired_ms) / 60000 : 0;
         bool lasts = minutes >= 24 * 60;
+        const char *plural = p->in_flight == 1 ? "" : "s";
         char hint[96];
 
         (void)snprintf(hint, sizeof(hint), "let its clients reconnect, or end it: kill %" PRIu64,
@@ -259,8 +267,7 @@ put_old_processes(struct check_lines *l, const struct node *n)
         check_put(l, "node", "old-process", lasts ? CHECK_WARNING : CHECK_OK, lasts ? hint : NULL,
                   "process %" PRIu64 " was replaced %" PRIu64 "h%02" PRIu64
                   "m ago, and still has %" PRIu64 " connection%s or request%s",
-                  p->pid, minutes / 60, minutes % 60, p->in_flight, p->in_flight == 1 ? "" : "s",
-                  p->in_flight == 1 ? "" : "s");
+                  p->pid, minutes / 60, minutes % 60, p->in_flight, plural, plural);
     }
 }
 

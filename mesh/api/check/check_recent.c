@@ -261,7 +261,8 @@ nominate(struct recent_services *all, struct gs_slice name, uint64_t percent)
             s->percent = GS_MAX(s->percent, percent);
             return;
         }
-        place = s->percent < (place ? place->percent : percent) ? s : place;
+        if (s->percent < (place ? place->percent : percent))
+            place = s;
     }
     if (place) {
         *gs_slice_copy(place->name, name) = '\0';

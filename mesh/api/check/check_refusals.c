@@ -126,13 +126,13 @@ add_edge(const struct edge *e, struct check_names by_result[CHECK_RESULTS])
 {
     const struct gs_slice *texts = e->key->texts;
     bool lacks_login = e->challenged >= CHALLENGES_MIN;
+    enum check_result result = lacks_login ? CHECK_WARNING : judge(e);
+    const char *why = lacks_login ? "it does not log in" : reason_info(e->reason)->text;
 
-    check_names_add(&by_result[lacks_login ? CHECK_WARNING : judge(e)],
-                    "%" PRIu64 " of %" PRIu64 " from %.*s to %.*s/%.*s (%s)",
+    check_names_add(&by_result[result], "%" PRIu64 " of %" PRIu64 " from %.*s to %.*s/%.*s (%s)",
                     lacks_login ? e->challenged : e->refused, e->requests,
                     GS_SLICE_FMT(texts[HISTORY_CALLER]), GS_SLICE_FMT(texts[HISTORY_NAMESPACE]),
-                    GS_SLICE_FMT(texts[HISTORY_SERVICE]),
-                    lacks_login ? "it does not log in" : reason_info(e->reason)->text);
+                    GS_SLICE_FMT(texts[HISTORY_SERVICE]), why);
 }
 
 static int

@@ -128,6 +128,7 @@ write_text(const struct snapshot *root, const struct host_target *t, const struc
     bool subset = to && b->subset_name.len > 0;
     const char *problem = "has no healthy instance";
     const char *outlook = out->certain ? "fail" : "are likely to fail";
+    const char *kind = "";
 
     if (!to)
         problem = "does not exist, or does not have that port";
@@ -155,11 +156,12 @@ write_text(const struct snapshot *root, const struct host_target *t, const struc
                        t->routes->rules[out->rule].origin.ptr);
     else if (t->routes && t->routes->rule_count > 1)
         (void)snprintf(rule, sizeof(rule), " that reach rule %u", out->rule);
+    if (subset)
+        kind = "subset ";
+    else if (!to)
+        kind = "service ";
     (void)snprintf(out->text, sizeof(out->text), "%s requests to %.*s%s %s: %s%.*s %s", share,
-                   GS_SLICE_FMT(name), rule, outlook,
-                   subset ? "subset "
-                   : to   ? ""
-                          : "service ",
+                   GS_SLICE_FMT(name), rule, outlook, kind,
                    GS_SLICE_FMT(subset ? b->subset_name : b->host), problem);
 }
 

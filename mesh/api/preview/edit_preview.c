@@ -151,7 +151,9 @@ open_text(struct gs_arena *a, const struct group *g)
 
     if (g->connections > 0 && g->requests > 0)
         return gs_arena_printf(a, "%s and %s", connections, requests);
-    return g->connections > 0 ? connections : g->requests > 0 ? requests : NULL;
+    if (g->connections > 0)
+        return connections;
+    return g->requests > 0 ? requests : NULL;
 }
 
 /* The service that stands for the pods' other ports is ours, so no operator would know its name. */
@@ -210,13 +212,25 @@ warn_denied(struct gs_problems *problems, const struct group *g, const char *bet
                         GS_SLICE_FMT(seen_principal(c)));
 }
 
+/* Returns a text such as "3 calls and 1 open connection". */
+static const char *
+calls_and_open_text(struct gs_arena *a, const struct group *g)
+{
+    const char *open = open_text(a, g), *calls;
+
+    if (g->calls == 0)
+        return open ?: "";
+    calls = count_text(a, g->calls, "call");
+    return open ? gs_arena_printf(a, "%s and %s", calls, open) : calls;
+}
+
 static void
 warn_group(struct edit_preview *p, struct group *g)
 {
     struct gs_problems *problems = &p->edit->problems;
     const struct seen_call *c = g->first->call;
     enum predict_result result = g->first->is.result;
-    const char *between, *open;
+    const char *between;
     GS_ARENA_LOCAL(a, 1024);
 
     if (result > PREDICT_ALLOWED || (result == PREDICT_ALLOWED && g->refused == 0) ||
@@ -235,11 +249,9 @@ warn_group(struct edit_preview *p, struct group *g)
                    "this change would have allowed %s %s",
                    count_text(&a, g->refused, "refused call"), between);
     } else {
-        open = open_text(&a, g);
         GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_UNTESTED,
-                   "cannot tell whether this change denies %s%s%s %s: the history has no %s",
-                   g->calls > 0 ? count_text(&a, g->calls, "call") : "",
-                   g->calls > 0 && open ? " and " : "", open ?: "", between, g->first->is.why);
+                   "cannot tell whether this change denies %s %s: the history has no %s",
+                   calls_and_open_text(&a, g), between, g->first->is.why);
         gs_problem_hint(
             problems,
             "apply it with the annotation istio.io/dry-run first, and watch gossamer authz");

@@ -390,8 +390,9 @@ static int
 compare_texts(struct gs_slice a, struct gs_slice b)
 {
     size_t len = GS_MIN(a.len, b.len);
+    int order = len > 0 ? memcmp(a.ptr, b.ptr, len) : 0;
 
-    return (len > 0 ? memcmp(a.ptr, b.ptr, len) : 0) ?: GS_CMP(a.len, b.len);
+    return order ?: GS_CMP(a.len, b.len);
 }
 
 static int
@@ -404,19 +405,18 @@ static int
 compare_permits(const void *x, const void *y)
 {
     const struct permit *a = x, *b = y;
+    int order = compare_grantees(a, b) ?: GS_CMP(a->shape, b->shape);
 
-    int order = compare_grantees(a, b);
-
-    return order ?: GS_CMP(a->shape, b->shape) ?: compare_texts(a->value, b->value);
+    return order ?: compare_texts(a->value, b->value);
 }
 
 static int
 compare_rules(const void *x, const void *y)
 {
     const struct rule *a = x, *b = y;
+    int order = compare_texts(a->text, b->text) ?: GS_CMP(a->is_address, b->is_address);
 
-    return compare_texts(a->text, b->text)
-               ?: GS_CMP(a->is_address, b->is_address) ?: compare_texts(a->caller, b->caller);
+    return order ?: compare_texts(a->caller, b->caller);
 }
 
 static void
