@@ -74,7 +74,9 @@ budgets_find(const struct budgets *b, uint64_t id)
 static inline const char *
 budgets_unit(const struct rate_limit *l)
 {
-    return l->is_money ? "cost" : l->counts_tokens ? "tokens" : "requests";
+    if (l->is_money)
+        return "cost";
+    return l->counts_tokens ? "tokens" : "requests";
 }
 
 /* Formats n in the unit of the budget, and returns out. */

@@ -135,9 +135,14 @@ probe(const struct gs_addr *to, bool *connected)
     *connected = connect(fd, (struct sockaddr *)&sa, len) == 0;
     if (*connected)
         n = read(fd, &byte, 1);
-    error = n >= 0                                    ? (n == 0 ? 0 : EPROTO)
-            : errno == EINPROGRESS || errno == EAGAIN ? ETIMEDOUT
-                                                      : errno;
+    if (n == 0)
+        error = 0;
+    else if (n > 0)
+        error = EPROTO;
+    else if (errno == EINPROGRESS || errno == EAGAIN)
+        error = ETIMEDOUT;
+    else
+        error = errno;
     (void)close(fd);
     return error;
 }

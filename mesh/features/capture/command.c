@@ -10,14 +10,17 @@
 static int
 exit_code(gs_err e, const struct gs_why *why, struct gs_arena *arena)
 {
+    const char *hint;
+
     if (e == GS_E_OK)
         return CLI_GOOD;
-    return cli_fail(CLI_REFUSED,
-                    e == GS_E_DENIED ? cli_hint_root(arena)
-                    : e == GS_E_IN_USE
-                        ? "capture runs already; see systemctl status gossamer-capture"
-                        : "remove the cause, then run: sudo gossamer capture clean",
-                    "%s", why->text);
+    if (e == GS_E_DENIED)
+        hint = cli_hint_root(arena);
+    else if (e == GS_E_IN_USE)
+        hint = "capture runs already; see systemctl status gossamer-capture";
+    else
+        hint = "remove the cause, then run: sudo gossamer capture clean";
+    return cli_fail(CLI_REFUSED, hint, "%s", why->text);
 }
 
 static int

@@ -144,7 +144,7 @@ static int
 by_rank(const void *left, const void *right)
 {
     const struct unserved_port *a = left, *b = right;
-    int order = a->rank == b->rank ? gs_slice_cmp(a->ns, b->ns) : a->rank < b->rank ? -1 : 1;
+    int order = GS_CMP(a->rank, b->rank) ?: gs_slice_cmp(a->ns, b->ns);
 
     return order != 0 ? order : by_address(a, b);
 }

@@ -30,11 +30,10 @@ block_compare(const void *left, const void *right)
 {
     const struct block *a = left, *b = right;
     int order = block_compare_ids(&a->id, &b->id);
+    int direction = a->calls & BLOCK_BANNED ? -1 : 1;
 
     order = order ?: GS_CMP(b->calls, a->calls);
-    order =
-        order
-            ?: GS_CMP(a->open_on.len > 0, b->open_on.len > 0) * (a->calls & BLOCK_BANNED ? -1 : 1);
+    order = order ?: GS_CMP(a->open_on.len > 0, b->open_on.len > 0) * direction;
     return order ?: GS_CMP(b->rows.len, a->rows.len);
 }
 

@@ -53,11 +53,12 @@ print_field(const char *text, bool is_first)
 {
     bool is_formula = text[0] && strchr("=+-@", text[0]);
     bool is_quoted = is_formula || strpbrk(text, ",\"");
+    const char *quote = is_quoted ? "\"" : "";
 
-    (void)printf("%s%s%s", is_first ? "" : ",", is_quoted ? "\"" : "", is_formula ? "'" : "");
+    (void)printf("%s%s%s", is_first ? "" : ",", quote, is_formula ? "'" : "");
     for (; *text; text++)
         (void)printf(*text == '"' ? "\"%c" : "%c", *text);
-    (void)printf("%s", is_quoted ? "\"" : "");
+    (void)printf("%s", quote);
 }
 
 static void
@@ -66,9 +67,12 @@ print_csv(const struct tree *rows)
     for (size_t line = 0; rows->count > 0 && line <= rows->count; line++) {
         const struct tree *row = rows->items[line > 0 ? line - 1 : 0];
 
-        for (size_t i = 0; i < row->count; i++)
-            print_field(line > 0 ? row->pairs[i].value->text.ptr ?: "" : row->pairs[i].key.ptr,
-                        i == 0);
+        for (size_t i = 0; i < row->count; i++) {
+            if (line == 0)
+                print_field(row->pairs[i].key.ptr, i == 0);
+            else
+                print_field(row->pairs[i].value->text.ptr ?: "", i == 0);
+        }
         (void)printf("\n");
     }
 }

@@ -209,7 +209,7 @@ request(struct download *d, const char *url)
     bool needs_https = u->is_https;
     struct gs_why why = { "" };
     enum tls_file wrong;
-    const char *host;
+    const char *host, *slash;
 
     GS_ASSERT(!d->fetch);
     d->location = NULL;
@@ -224,10 +224,13 @@ request(struct download *d, const char *url)
                               ? u->authority
                               : GS_ARENA_SLICE(&d->arena, "%s:%u", host, u->port);
     o.request.count += d->source.is_of_tenant && !u->is_https;
-    o.request.path =
-        GS_ARENA_SLICE(&d->arena, "%s%.*s%s%.*s", u->is_https ? "" : "http://",
-                       u->is_https ? 0 : (int)o.request.authority.len, o.request.authority.ptr,
-                       gs_slice_starts(u->path, GS_SLICE("/")) ? "" : "/", GS_SLICE_FMT(u->path));
+    slash = gs_slice_starts(u->path, GS_SLICE("/")) ? "" : "/";
+    if (u->is_https)
+        o.request.path = GS_ARENA_SLICE(&d->arena, "%s%.*s", slash, GS_SLICE_FMT(u->path));
+    else
+        o.request.path =
+            GS_ARENA_SLICE(&d->arena, "http://%.*s%s%.*s", GS_SLICE_FMT(o.request.authority), slash,
+                           GS_SLICE_FMT(u->path));
     if (u->is_https &&
         (c->roots || tls_context_new(system_roots, &c->roots, &wrong, &why) == GS_E_OK)) {
         d->tls = (struct fetch_tls){ c->roots, u->host };

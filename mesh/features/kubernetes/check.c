@@ -39,6 +39,14 @@ judge(struct watches *all, const struct kube_watch *w)
     }
 }
 
+static const char *
+why_stale(const struct kube_watch *w)
+{
+    if (w->error.text[0])
+        return w->error.text;
+    return w->misses > 0 ? "not found" : "no response yet";
+}
+
 static void
 put_watches(struct check_lines *l, const struct kube *k)
 {
@@ -71,10 +79,7 @@ put_watches(struct check_lines *l, const struct kube *k)
                   "kubectl get --raw /readyz",
                   "%s, because the watch of %s has been stale for %" PRIu64 " s: %s",
                   k->has_view ? "changes in the cluster have no effect" : "the node is not ready",
-                  check_names_text(&all.failing), stale_ms / 1000,
-                  all.oldest->error.text[0] ? all.oldest->error.text
-                  : all.oldest->misses > 0  ? "not found"
-                                            : "no response yet");
+                  check_names_text(&all.failing), stale_ms / 1000, why_stale(all.oldest));
     else if (all.forbidden.count == 0)
         check_put(l, GROUP, "watch", CHECK_OK, NULL,
                   "the watch is current: %zu Services, %zu pods here%s%s",
@@ -248,6 +253,15 @@ write_patch(struct json_out *j, const struct model_object *o, const struct tree 
     json_arr_end(j);
 }
 
+/* Returns kubectl's name for this kind of route. */
+static const char *
+kubectl_name(enum policy_kind kind)
+{
+    if (kind == POLICY_HTTP_ROUTE)
+        return "httproute";
+    return kind == POLICY_GRPC_ROUTE ? "grpcroute" : "virtualservice";
+}
+
 static void
 put_override(struct check_lines *l, const struct model_object *o)
 {
@@ -266,11 +280,7 @@ put_override(struct check_lines *l, const struct model_object *o)
     else if (manifest)
         write_patch(&j, o, manifest);
     (void)gs_buf_printf(&hint, "kubectl -n %.*s patch %s %.*s --type json -p '",
-                        GS_SLICE_FMT(o->ns),
-                        o->kind == POLICY_HTTP_ROUTE   ? "httproute"
-                        : o->kind == POLICY_GRPC_ROUTE ? "grpcroute"
-                                                       : "virtualservice",
-                        GS_SLICE_FMT(o->name));
+                        GS_SLICE_FMT(o->ns), kubectl_name(o->kind), GS_SLICE_FMT(o->name));
     /* Escape single quotes, because the hint has the patch in single quotes for the shell. */
     for (size_t i = 0; i < text.len; i++)
         (void)gs_buf_printf(&hint, text.ptr[i] == '\'' ? "\\u0027" : "%c", text.ptr[i]);

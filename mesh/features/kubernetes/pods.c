@@ -185,10 +185,18 @@ was_labelled(const struct node_pods *p, const char *ns)
     return false;
 }
 
+static enum pod_mode
+mode_of(const struct pod_spec *s)
+{
+    if (!s->is_meshed)
+        return POD_DIRECT;
+    return s->is_leaving ? POD_LEAVING : POD_CAPTURED;
+}
+
 static void
 set_pod(struct node_pods *p, struct pod *pod, const struct pod_spec *s)
 {
-    enum pod_mode mode = !s->is_meshed ? POD_DIRECT : s->is_leaving ? POD_LEAVING : POD_CAPTURED;
+    enum pod_mode mode = mode_of(s);
     bool fits = copy_lists(&pod->plan, s);
     char name[512];
 

@@ -294,7 +294,8 @@ watch_to_the_end(const struct ask *like, const char *service, const char *ns)
         struct gs_why why;
         gs_err e;
 
-        ask_open(w.ask = &a);
+        w.ask = &a;
+        ask_open(&a);
         e = ask_try(&a, "GET", status_path(&w), GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why);
         failures = e == GS_E_OK ? 0 : failures + 1;
         if (e == GS_E_OK && (code = ask_result(&a)) == CLI_GO_ON)
@@ -393,14 +394,13 @@ send_manifest(struct start *s, const char *service)
     struct ask *a = s->change.ask;
     const char *path = ask_param(a, "/api/v1/apply?wait=2s", "namespace", s->change.ns);
     GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
+    struct json_out j = { &body };
     int code;
 
-    struct json_out j = { &body };
-    code =
-        write_manifest(s, service, &j)
-            ? ask_node(a, "POST", ask_param(a, path, "dry_run", s->change.dry_run ? "true" : NULL),
-                       gs_buf_slice(&body), ASK_MS)
-            : cli_fail(CLI_USAGE, "--steps 5,25,50", "rollout start: --steps needs percentages");
+    if (!write_manifest(s, service, &j))
+        return cli_fail(CLI_USAGE, "--steps 5,25,50", "rollout start: --steps needs percentages");
+    path = ask_param(a, path, "dry_run", s->change.dry_run ? "true" : NULL);
+    code = ask_node(a, "POST", path, gs_buf_slice(&body), ASK_MS);
     for (size_t i = 0; code == CLI_GO_ON && i < tree_list(a->root, "applied")->count; i++)
         (void)ask_print_findings(tree_list(a->root, "applied")->items[i], "warnings", stderr);
     return code;

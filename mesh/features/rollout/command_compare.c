@@ -315,24 +315,25 @@ static const char *
 value_text(struct gs_arena *a, const struct comparison *c, size_t version, enum metric m)
 {
     double value = compare_value(c, version, m);
+    const char *mark;
 
-    if (m == METRIC_COST && !isnan(value))
-        return gs_arena_printf(a, "%s%s", compare_is_estimate(c, version, m) ? "~" : "",
-                               list_money_text(a, value * metrics[m].scale));
-    return isnan(value)
-               ? NULL
-               : gs_arena_printf(a, "%s%.*f%s", compare_is_estimate(c, version, m) ? "~" : "",
-                                 metrics[m].decimals, value * metrics[m].scale, metrics[m].unit);
+    if (isnan(value))
+        return NULL;
+    mark = compare_is_estimate(c, version, m) ? "~" : "";
+    if (m == METRIC_COST)
+        return gs_arena_printf(a, "%s%s", mark, list_money_text(a, value * metrics[m].scale));
+    return gs_arena_printf(a, "%s%.*f%s", mark, metrics[m].decimals, value * metrics[m].scale,
+                           metrics[m].unit);
 }
 
 static const char *
 interval_text(struct gs_arena *a, struct interval i, enum metric m)
 {
-    return !i.is_known ? NULL
-                       : gs_arena_printf(a, "%+.*f to %+.*f%s", metrics[m].decimals,
-                                         i.low * metrics[m].scale, metrics[m].decimals,
-                                         i.high * metrics[m].scale,
-                                         m == METRIC_SUCCESS ? " points" : metrics[m].unit);
+    if (!i.is_known)
+        return NULL;
+    return gs_arena_printf(a, "%+.*f to %+.*f%s", metrics[m].decimals, i.low * metrics[m].scale,
+                           metrics[m].decimals, i.high * metrics[m].scale,
+                           m == METRIC_SUCCESS ? " points" : metrics[m].unit);
 }
 
 /* For a model, the latency is the time until its last token. The table then also has the time to
@@ -342,9 +343,11 @@ title_of(const struct comparison *c, enum metric m)
 {
     bool is_model = c->versions.items[0].own.first_token.count > 0;
 
-    return is_model && m == METRIC_P50   ? "total time p50"
-           : is_model && m == METRIC_P95 ? "total time p95"
-                                         : metrics[m].title;
+    if (is_model && m == METRIC_P50)
+        return "total time p50";
+    if (is_model && m == METRIC_P95)
+        return "total time p95";
+    return metrics[m].title;
 }
 
 /* Prints the first version beside the version `other`, or alone if that is 0. */

@@ -337,9 +337,10 @@ compare_value(const struct comparison *c, size_t version, enum metric m)
     const struct gs_hist_sum *h = histogram_of(c, version, m);
 
     GS_ASSERT(version < c->versions.count && v && m < METRICS);
+    if (h && h->count == 0)
+        return NAN;
     if (h)
-        return h->count > 0 ? (double)gs_hist_quantile_us(h, m == METRIC_P95 ? 0.95 : 0.5) / 1000
-                            : NAN;
+        return (double)gs_hist_quantile_us(h, m == METRIC_P95 ? 0.95 : 0.5) / 1000;
     if (m == METRIC_SCORE)
         return v->scores > 0 ? score_of(v).value : NAN;
     if (m != METRIC_SUCCESS && v->has_lost_calls && compare_usage(c, version) == &v->calls)

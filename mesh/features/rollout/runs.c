@@ -219,18 +219,19 @@ runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
 enum survey_piece
 runs_read(struct runs *c, const struct survey_answer *from, size_t *at, size_t *cost)
 {
-    struct run_counts *of = NULL;
+    struct run_counts *of;
     GS_ARENA_LOCAL(arena, 4096);
     struct tree *item;
     gs_err e = tree_next_item(from->body, "counts", at, &arena, &item, cost);
 
-    if (e == GS_E_OK)
-        of = find(c, gs_slice_str(tree_text(item, "run")));
-    if (e == GS_E_OK && !(of && gs_id_eq(&of->last, &from->id)))
+    if (e != GS_E_OK)
+        return e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
+    of = find(c, gs_slice_str(tree_text(item, "run")));
+    if (!(of && gs_id_eq(&of->last, &from->id)))
         runs_merge(c, item, from->is_limited ? RUNS_FROM_LIMITED : RUNS_FROM_FULL);
     if (of)
         of->last = from->id;
-    return e == GS_E_OK ? SURVEY_PIECE : e == GS_E_NOT_FOUND ? SURVEY_END : SURVEY_INVALID;
+    return SURVEY_PIECE;
 }
 
 void

@@ -91,8 +91,10 @@ put_guard_rules(struct nft *t, const struct guard_addresses *all)
     nft_from_loopback(t);
     nft_accept(t);
     for (const struct gs_addr *a = all->items; a < all->items + all->count; a++) {
+        unsigned address_bits = a->family == 4 ? 32 : 128;
+
         nft_rule(t);
-        nft_to_range(t, a, gs_addr_is_any(a) ? 0 : a->family == 4 ? 32 : 128);
+        nft_to_range(t, a, gs_addr_is_any(a) ? 0 : address_bits);
         nft_tcp_syn_to(t, a->port);
         nft_to_this_host(t);
         nft_goto(t, REJECTED_CHAIN);

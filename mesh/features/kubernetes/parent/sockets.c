@@ -35,7 +35,8 @@ sockets_allow(struct sockets *s, const struct sandbox *box)
     size_t at;
 
     pthread_mutex_lock(&s->lock);
-    if (!is_at(s, at = position(s, box->netns), box->netns))
+    at = position(s, box->netns);
+    if (!is_at(s, at, box->netns))
         *GS_VEC_INSERT(&s->allowed, at) = (struct allowed_netns){ box->netns, box->fd };
     pthread_mutex_unlock(&s->lock);
 }
@@ -46,7 +47,8 @@ sockets_forbid(struct sockets *s, const struct sandbox *box)
     size_t at;
 
     pthread_mutex_lock(&s->lock);
-    if (is_at(s, at = position(s, box->netns), box->netns) && s->allowed.items[at].fd == box->fd)
+    at = position(s, box->netns);
+    if (is_at(s, at, box->netns) && s->allowed.items[at].fd == box->fd)
         GS_VEC_REMOVE(&s->allowed, at);
     pthread_mutex_unlock(&s->lock);
 }
@@ -98,7 +100,8 @@ create(struct sockets *s, const struct gs_netns_request *r, int *fd)
     if ((r->family != 4 && r->family != 6) || r->use > GS_NETNS_INBOUND)
         return EINVAL;
     pthread_mutex_lock(&s->lock);
-    if (is_at(s, at = position(s, r->netns), r->netns))
+    at = position(s, r->netns);
+    if (is_at(s, at, r->netns))
         error = sandbox_enter(s->allowed.items[at].fd) ? 0 : errno;
     else
         error = ENOENT;

@@ -150,10 +150,14 @@ kube_put_service(const struct view *v, struct model *m, const char *ns, struct g
     if (o)
         fill(v, o, model_own_name(m), &out, &arena);
     e = model_set_cluster_service(m, &out);
-    if (out.port_count > 0)
-        o->service.excess = e == GS_E_LIMIT ? KUBE_EXCESS_PORTS
-                            : e == GS_E_OK  ? KUBE_EXCESS_NONE
-                                            : KUBE_EXCESS_ENDPOINTS;
+    if (out.port_count == 0)
+        return;
+    if (e == GS_E_OK)
+        o->service.excess = KUBE_EXCESS_NONE;
+    else if (e == GS_E_LIMIT)
+        o->service.excess = KUBE_EXCESS_PORTS;
+    else
+        o->service.excess = KUBE_EXCESS_ENDPOINTS;
 }
 
 /* ---- addresses ---- */

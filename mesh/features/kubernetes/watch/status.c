@@ -165,11 +165,12 @@ status_of(const struct kube *k, const struct kube_policy *p, struct rollout *r, 
         return (
             struct status){ "NoPrices", KUBE_RECONCILING,
                             gs_arena_printf(a, "%s. %s", unpriced, kube_unpriced_advice(k, a)) };
-    if (!effect_is_inactive(&e))
-        return (struct status){ "Active", KUBE_READY,
-                                e.why[0] ? gs_arena_printf(a, "%s", e.why)
-                                         : model_why_confined(m, kind, p->ns, p->name, a)
-                                               ?: "it is in effect" };
+    if (!effect_is_inactive(&e)) {
+        const char *why = e.why[0] ? gs_arena_printf(a, "%s", e.why)
+                                   : model_why_confined(m, kind, p->ns, p->name, a);
+
+        return (struct status){ "Active", KUBE_READY, why ?: "it is in effect" };
+    }
     /* A RateLimit may only be waiting for its Service, but a tenant's prices never apply. */
     return (
         struct status){ "Inactive", kind == POLICY_PRICING ? KUBE_STALLED : KUBE_RECONCILING,

@@ -81,10 +81,12 @@ describe(const struct gs_problems *problems, struct gs_buf *out)
     for (size_t i = 0, shown = 0; i < problems->count && shown < FINDINGS_SHOWN; i++) {
         const struct gs_problem *p = &problems->items[i];
 
-        if (p->severity == GS_SEV_ERROR)
-            (void)gs_buf_printf(out, "%s%.100s: %.120s%s%.80s%s", shown++ > 0 ? "; " : "",
-                                p->field ? p->field : "spec", p->message, p->hint ? " (" : "",
-                                p->hint ? p->hint : "", p->hint ? ")" : "");
+        if (p->severity != GS_SEV_ERROR)
+            continue;
+        (void)gs_buf_printf(out, "%s%.100s: %.120s", shown++ > 0 ? "; " : "",
+                            p->field ? p->field : "spec", p->message);
+        if (p->hint)
+            (void)gs_buf_printf(out, " (%.80s)", p->hint);
     }
 }
 

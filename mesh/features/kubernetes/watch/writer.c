@@ -296,6 +296,14 @@ override_event(const struct kube *k, const struct kube_policy *p, struct gs_aren
                            "These are the route's own weights.", .is_normal = true };
 }
 
+static const char *
+pending_outcome(const struct kube_policy *p, const struct model_object *o)
+{
+    if (o->state == MODEL_PENDING)
+        return PENDING_EFFECT;
+    return o->active ? kube_outcome_of(p) : "The object has no effect.";
+}
+
 static struct event
 event_of(const struct kube *k, const struct kube_policy *p, struct gs_arena *a)
 {
@@ -310,11 +318,7 @@ event_of(const struct kube *k, const struct kube_policy *p, struct gs_arena *a)
     if (p->refusal)
         return (struct event){ "Refused", p->refusal, kube_outcome_of(p) };
     if (model_find_object(m, kind, p->ns, p->name, &o) && o.why && !o.awaits_commit)
-        return (struct event){ "Pending", o.why,
-                               o.state == MODEL_PENDING ? PENDING_EFFECT
-                               : o.active               ? kube_outcome_of(p)
-                                                        : "The object has no effect.",
-                               .is_pending = true };
+        return (struct event){ "Pending", o.why, pending_outcome(p, &o), .is_pending = true };
     if (undefined)
         return (struct event){ "UndefinedSubset", undefined,
                                "Correct the route, or define the subset.", .is_pending = true };
