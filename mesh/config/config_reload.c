@@ -182,6 +182,7 @@ static void
 check_service(const struct config *fresh, const struct config_service *former,
               const struct config_service *present, struct gs_problems *problems)
 {
+    const struct config_service *either = former ?: present;
     struct config_place at = { .file = fresh->file, .field = "services" };
 
     GS_ASSERT(former || present);
@@ -199,14 +200,13 @@ check_service(const struct config *fresh, const struct config_service *former,
                 refuse(fresh, row, former, present, field, problems);
             continue;
         }
-        if (!value_present(&row->value, config_member_const(former ? former : present, row)))
+        if (!value_present(&row->value, config_member_const(either, row)))
             continue;
         (void)snprintf(field, sizeof(field), "%s%s%s", at.field, present ? "." : "",
                        present ? key : "");
         gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_RESTART, at.file, at.line, at.column,
                         field, "SIGHUP cannot change it: service %s.%s has %s, and would %s",
-                        (former ? former : present)->name, (former ? former : present)->ns, key,
-                        former ? "be removed" : "be added");
+                        either->name, either->ns, key, former ? "be removed" : "be added");
         gs_problem_hint(problems, "use systemctl reload or run --take-over%s",
                         former ? ", or restore the service" : "");
     }

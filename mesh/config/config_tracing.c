@@ -116,6 +116,15 @@ read_pairs(struct config *c, char *const *env, const char *variable, struct gs_p
     return valid ? out : (struct config_pairs){ NULL };
 }
 
+/* The variable for traces has the whole URL, but the general one has only its base. */
+static const char *
+path_to_append(const char *variable, const char *url)
+{
+    if (strstr(variable, "TRACES"))
+        return "";
+    return url[strlen(url) - 1] == '/' ? &TRACES_PATH[1] : TRACES_PATH;
+}
+
 static const char *
 endpoint_of(struct config *c, char *const *env, struct gs_problems *problems)
 {
@@ -133,10 +142,7 @@ endpoint_of(struct config *c, char *const *env, struct gs_problems *problems)
     else if (strlen(url) > 1000 || !config_collector(url, &c->arena, &parsed))
         ignore(problems, variable, "expected http://HOST[:PORT][/PATH] or https://...");
     else
-        return gs_arena_printf(&c->arena, "%s%s", url,
-                               strstr(variable, "TRACES")    ? ""
-                               : url[strlen(url) - 1] == '/' ? &TRACES_PATH[1]
-                                                             : TRACES_PATH);
+        return gs_arena_printf(&c->arena, "%s%s", url, path_to_append(variable, url));
     return NULL;
 }
 

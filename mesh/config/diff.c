@@ -47,10 +47,12 @@ count_common(const struct line *a, size_t n, const struct line *b, size_t m)
     for (size_t i = n; common && i-- > 0;) {
         uint16_t *row = common + i * (m + 1), *next = row + m + 1;
 
-        for (size_t k = m; k-- > 0;)
-            row[k] = gs_slice_eq(a[i].text, b[k].text) ? (uint16_t)(next[k + 1] + 1)
-                     : next[k] > row[k + 1]            ? next[k]
-                                                       : row[k + 1];
+        for (size_t k = m; k-- > 0;) {
+            if (gs_slice_eq(a[i].text, b[k].text))
+                row[k] = (uint16_t)(next[k + 1] + 1);
+            else
+                row[k] = GS_MAX(next[k], row[k + 1]);
+        }
     }
     return common;
 }

@@ -90,8 +90,11 @@ parse_word(const struct value_type *type, struct gs_slice text, struct gs_arena 
             return GS_E_OK;
         }
     }
-    for (size_t i = 0; i < count; i++)
-        (void)gs_buf_printf(&all, "%s%s", i == 0 ? "" : i + 1 < count ? ", " : " or ", list[i]);
+    for (size_t i = 0; i < count; i++) {
+        const char *separator = i + 1 < count ? ", " : " or ";
+
+        (void)gs_buf_printf(&all, "%s%s", i == 0 ? "" : separator, list[i]);
+    }
     (void)fail(error, CODE_CONFIG_VALUE, "\"%.*s\" is not allowed, expected %s", GS_SLICE_FMT(text),
                gs_buf_cstr(&all));
     hint_word(error, type->words, text);

@@ -152,20 +152,38 @@ print_names(const struct config_names *names, struct gs_buf *out)
     (void)gs_buf_put_str(out, "]");
 }
 
+static const char *
+scheme_of(const struct config_target *t)
+{
+    if (t->bytes)
+        return t->tls ? "tls" : "tcp";
+    return t->tls ? "https" : "http";
+}
+
+static void
+print_target_url(const struct config_target *t, struct gs_buf *out)
+{
+    bool v6 = strchr(t->host, ':') != NULL;
+
+    (void)gs_buf_printf(out, "\"%s://%s%s%s:%u", scheme_of(t), v6 ? "[" : "", t->host,
+                        v6 ? "]" : "", t->port);
+    if (t->path)
+        (void)gs_buf_put_str(out, t->path);
+    if (t->query)
+        (void)gs_buf_printf(out, "?%s", t->query);
+    (void)gs_buf_put_str(out, "\"");
+}
+
 static void
 print_targets(const struct config_targets *list, struct gs_buf *out)
 {
     (void)gs_buf_put_str(out, "[");
     for (size_t i = 0; i < list->count; i++) {
         const struct config_target *t = &list->items[i];
-        const char *scheme = t->bytes ? (t->tls ? "tls" : "tcp") : (t->tls ? "https" : "http");
-        bool v6 = strchr(t->host, ':') != NULL;
         bool is_map = t->name || t->headers_file || t->models.len + t->serves.len > 0;
 
-        (void)gs_buf_printf(out, "%s%s\"%s://%s%s%s:%u%s%s%s\"", i ? ", " : "",
-                            is_map ? "{\"url\": " : "", scheme, v6 ? "[" : "", t->host,
-                            v6 ? "]" : "", t->port, t->path ? t->path : "", t->query ? "?" : "",
-                            t->query ? t->query : "");
+        (void)gs_buf_printf(out, "%s%s", i ? ", " : "", is_map ? "{\"url\": " : "");
+        print_target_url(t, out);
         if (t->name)
             (void)gs_buf_printf(out, ", \"name\": \"%s\"", t->name);
         if (t->headers_file) {

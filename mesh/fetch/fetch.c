@@ -209,7 +209,9 @@ sink_ended(void *sink, enum stream_end how)
 
     if (how == STREAM_EOF && f->protocol == FETCH_HTTP1)
         (void)h1_feed_eof(&f->codec, &why);
-    end(f, failure ? failure : how == STREAM_REFUSED ? "connection refused" : "connection closed");
+    if (!failure)
+        failure = how == STREAM_REFUSED ? "connection refused" : "connection closed";
+    end(f, failure);
 }
 
 static void

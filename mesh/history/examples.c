@@ -165,14 +165,17 @@ order_services(const struct example *a, const struct example *b)
 static int
 order_callers(const struct example *a, const struct example *b)
 {
-    return order_services(a, b) ?: ORDER(a->request.kind, b->request.kind) ?: ORDER(a->era, b->era);
+    int order = order_services(a, b) ?: ORDER(a->request.kind, b->request.kind);
+
+    return order ?: ORDER(a->era, b->era);
 }
 
 static int
 order_ranks(const struct example *a, const struct example *b)
 {
-    return ORDER(a->rank, b->rank)
-               ?: ORDER(a->era, b->era) ?: ORDER(b->request.latency_us, a->request.latency_us);
+    int order = ORDER(a->rank, b->rank) ?: ORDER(a->era, b->era);
+
+    return order ?: ORDER(b->request.latency_us, a->request.latency_us);
 }
 
 typedef int (*order_fn)(const struct example *a, const struct example *b);

@@ -345,8 +345,11 @@ read_open(const struct sampler_source *from, struct inheritance *names, struct g
                                   (uint32_t)tally_get(&t, TALLY_REQUESTS),
                                   (uint32_t)tally_get(&t, TALLY_OPENED) };
 
-        if (key.direction == STAT_SEEN)
-            history_add(all.seen = all.seen ?: history_new(), 0, &key, &t);
+        if (key.direction == STAT_SEEN) {
+            if (!all.seen)
+                all.seen = history_new();
+            history_add(all.seen, 0, &key, &t);
+        }
         if (!c.cell || c.active == 0)
             continue;
         c.cell->active += c.active;

@@ -90,7 +90,12 @@ on_result(struct traces *t, const char *error)
     t->fetch = NULL;
     gs_loop_disarm(t->loop, &t->timer);
     (void)snprintf(text, sizeof(text), "it responds with status %u", s);
-    note_error(t, s / 100 == 2 ? NULL : s > 0 ? text : error ? error : "it does not respond");
+    if (s / 100 == 2)
+        note_error(t, NULL);
+    else if (s > 0)
+        note_error(t, text);
+    else
+        note_error(t, error ?: "it does not respond");
     t->failures = repeats ? t->failures + 1 : 0;
     if (repeats) {
         pause_ms = t->failures < 6 ? BATCH_MS / 2 << t->failures : PAUSE_MAX_MS;

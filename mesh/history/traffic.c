@@ -623,12 +623,16 @@ static void
 write_row(const struct traffic *t, const struct row *r, struct json_out *j)
 {
     bool for_node = t->options & TRAFFIC_FOR_NODE;
-    unsigned shown = ALWAYS | (t->options & TRAFFIC_DETAILED ? IN_DETAIL : 0) |
-                     (t->options & TRAFFIC_SAMPLES ? AS_SAMPLES : 0) |
-                     (r->counts[CONNECTIONS] + r->counts[OPEN] > 0 ? FOR_TCP : 0);
+    unsigned shown = ALWAYS;
 
     if (has_key(t, ROUTE) && r->counts[REQUESTS] + r->counts[RECENT] == 0)
         return; /* all calls of the service had a route */
+    if (t->options & TRAFFIC_DETAILED)
+        shown |= IN_DETAIL;
+    if (t->options & TRAFFIC_SAMPLES)
+        shown |= AS_SAMPLES;
+    if (r->counts[CONNECTIONS] + r->counts[OPEN] > 0)
+        shown |= FOR_TCP;
     if (is_for_parts(t))
         shown = FOR_TOOL;
     json_obj(j);

@@ -474,6 +474,14 @@ announce_more(struct keydist *d)
             ANNOUNCE);
 }
 
+static unsigned
+urgency_of(const struct recipient *h)
+{
+    if (!recipient_is_up(h))
+        return 0;
+    return h->member.limited ? 1 : 2;
+}
+
 /* Full members that are up are contacted first, then limited ones, and dead members last (the list
  * is taken from its end). Dead members are contacted too, because a hostile node can report anyone
  * as dead. */
@@ -485,7 +493,7 @@ keydist_announce(struct keydist *d)
     d->unannounced.count = 0;
     for (unsigned urgency = 0; urgency <= 2; urgency++) {
         GS_VEC_EACH(const struct recipient, h, &k->recipients) {
-            if (h->in_gossip && urgency == (!recipient_is_up(h) ? 0u : h->member.limited ? 1 : 2))
+            if (h->in_gossip && urgency == urgency_of(h))
                 *GS_VEC_PUSH(&d->unannounced) = h->member.id;
         }
     }
@@ -536,7 +544,9 @@ rank(const struct keydist *d, const struct recipient *h)
 {
     if (gs_id_eq(&h->member.id, &d->ask_first))
         return 0;
-    return recipient_is_up(h) ? 1 : h->in_gossip ? 2 : 3;
+    if (recipient_is_up(h))
+        return 1;
+    return h->in_gossip ? 2 : 3;
 }
 
 void

@@ -114,10 +114,10 @@ on_closed(void *arg, const struct fetch_result *r)
     gs_buf_wipe(&s->input);
     if (s->closed)
         gs_free(s);
+    else if (s->why.text[0])
+        retry_later(s, s->why.text);
     else
-        retry_later(s, s->why.text[0] ? s->why.text
-                       : r->error     ? r->error
-                                      : "the agent ended the call");
+        retry_later(s, r->error ?: "the agent ended the call");
 }
 
 static void

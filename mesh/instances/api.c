@@ -124,7 +124,10 @@ respond(struct request *q)
         json_kstr(j, "proxy", proxy_address(q->node, address));
         json_ku64(j, "uid", geteuid());
     }
-    json_kstr(j, "state", q->adds ? "registered" : q->existed ? "deregistered" : "not registered");
+    if (q->adds)
+        json_kstr(j, "state", "registered");
+    else
+        json_kstr(j, "state", q->existed ? "deregistered" : "not registered");
     json_ku64(j, "asked", q->announce ? announce_asked(q->announce) + 1 : 0);
     json_ku64(j, "confirmed", q->announce ? announce_confirmed(q->announce) + 1 : 0);
     json_ku64(j, "ms", q->node->loop->now_ms - q->began_ms);

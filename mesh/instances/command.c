@@ -193,12 +193,13 @@ find_node(struct ask *a, struct config *node)
 {
     const char *file = gs_arena_printf(&a->arena, "%s" REGISTRATION_NOTE, a->socket);
     const char *system = cli_config_peek(CONFIG_SYSTEM_FILE, "admin.socket", &a->arena);
-    const char *slash = strrchr(file, '/'), *folder;
+    const char *slash, *folder;
 
     if (strcmp(a->socket, system ? system : CONFIG_SYSTEM_SOCKET) == 0 && access(file, F_OK) != 0)
         /* The node has stopped, and systemd has removed the note file beside its socket. Read the
          * system's configuration file instead. */
-        slash = strrchr(file = CONFIG_SYSTEM_FILE, '/');
+        file = CONFIG_SYSTEM_FILE;
+    slash = strrchr(file, '/');
     /* Become the folder's owner before looking at the file, because that user could replace the
      * file after it was examined. */
     folder = gs_arena_printf(&a->arena, "%.*s.", slash ? (int)(slash + 1 - file) : 0, file);

@@ -158,10 +158,12 @@ add(struct wrapper *w, struct gs_slice body)
 {
     uint64_t end_ms = now_ms() + WAIT_MS;
     struct gs_why why = { "" };
-    gs_err e;
+    gs_err e = post(w, "register", body, 0, &why);
 
-    while (is_reloading(w, e = post(w, "register", body, 0, &why)) && now_ms() < end_ms)
+    while (is_reloading(w, e) && now_ms() < end_ms) {
         (void)usleep(TURN_MS * 1000);
+        e = post(w, "register", body, 0, &why);
+    }
     if (e != GS_E_OK)
         (void)cli_unreachable(e, w->ask->socket, &why);
     return e == GS_E_OK && ask_result(w->ask) == CLI_GO_ON;

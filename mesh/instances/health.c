@@ -146,7 +146,9 @@ verdict_of(const struct probe *p)
 {
     if (!p || !p->known)
         return HEALTH_UNKNOWN;
-    return p->healthy ? HEALTH_UP : p->was_healthy ? HEALTH_DOWN : HEALTH_NEVER;
+    if (p->healthy)
+        return HEALTH_UP;
+    return p->was_healthy ? HEALTH_DOWN : HEALTH_NEVER;
 }
 
 enum health_verdict
@@ -247,7 +249,10 @@ probe_finish(struct probe *p, bool passed, const struct fetch_result *r, const c
     char why[RESULT_TEXT], port[16] = "";
     const char *refusal;
 
-    p->timeouts_since_ms = has_timed_out ? p->timeouts_since_ms ?: p->begun_ms : 0;
+    if (!has_timed_out)
+        p->timeouts_since_ms = 0;
+    else if (p->timeouts_since_ms == 0)
+        p->timeouts_since_ms = p->begun_ms;
     refusal = h->checked && !p->removed ? h->checked(h->arg, c, passed) : NULL;
     if (c->other_port != 0)
         (void)snprintf(port, sizeof(port), " on port %u", c->other_port);
@@ -406,6 +411,14 @@ on_closed(void *arg, const struct fetch_result *r)
     gs_loop_arm(p->health->loop, &p->timer, took < wait ? wait - took : 1);
 }
 
+static enum fetch_protocol
+protocol_of(const struct health_check *check)
+{
+    if (check->grpc || (check->http && check->http2))
+        return FETCH_HTTP2;
+    return check->http ? FETCH_HTTP1 : FETCH_TCP;
+}
+
 static void
 probe_start(struct probe *p)
 {
@@ -421,6 +434,7 @@ probe_start(struct probe *p)
     };
     struct health *h = p->health;
     char service[HOST_BYTES_MAX + 8];
+    const char *authority = check->host;
     struct gs_addr address = check->address;
     GS_BUF_LOCAL(body, HEALTH_GRPC_BYTES_MAX);
 
@@ -435,18 +449,16 @@ probe_start(struct probe *p)
     if (check->grpc)
         health_grpc_request(check->grpc, &body);
     (void)snprintf(service, sizeof(service), "%s:%u", check->service, check->port);
+    if (!authority)
+        authority = check->port == 80 ? check->service : service;
     p->begun_ms = h->loop->now_ms;
     p->fetch = fetch_start(&(struct fetch_options){
         .loop = h->loop,
-        .protocol = check->grpc || (check->http && check->http2) ? FETCH_HTTP2
-                    : check->http                                ? FETCH_HTTP1
-                                                                 : FETCH_TCP,
+        .protocol = protocol_of(check),
         .address = address,
         .pool = h->pool,
         .request = { .method = gs_slice_str(check->grpc ? "POST" : "GET"),
-                     .authority = gs_slice_str(check->host         ? check->host
-                                               : check->port == 80 ? check->service
-                                                                   : service),
+                     .authority = gs_slice_str(authority),
                      .path = gs_slice_str(check->grpc ? HEALTH_GRPC_PATH : check->http),
                      .te_trailers = check->grpc != NULL,
                      .fields = fields,

@@ -232,9 +232,13 @@ set_error(struct registry *r, char **slot, const char *error)
 static const char *
 error_text(const char *path, const struct gs_problem *p, struct gs_arena *a)
 {
-    return gs_arena_printf(a, "%s:%u:%u: %s%s%s%s%s", path, p->line, p->column,
-                           p->field ? p->field : "", p->field ? ": " : "", p->message,
-                           p->hint ? "; " : "", p->hint ? p->hint : "");
+    const char *text = p->message;
+
+    if (p->field)
+        text = gs_arena_printf(a, "%s: %s", p->field, text);
+    if (p->hint)
+        text = gs_arena_printf(a, "%s; %s", text, p->hint);
+    return gs_arena_printf(a, "%s:%u:%u: %s", path, p->line, p->column, text);
 }
 
 /* Turns the text of a file into a table of workloads. If the text is not valid, returns NULL and

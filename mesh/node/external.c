@@ -20,9 +20,10 @@ static struct gs_slice
 authority_of(const struct config_target *t, struct gs_arena *a)
 {
     const char *host = strchr(t->host, ':') ? gs_arena_printf(a, "[%s]", t->host) : t->host;
+    uint16_t default_port = t->tls ? 443 : 80;
 
-    return gs_slice_str(
-        t->port == (t->tls ? 443 : 80) ? host : gs_arena_printf(a, "%s:%u", host, t->port));
+    return gs_slice_str(t->port == default_port ? host
+                                                : gs_arena_printf(a, "%s:%u", host, t->port));
 }
 
 static struct origin

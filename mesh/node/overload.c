@@ -233,7 +233,12 @@ sheds_calls(const struct suspect *t)
 static const char *
 seconds_text(double s, char out[static 16])
 {
-    (void)snprintf(out, 16, s < 1 ? "%.0f ms" : s < 10 ? "%.2g s" : "%.0f s", s < 1 ? s * 1000 : s);
+    if (s < 1)
+        (void)snprintf(out, 16, "%.0f ms", s * 1000);
+    else if (s < 10)
+        (void)snprintf(out, 16, "%.2g s", s);
+    else
+        (void)snprintf(out, 16, "%.0f s", s);
     return out;
 }
 
@@ -281,14 +286,18 @@ examine(const struct node *n, struct suspect *t)
                                                                           : JUDGED_FINE;
 }
 
+static const char *
+event_of_change(enum judgement from, enum judgement to)
+{
+    if (to == JUDGED_FINE)
+        return from == JUDGED_OVERLOADED ? "service.not_overloaded" : "service.not_failing";
+    return to == JUDGED_OVERLOADED ? "service.overloaded" : "service.failing";
+}
+
 static void
 log_change(struct node *n, struct suspect *t, enum judgement to)
 {
-    bool is_queue = (to == JUDGED_FINE ? t->logged : to) == JUDGED_OVERLOADED;
-    const char *event = to == JUDGED_FINE
-                            ? is_queue ? "service.not_overloaded" : "service.not_failing"
-                        : is_queue ? "service.overloaded"
-                                   : "service.failing";
+    const char *event = event_of_change(t->logged, to);
     struct journal_field fields[5] = { journal_text("service", gs_slice_str(t->service)),
                                        journal_text("ns", gs_slice_str(t->ns)),
                                        journal_number("port", t->port) };

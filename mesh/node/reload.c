@@ -93,6 +93,7 @@ place_text(const struct gs_problem *p, char *out, size_t size)
 static void
 log_problem(const struct gs_problem *p, struct journal *j, uint64_t wall_ms, size_t errors)
 {
+    enum gs_log_level level = p->severity == GS_SEV_ERROR ? GS_LOG_ERROR : GS_LOG_WARN;
     char place[4200];
     struct journal_field fields[] = {
         journal_text("place", gs_slice_str(place_text(p, place, sizeof(place)))),
@@ -103,9 +104,10 @@ log_problem(const struct gs_problem *p, struct journal *j, uint64_t wall_ms, siz
         journal_number("errors", errors),
     };
 
-    journal_add(j, wall_ms, p->severity == GS_SEV_ERROR ? GS_LOG_ERROR : GS_LOG_WARN,
-                j ? "config.rejected" : "config.problem", fields,
-                j ? GS_COUNT(fields) : GS_COUNT(fields) - 1);
+    if (j)
+        journal_add(j, wall_ms, level, "config.rejected", fields, GS_COUNT(fields));
+    else
+        journal_add(NULL, wall_ms, level, "config.problem", fields, GS_COUNT(fields) - 1);
 }
 
 /* Logs the errors of a rejected configuration. The first one also goes into the journal, as the

@@ -352,6 +352,14 @@ struct former {
     bool same; /* its own record has not changed */
 };
 
+static const char *
+former_text(const struct former *was, bool restarted)
+{
+    if (restarted)
+        return "restarted";
+    return was->state == GOSSIP_UNKNOWN ? "new" : gossip_state_name(was->state);
+}
+
 /* Logs how the member e has changed from its former state `was`. Tests and users search the log by
  * event name, such as member.up, so one change causes at most one event. */
 static void
@@ -359,9 +367,7 @@ log_node(const struct roster *r, struct entry *e, const struct former *was, cons
          uint64_t wall_ms)
 {
     bool restarted = gossip_is_live(was->state) && e->n.boot != was->boot;
-    const char *was_text = restarted                      ? "restarted"
-                           : was->state == GOSSIP_UNKNOWN ? "new"
-                                                          : gossip_state_name(was->state);
+    const char *was_text = former_text(was, restarted);
 
     switch (e->n.state) {
     case GOSSIP_ALIVE:

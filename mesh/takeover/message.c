@@ -18,8 +18,12 @@ struct coder {
 };
 
 #define CODE_NUMBER(c, field, max)                                                                 \
-    ((c)->out ? cursor_put_be((c)->out, (uint64_t)(field), 8)                                      \
-              : (void)((field) = (__typeof__(field))cursor_number(&(c)->in, max)))
+    do {                                                                                           \
+        if ((c)->out)                                                                              \
+            cursor_put_be((c)->out, (uint64_t)(field), 8);                                         \
+        else                                                                                       \
+            (field) = (__typeof__(field))cursor_number(&(c)->in, max);                             \
+    } while (0)
 
 /* The count of a list. Reading also makes room for its items. */
 #define CODE_COUNT(c, items, count, max)                                                           \

@@ -251,8 +251,10 @@ takeover_ask(struct takeover *t, struct gs_why *why)
     char noted[sizeof(((struct listener *)NULL)->path)];
 
     t->other = link_connect(t, path, &asking_ops);
-    if (!t->other && errno != EACCES && node_dir_socket(c->state_dir, noted, sizeof(noted)))
-        t->other = link_connect(t, path = noted, &asking_ops);
+    if (!t->other && errno != EACCES && node_dir_socket(c->state_dir, noted, sizeof(noted))) {
+        path = noted;
+        t->other = link_connect(t, path, &asking_ops);
+    }
     if (!t->other && errno == EACCES)
         return gs_refuse(why, GS_E_DENIED, "%s: %s; run this as the user of the node", path,
                          strerror(errno));

@@ -182,7 +182,7 @@ ready_limit_ms(const struct node *n, struct gs_arena *arena)
     uint64_t bytes = gs_file_bytes(gs_arena_printf(arena, "%s/mesh.state", n->config->state_dir));
     uint64_t load_ms = bytes / LOAD_BYTES_PER_MS;
 
-    return load_ms < READY_MS ? READY_MS : load_ms < READY_MAX_MS ? load_ms : READY_MAX_MS;
+    return GS_MIN(GS_MAX(load_ms, READY_MS), READY_MAX_MS);
 }
 
 static void
