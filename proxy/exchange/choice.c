@@ -30,7 +30,8 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
                    : balance_pick(x->worker, s, tried, &x->attempt.trial);
     if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s) && trouble_is_judged(x) &&
         (in_turn = pick_in_turn(x->worker, s, e, tried, &x->attempt.trial))) {
-        x->attempt.has_turn =
+        x->attempt.has_turn = true;
+        x->attempt.spares_others =
             worker_endpoint(x->worker, in_turn)->evidence->judgement.failing >= JUDGEMENT_BAD;
         return in_turn;
     }
@@ -66,7 +67,7 @@ attempt_pick(struct exchange *x)
     if (x->user)
         request_set_claims(x, NULL);
     agents_before_pick(x);
-    x->attempt.has_turn = false;
+    x->attempt.has_turn = x->attempt.spares_others = false;
     if (!e)
         e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
                                        : choose_endpoint(x, exchange_tried(x, &room));

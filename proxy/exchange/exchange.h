@@ -69,7 +69,8 @@ struct attempt {
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
     uint64_t runs_until_ms;    /* the end of its extension, once it runs on past perTryTimeout */
-    bool has_turn;             /* its endpoint often fails, but the others have no room */
+    bool has_turn;             /* the endpoints take turns, for example because none has room */
+    bool spares_others;        /* its endpoint often fails, and gets its turn all the same */
     bool is_judged;            /* its result has yet to count for the judgement (trouble.h) */
     bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
     bool only_listens; /* the response is a stream that counts as no load (agents/calls/work.h) */

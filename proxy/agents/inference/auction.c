@@ -328,6 +328,17 @@ balance_again(struct auction *a, const struct bidder *choice)
     return best;
 }
 
+/* Instances also take turns to stay within their rate limits, of which a bid shows nothing. So a
+ * call gives up its turn only for a free slot, or for an instance that has more of its prompt. */
+static bool
+keeps_turn(const struct auction *a, const struct bidder *winner)
+{
+    const struct bidder *own = &a->bidders[0];
+
+    return a->exchange->attempt.has_turn && own->has_bid && own->bid.position == 0 &&
+           own->bid.seen >= winner->bid.seen;
+}
+
 static struct step_result
 on_over(struct exchange *x, enum hold_result result GS_UNUSED, void *auction)
 {
@@ -339,6 +350,8 @@ on_over(struct exchange *x, enum hold_result result GS_UNUSED, void *auction)
 
     auction_cancel(a);
     winner = cheapest(a);
+    if (winner && keeps_turn(a, winner))
+        winner = &a->bidders[0];
     seen_blocks = winner ? prefix_blocks(winner->bid.seen) : 0;
     is_silent = !a->bidders[0].has_bid && !a->bidders[0].is_denied;
     /* If the balancer's choice has sent no bid, it keeps the request, unless the winner has most of
@@ -549,7 +562,7 @@ is_decided(const struct exchange *x)
     bool ignores_load = s->balance && (s->balance->kind == BALANCE_ROUND_ROBIN ||
                                        s->balance->kind == BALANCE_RANDOM);
 
-    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || x->attempt.has_turn ||
+    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || x->attempt.spares_others ||
         ignores_load)
         return true;
     return x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
