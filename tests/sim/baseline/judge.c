@@ -236,6 +236,9 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (s->slots > 0 && s->cancels &&
         (mesh->plan->has_hopeless_calls || (peak_load(s) > 1 && s->load < 1 && !with->arrivals)))
         return LIMIT_NEWEST_FIRST;
+    /* The queue of a series cannot grow, so the oldest first would have served nearly all. */
+    if (s->slots > 0 && is_series(s) && s->load > 1 && !with->arrivals)
+        return LIMIT_NEWEST_FIRST;
     if (s->trouble == LIMITED && rule == RULE_RETRIES &&
         patience_of(mesh->plan, call) < mesh->plan->mean_work_ns + RETRIES * SECOND)
         return LIMIT_NO_TIME_TO_WAIT;
