@@ -650,7 +650,7 @@ runs_on_ms(struct exchange *x)
     uint64_t now_ms = x->worker->loop->now_ms, until_ms = x->attempt.runs_until_ms;
     bool has_retry;
 
-    if (!policy || !gs_fsm_is(&x->fsm, X_SENT) || result_waits_for_caller(x) ||
+    if (!policy || !gs_fsm_is(&x->fsm, X_SENT) || body_waits_for_caller(x) ||
         !retry_lists_failure(policy, REASON_RESPONSE_TIMEOUT))
         return 0;
     has_retry = x->retries.attempts + x->retries.extensions - x->retries.hand_backs <=

@@ -236,3 +236,16 @@ body_send(struct exchange *x, bool all)
     else
         charge_as_kept(x);
 }
+
+bool
+body_waits_for_caller(const struct exchange *x)
+{
+    bool awaits_100 = x->head.expects_100 && x->result.received == 0 && !x->continue_sent;
+
+    if (x->request_ended || awaits_100 || x->head.framing == FRAMING_NONE ||
+        gs_fsm_is(&x->fsm, X_WAITING))
+        return false;
+    if (!x->attempt.upstream)
+        return true;
+    return !x->attempt.is_full && x->body.unsent == 0 && side_room(x->attempt.upstream) > 0;
+}

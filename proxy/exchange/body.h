@@ -25,6 +25,9 @@ void body_keep(struct exchange *x, struct gs_slice bytes);
  * `all`, it ignores the room. The trailers and the end of the request follow, if they have
  * arrived. */
 void body_send(struct exchange *x, bool all);
+/* Is the endpoint waiting for the caller to send the rest of the request? If so, a delay is not the
+ * endpoint's fault. */
+bool body_waits_for_caller(const struct exchange *x);
 /* Returns what prompt_read() finds in the kept body, which must be complete. Up to three steps need
  * that, so it is read only once. The result is valid as long as the body is kept. */
 const struct prompt_facts *body_facts(struct exchange *x);

@@ -9,6 +9,8 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/services.h>
 
+#include "proxy/exchange/body.h"
+
 /* A tunnel may last for days, so it counts as a success once it has been open for this time. */
 #define TUNNEL_MS 1000
 
@@ -324,7 +326,7 @@ on_still_open(struct gs_timer *t)
         canary_end(x, RESULT_SUCCESS);
         return;
     }
-    if (!c->is_tunnel && !is_node_missing(c) && !result_waits_for_caller(x) &&
+    if (!c->is_tunnel && !is_node_missing(c) && !body_waits_for_caller(x) &&
         x->time.blocked_since_ms == 0)
         count_once(c, EVENT_MARKS + c->mark, &c->cell->marks[c->mark]);
     if (++c->mark < STAT_MARK_SLOW)

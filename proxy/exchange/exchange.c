@@ -559,7 +559,7 @@ exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t l
     if (x->head.is_connect || x->head.framing == FRAMING_NONE)
         return 0;
     reads_body = x->attempt.upstream || (x->hold && x->hold->body_bytes > 0);
-    if (reads_body && has_idle_limit(x) && result_waits_for_caller(x))
+    if (reads_body && has_idle_limit(x) && body_waits_for_caller(x))
         return limit_ms;
     return uploaded_ns > 0 && quiet_ms < limit_ms ? limit_ms - quiet_ms : 0;
 }
@@ -585,7 +585,7 @@ has_caller_used_up_slot(const struct exchange *x)
 {
     uint64_t quiet_ms = (x->worker->loop->now_ns - x->time.uploaded_ns) / 1000000;
 
-    return x->result.status == 101 || result_waits_for_caller(x) ||
+    return x->result.status == 101 || body_waits_for_caller(x) ||
            (x->time.uploaded_ns > 0 && 2 * quiet_ms < x->time.timeout_ms);
 }
 

@@ -533,9 +533,6 @@ const struct subset *retries_newest_subset(const struct exchange *x,
                                            const struct service **service);
 
 /* result.c: what an attempt means for its endpoint */
-/* Is the endpoint waiting for the caller to send the rest of the request? If so, a delay is not the
- * endpoint's fault. */
-bool result_waits_for_caller(const struct exchange *x);
 /* Reads x-gossamer-score from the headers or trailers of a response. */
 void result_read_score(struct exchange *x, const struct head *h);
 /* x->result.score holds a valid score plus 1, so that 0 can mean that there is none. */

@@ -18,6 +18,7 @@
 #include "proxy/exchange/exchange.h"
 
 #include "proxy/agents/agents.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/connection.h"
 #include "proxy/exchange/hang.h"
@@ -89,19 +90,6 @@ latency_ns(const struct exchange *x)
     return waited_ns(x, x->time.answered_ns ?: x->worker->loop->now_ns);
 }
 
-bool
-result_waits_for_caller(const struct exchange *x)
-{
-    bool awaits_100 = x->head.expects_100 && x->result.received == 0 && !x->continue_sent;
-
-    if (x->request_ended || awaits_100 || x->head.framing == FRAMING_NONE ||
-        gs_fsm_is(&x->fsm, X_WAITING))
-        return false;
-    if (!x->attempt.upstream)
-        return true;
-    return !x->attempt.is_full && x->body.unsent == 0 && side_room(x->attempt.upstream) > 0;
-}
-
 /* Returns true if the caller has kept the attempt waiting. A timeout, or an endpoint that gives up,
  * may then be the caller's fault. */
 static bool
@@ -113,7 +101,7 @@ caller_was_slow(const struct exchange *x)
 
     if (blocked_ms >= SLOW_CALLER_MS || (blocked_ms > 0 && blocked_ms >= age_ms / 2))
         return true;
-    return result_waits_for_caller(x) && age_ms >= SLOW_CALLER_MS;
+    return body_waits_for_caller(x) && age_ms >= SLOW_CALLER_MS;
 }
 
 /* ---- ejection ---- */
@@ -549,7 +537,7 @@ is_unrelated_to_version(enum reason r)
 static bool
 is_caused_by_caller(const struct exchange *x, enum request_result result)
 {
-    return result == RESULT_CANCELLED ? result_waits_for_caller(x)
+    return result == RESULT_CANCELLED ? body_waits_for_caller(x)
                                       : result == RESULT_FAILURE && caller_was_slow(x);
 }
 
@@ -929,7 +917,7 @@ result_abandoned(struct exchange *x)
     bool awaits_rest = a->undecided && exchange_is_balanced(x) && !x->response_ended;
     struct subject to;
 
-    if ((!awaits_headers && !awaits_rest) || result_waits_for_caller(x) ||
+    if ((!awaits_headers && !awaits_rest) || body_waits_for_caller(x) ||
         tracker_is_unreachable(a->tracker))
         return;
     if ((!x->result.is_event_stream || has_given_up(x)) && find_subject(x, &to))
@@ -1004,7 +992,7 @@ result_failure(struct exchange *x, enum reason r)
             record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
-        if (result_waits_for_caller(x) || a->waiter.ticket)
+        if (body_waits_for_caller(x) || a->waiter.ticket)
             return;
         balance_observe_error(x->worker, a->endpoint, latency_ns(x));
         trouble_on_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence);

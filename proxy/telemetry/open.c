@@ -13,6 +13,7 @@
 
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/models/llm.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/telemetry/access.h"
 #include "proxy/telemetry/overdue.h"
@@ -79,7 +80,7 @@ wait_of(const struct exchange *x)
         return WAIT_EVENTS;
     if (is_responding && !x->response_ended)
         return WAIT_RESPONSE_BODY;
-    if (x->response_ended || result_waits_for_caller(x))
+    if (x->response_ended || body_waits_for_caller(x))
         return WAIT_UPLOAD;
     return x->body.unsent > 0 || (!x->request_ended && head_has_body(&x->head)) ? WAIT_ENDPOINT_READ
                                                                                 : WAIT_RESPONSE;

@@ -18,6 +18,7 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/agents/providers/targets.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/inner.h"
 #include "proxy/exchange/origin.h"
@@ -242,7 +243,7 @@ record_silence(struct exchange *x, const struct preview *p, enum reason r)
 
     GS_ASSERT(x->failover->tracks_silence); /* otherwise `key` is not set */
     if (gave_up && !p->has_ended && waited_ms > p->longest_ms) {
-        if (!result_waits_for_caller(x) && x->time.blocked_since_ms == 0)
+        if (!body_waits_for_caller(x) && x->time.blocked_since_ms == 0)
             silence_on_nothing(all, x->failover->key, waited_ms, now_ms);
     } else if (p->has_content || p->has_ended) {
         silence_on_content(all, x->failover->key, p->longest_ms, now_ms);

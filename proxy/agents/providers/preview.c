@@ -13,6 +13,7 @@
 #include "proxy/agents/models/prompt.h"
 #include "proxy/agents/providers/failover.h"
 #include "proxy/agents/read/lexer.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
 #include "proxy/agents/inference/placement.h"
@@ -442,7 +443,7 @@ static void
 on_timer(struct gs_timer *t)
 {
     struct preview *p = GS_CONTAINER(t, struct preview, timer);
-    uint64_t waited_ms = result_waits_for_caller(p->exchange) ? 0 : preview_waited_ms(p);
+    uint64_t waited_ms = body_waits_for_caller(p->exchange) ? 0 : preview_waited_ms(p);
 
     if (p->head.status < 400 && waited_ms < p->limit_ms)
         gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
