@@ -204,3 +204,14 @@ hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waite
     evidence_of(x, e)->timed_out_ms = now_ms;
     return answered_ms(x, e) <= began_ms && (x->affinity.session == 0 || x->retries.attempts == 1);
 }
+
+bool
+hang_is_at_holder(const struct exchange *x, enum reason r)
+{
+    const struct service *s;
+
+    if (r != REASON_RESPONSE_TIMEOUT || !x->failover)
+        return false;
+    s = snapshot_service(x->worker->root, x->service_id);
+    return exchange_is_at_holder(x) || (s && s->is_shared);
+}

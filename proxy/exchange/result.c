@@ -799,15 +799,6 @@ record_speed(struct exchange *x, struct latency_record *latency)
                     loop->now_ms);
 }
 
-/* A hard prompt can keep a provider silent. An ejection at a holder would affect all callers of the
- * site, so there the silence is recorded only for the caller that has met it (failover.c). */
-static bool
-is_silence_at_holder(const struct exchange *x, enum reason r)
-{
-    return r == REASON_RESPONSE_TIMEOUT && x->failover && exchange_is_at_holder(x) &&
-           x->attempt.trial.token == 0;
-}
-
 /* Decides between success and fault when a response with good headers has ended. A broken upgraded
  * connection is no fault, because its end reveals nothing about the endpoint. */
 static void
@@ -823,8 +814,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
         if (!exchange_is_balanced(x) || tracker_is_unreachable(x->attempt.tracker) ||
-            x->attempt.caller_erred || (is_broken && caller_was_slow(x)) ||
-            is_silence_at_holder(x, r))
+            x->attempt.caller_erred || (is_broken && caller_was_slow(x)) || hang_is_at_holder(x, r))
             return;
         if (exchange_is_to_holder(x)) { /* as in result_response() */
             balance_count(x->worker, at, BALANCE_FAILURE);
@@ -992,11 +982,11 @@ result_failure(struct exchange *x, enum reason r)
             record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
-        if (body_waits_for_caller(x) || a->waiter.ticket)
+        if (body_waits_for_caller(x) || a->waiter.ticket || hang_is_at_holder(x, r))
             return;
         balance_observe_error(x->worker, a->endpoint, latency_ns(x));
         trouble_on_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence);
-        if (!is_silence_at_holder(x, r) && is_timeout_a_fault(x))
+        if (is_timeout_a_fault(x))
             record_fault(x, OUTLIER_LOCAL);
         break;
     default:

@@ -11,6 +11,7 @@
 #include "tests/sim/node/process.h"
 
 #define WRITABLE(type, pointer) ((type *)(uintptr_t)(pointer))
+#define ONE_SECOND_EACH ROUTE("llm", "{ " TO_LLM ", retries: { attempts: 1, perTryTimeout: 1s } }")
 
 static struct service *
 llm_of(struct mesh *m, uint32_t node)
@@ -92,19 +93,103 @@ a_callers_http2_ejects_no_target(struct mesh *m)
     shared_end(m);
 }
 
+static void
+expect_first_targets_serve(struct mesh *m, enum agent a)
+{
+    uint32_t before = shared.targets[0][0].served + shared.targets[1][0].served;
+
+    shared_set_status(0, 0);
+    expect(m, prompts_with(m, 200, 10, (struct prompt){ a }) == 10);
+    expect(m, shared.targets[0][0].served + shared.targets[1][0].served == before + 10);
+}
+
+static void
+start_prompts(struct mesh *m, uint32_t count, struct prompt p)
+{
+    while (count-- > 0)
+        (void)prompt_start(m, p);
+}
+
 /* One caller's prompts keep the first target silent until the route's timeout, while another
  * caller's would be answered. */
 static void
 a_callers_timeouts_eject_no_target(struct mesh *m)
 {
-    shared_begin(m, ROUTE("llm", "{ " TO_LLM ", retries: { attempts: 1, perTryTimeout: 1s } }"));
+    shared_begin(m, ONE_SECOND_EACH);
     shared_set_status(HANGS, 0);
-    for (uint32_t i = 0; i < 24; i++)
-        (void)prompt_start(m, (struct prompt){ LOOPER });
+    start_prompts(m, 24, (struct prompt){ LOOPER });
     shared_run(m, 3 * SECOND);
-    shared_set_status(0, 0);
-    expect(m, prompts_with(m, 200, 10, (struct prompt){ CODER }) == 10);
-    expect(m, shared.targets[0][0].served + shared.targets[1][0].served == 10);
+    expect_first_targets_serve(m, CODER);
+    shared_end(m);
+}
+
+/* The callers on the holder's own machine use the same targets as those of all other nodes. */
+static void
+the_timeouts_of_a_holders_own_caller_eject_no_target(struct mesh *m)
+{
+    shared_begin(m, ONE_SECOND_EACH);
+    shared_set_status(HANGS, 0);
+    start_prompts(m, 24, (struct prompt){ HOLDER_NODE });
+    shared_run(m, 3 * SECOND);
+    expect_first_targets_serve(m, CODER);
+    shared_end(m);
+}
+
+/* A caller skips the target after three timeouts, but with another User-Agent it starts anew. A
+ * target that often fails loses a share of all calls even without an ejection. */
+static void
+a_callers_timeouts_move_no_share_of_calls(struct mesh *m)
+{
+    char agent[32];
+
+    shared_begin(m, ONE_SECOND_EACH);
+    shared_set_status(HANGS, 0);
+    for (uint32_t i = 0; i < 24; i++) {
+        (void)snprintf(agent, sizeof(agent), "user-agent: %u\r\n", i);
+        (void)PROMPT(m, GUEST, .fields = agent);
+    }
+    expect_first_targets_serve(m, CODER);
+    shared_end(m);
+}
+
+/* The limited node ignores the route's timeout, so it is the holder that cuts the streams. */
+static void
+a_callers_cut_streams_eject_no_target(struct mesh *m)
+{
+    const struct route_table *t;
+
+    shared_begin(m, ROUTE("llm", "{ " TO_LLM ", timeout: 2s }"));
+    t = snapshot_find(snapshot_current(m->nodes[3].hub), GS_SLICE("llm"), 80, GS_SLICE("default"))
+            .routes;
+    WRITABLE(struct route_rule, &t->rules[0])->timeout_ms = 0;
+    shared_set_status(STALLS, 0);
+    start_prompts(m, 24, (struct prompt){ GUEST, .is_stream = true });
+    shared_run(m, 3 * SECOND);
+    expect(m, shared_served() == 24 && GS_ALL(i, 24, !shared.answers[i].stream));
+    expect_first_targets_serve(m, CODER);
+    shared_end(m);
+}
+
+/* The first target is ejected for its errors, and has recovered. A hard prompt happens to be the
+ * call that tests it. */
+static void
+a_callers_timeout_prolongs_no_ejection(struct mesh *m)
+{
+    uint32_t asked;
+
+    shared_begin(m, ONE_SECOND_EACH);
+    shared.external[1] = NULL;
+    shared_reload(m);
+    shared_set_status(500, 0);
+    start_prompts(m, 24, (struct prompt){ CODER });
+    shared_run(m, SECOND);
+    expect(m, node_counters(&m->nodes[0]).ejections[OUTLIER_5XX] == 1);
+    shared_run(m, (OUTLIER_BASE_MS + 10000) * MS);
+    shared_set_status(HANGS, 0);
+    asked = shared.targets[0][0].asked;
+    (void)PROMPT(m, LOOPER);
+    expect(m, shared.targets[0][0].asked == asked + 1);
+    expect_first_targets_serve(m, CODER);
     shared_end(m);
 }
 
@@ -260,9 +345,7 @@ a_full_table_of_names_mixes_no_timeouts(struct mesh *m)
         struct answer *a = prompt_start(m, (struct prompt){ LOOPER });
 
         shared_run(m, 10 * SECOND);
-        loop_touch(a->stream->loop);
-        stream_abort(a->stream);
-        shared_run(m, 100 * MS);
+        prompt_give_up(m, a);
     }
     shared_set_status(0, 0);
     expect(m, PROMPT(m, LOOPER)->status == 200 && shared.targets[0][1].served == 1);
@@ -275,6 +358,10 @@ const struct scenario_of_path holder_abuse_scenarios[] = {
     HOLDERS(a_limited_node_can_neither_hide_nor_tunnel),
     HOLDERS(a_callers_http2_ejects_no_target),
     HOLDERS(a_callers_timeouts_eject_no_target),
+    HOLDERS(the_timeouts_of_a_holders_own_caller_eject_no_target),
+    HOLDERS(a_callers_timeouts_move_no_share_of_calls),
+    HOLDERS(a_callers_cut_streams_eject_no_target),
+    HOLDERS(a_callers_timeout_prolongs_no_ejection),
     HOLDERS(a_greedy_caller_leaves_room_in_the_pool),
     HOLDERS(a_limited_node_is_no_holder),
     HOLDERS(another_site_is_refused),

@@ -143,7 +143,7 @@ serve_model(struct target *t, struct server_conn *c)
         server_head(c, 200, "content-type: text/event-stream\r\n");
         server_chunk(c, GS_SLICE("data: {\"model\":\"m\",\"choices\":[{\"delta\":"
                                  "{\"content\":\"a\"}}]}\n\n"));
-        c->ends_ns = machines.now_ns + STREAM_NS;
+        c->ends_ns = t->status == STALLS ? 0 : machines.now_ns + STREAM_NS;
     } else {
         respond(c, 200, JSON, "{\"model\":\"m\"," USAGE "}");
     }
@@ -171,7 +171,7 @@ on_request(struct server_conn *c)
         return;
     if (t->status == 401)
         respond(c, 401, JSON, "{\"error\":{\"code\":\"invalid_api_key\"}}");
-    else if (t->status != 0)
+    else if (t->status > STALLS)
         respond(c, t->status, JSON "retry-after: 1\r\n", "{\"error\":{\"message\":\"no\"}}");
     else if (gs_slice_eq(path, GS_SLICE("/v1/models")))
         respond(c, 200, JSON,
@@ -287,6 +287,14 @@ prompt_wait(struct mesh *m, struct answer *a)
         shared_run(m, 10 * MS);
     expect(m, !a->stream);
     return a;
+}
+
+void
+prompt_give_up(struct mesh *m, struct answer *a)
+{
+    loop_touch(a->stream->loop);
+    stream_abort(a->stream);
+    shared_run(m, 100 * MS);
 }
 
 uint32_t

@@ -15,7 +15,9 @@
 
 #define CALL_TOKENS 1000
 #define STREAM_NS (3 * SECOND)
-#define HANGS 1 /* as a target's status */
+/* As a target's status: it sends nothing, or it stops after the first event of a stream. */
+#define HANGS 1
+#define STALLS 2
 
 #define MANIFEST(api, kind, name, spec)                                                            \
     "---\n{ apiVersion: " api "/v1, kind: " kind ", metadata: { name: " name " }, spec: { " spec   \
@@ -89,6 +91,7 @@ uint32_t shared_served(void);
 struct answer *prompt_start(struct mesh *m, struct prompt p);
 void prompt_finish(struct answer *a);
 struct answer *prompt_wait(struct mesh *m, struct answer *a);
+void prompt_give_up(struct mesh *m, struct answer *a); /* the agent closes its connection */
 #define PROMPT(m, ...) prompt_wait(m, prompt_start(m, (struct prompt){ __VA_ARGS__ }))
 /* Sends the calls one after the other, and returns how many have got this status. */
 uint32_t prompts_with(struct mesh *m, unsigned status, uint32_t count, struct prompt p);
