@@ -26,6 +26,8 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
 
     if (e || (s->is_sticky && (e = affinity_recall(x))))
         return e;
+    if (exchange_is_to_holder(x) && may_go_anywhere(x, s) && (e = hang_find_holder(x, tried)))
+        return e;
     e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
                    : balance_pick(x->worker, s, tried, &x->attempt.trial);
     if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s) && trouble_is_judged(x) &&

@@ -3,6 +3,7 @@
 #include "proxy/exchange/hang.h"
 
 #include "proxy/agents/agents.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/trouble.h"
 #include "proxy/upstream/latency.h"
 
@@ -128,6 +129,78 @@ hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried
     if (best != picked && x->attempt.trial.token != 0)
         outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
     return best;
+}
+
+/* ---- calls through a holder ---- */
+
+/* Calls that were open at the same time may have been silent at several holders. The caller then
+ * stays at the first of those, so that its further calls all teach the same one. */
+const struct endpoint *
+hang_find_holder(const struct exchange *x, const struct tried *tried)
+{
+    const struct subset *s = x->route.subset;
+    struct worker *w = x->worker;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct tracker_evidence *evidence = evidence_of(x, s->endpoints[i]);
+
+        if (hang_is_possible(evidence, w->loop->now_ms) &&
+            silence_stays(&w->proxy->silences, hang_key(x, evidence), w->loop->now_ms) &&
+            balance_may_use(w, s->endpoints[i], tried))
+            return s->endpoints[i];
+    }
+    return NULL;
+}
+
+/* Returns how long the attempt has waited since its request was sent. until_ns: 0 for now. */
+static uint64_t
+waited_until_ms(const struct exchange *x, uint64_t until_ns)
+{
+    uint64_t sent_ns = GS_MAX(x->attempt.started_ns, attempt_uploaded_ns(x));
+
+    return (GS_MAX(until_ns ?: x->worker->loop->now_ns, sent_ns) - sent_ns) / 1000000;
+}
+
+/* Returns for how long the attempt had been waiting in vain when it ended with r, or 0 if it has
+ * not ended in silence. If a timeout of the holder expires first, the holder responds with 504, or
+ * cuts the response. */
+static uint64_t
+silent_ms(const struct exchange *x, enum reason r, bool is_answered)
+{
+    bool is_given_up = r == REASON_RESPONSE_TIMEOUT || r == REASON_CLIENT_LEFT ||
+                       r == REASON_UPSTREAM_CUT || x->result.status == 504;
+    bool is_due_to_caller = body_waits_for_caller(x) || x->time.blocked_since_ms != 0;
+
+    if (!is_given_up || is_due_to_caller || x->attempt.waiter.ticket ||
+        tracker_is_unreachable(x->attempt.tracker))
+        return 0;
+    return is_answered && x->result.sent > 0 ? x->worker->loop->now_ms - x->time.moved_ms
+                                             : waited_until_ms(x, 0);
+}
+
+/* An error ends the stay, because another holder may have a working key, or room in its limits. */
+void
+hang_on_holder_end(struct exchange *x, const struct endpoint *holder, enum reason r,
+                   bool is_answered)
+{
+    struct silences *all = &x->worker->proxy->silences;
+    struct tracker_evidence *evidence = evidence_of(x, holder);
+    uint64_t now_ms = x->worker->loop->now_ms, waited_ms = silent_ms(x, r, is_answered);
+    unsigned status = x->result.status;
+
+    if (x->head.idempotent || x->affinity.session)
+        return;
+    if (waited_ms >= SILENCE_MIN_MS) {
+        evidence->timed_out_ms = now_ms;
+        silence_on_holder(all, hang_key(x, evidence), waited_ms, now_ms);
+    } else if (!hang_is_possible(evidence, now_ms)) {
+        return;
+    } else if (status == 429 || status >= 500 || (status == 0 && r != REASON_CLIENT_LEFT)) {
+        silence_end_stay(all, hang_key(x, evidence));
+    } else if (is_answered) {
+        silence_on_content(all, hang_key(x, evidence),
+                           waited_until_ms(x, x->time.content_ns ?: x->time.answered_ns), now_ms);
+    }
 }
 
 /* ---- everybody's calls ---- */

@@ -28,6 +28,12 @@ uint32_t hang_load(const struct exchange *x, const struct endpoint *e);
 /* Returns `picked`, or a better endpoint if this caller has recently timed out at that one. */
 const struct endpoint *hang_steer(struct exchange *x, const struct endpoint *picked,
                                   const struct tried *tried);
+/* Returns the holder at which this caller stays (silence.h), or NULL if it has no usable one. */
+const struct endpoint *hang_find_holder(const struct exchange *x, const struct tried *tried);
+/* Call this when an attempt at a holder ends with r. It decides whether the caller stays there.
+ * is_answered: the caller has got a good response, and not only the headers of a stream. */
+void hang_on_holder_end(struct exchange *x, const struct endpoint *holder, enum reason r,
+                        bool is_answered);
 
 enum hang_verdict {
     HANG_NONE,    /* the caller has left too early to learn anything about the endpoint */

@@ -859,10 +859,13 @@ result_end(struct exchange *x, enum reason r)
 {
     struct attempt *a = &x->attempt;
     uint64_t now_ns = x->worker->loop->now_ns;
+    struct subject to;
 
     overdue_on_attempt_end(x, r);
     if (x->canary)
         judge_answer(x, r);
+    if (exchange_is_to_holder(x) && a->tracker && find_subject(x, &to))
+        hang_on_holder_end(x, to.endpoint, r, a->undecided && !awaits_answer(x));
     if (a->undecided && !x->tunnel)
         decide(x, a->undecided, r);
     a->undecided = NULL;

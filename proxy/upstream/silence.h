@@ -29,6 +29,8 @@ struct silence {
      * endpoint is not being skipped. */
     _Atomic uint64_t trial_ms;
     _Atomic uint64_t suspected_until_ms; /* `calls` count as load until then */
+    _Atomic uint64_t skipped_ms;         /* when the endpoint began to be skipped */
+    _Atomic uint64_t stay_until_ms;      /* for a holder; see silence_on_holder() */
     _Atomic uint32_t slowest_ms;         /* the longest recent wait that led to content */
     _Atomic uint16_t calls, trials;
 };
@@ -55,3 +57,11 @@ uint32_t silence_load(struct silences *all, uint64_t key, uint64_t now_ms);
 /* Call this when a call goes to the endpoint. If the endpoint is being skipped and a test of it is
  * due, this call counts as that test (a trial). */
 void silence_on_call(struct silences *all, uint64_t key, uint64_t now_ms);
+
+/* For a call through the holder of a shared provider, call this instead of silence_on_nothing().
+ * The holder has counted the silence against one of its targets, and skips that target after a few
+ * such calls. Every other holder would have to learn the same, so the caller now *stays* at this
+ * one. The stay ends if the calls are still silent when the holder must have learned. */
+void silence_on_holder(struct silences *all, uint64_t key, uint64_t waited_ms, uint64_t now_ms);
+bool silence_stays(struct silences *all, uint64_t key, uint64_t now_ms);
+void silence_end_stay(struct silences *all, uint64_t key);

@@ -5,6 +5,8 @@
 #include <gossamer/snapshot.h>
 #include <gossamer/workload.h>
 
+#include <gossamer/limits/requests.h>
+
 #include "tests/sim/node/holders_world.h"
 
 #define STAT "/api/v1/history?samples=true&total=true&service=llm&direction=outbound"
@@ -356,6 +358,100 @@ a_slow_model_is_no_hanging_holder(struct mesh *m)
     expect(m, prompts_with(m, 504, 200, (struct prompt){ CODER }) > 0);
     c = node_counters(&m->nodes[2]);
     expect(m, GS_ALL(f, GS_COUNT(c.ejections), c.ejections[f] == 0));
+    shared_end(m);
+}
+
+/* Sends calls one after the other, and gives each up after 5 s. Returns how many were lost. */
+static uint32_t
+lost_calls(struct mesh *m, uint32_t count, struct prompt p)
+{
+    uint32_t lost = 0;
+
+    while (count-- > 0) {
+        struct answer *a = prompt_start(m, p);
+
+        for (uint32_t i = 0; i < 50 && a->stream; i++)
+            shared_run(m, 100 * MS);
+        if (a->stream)
+            prompt_give_up(m, a);
+        lost += !strstr(a->text, p.is_stream ? "[DONE]" : "usage");
+    }
+    return lost;
+}
+
+static uint32_t
+asked_at(uint32_t holder)
+{
+    return shared.targets[holder][0].asked + shared.targets[holder][1].asked;
+}
+
+/* With keys of its own, a node loses three calls too, and then one for each test of the target. */
+static void
+a_hanging_target_is_learned_once(struct mesh *m)
+{
+    uint32_t before[2];
+
+    shared_begin(m, "");
+    shared_set_status(HANGS, 0);
+    expect(m, lost_calls(m, 14, (struct prompt){ CODER }) == 3);
+    for (uint32_t i = 0; i < 5; i++) {
+        shared_run(m, OUTLIER_MAX_MS * MS);
+        expect(m, lost_calls(m, 6, (struct prompt){ CODER }) == 1);
+    }
+    shared_set_status(0, 0);
+    expect(m, lost_calls(m, 20, (struct prompt){ LOOPER }) == 0); /* it is not affected */
+    expect(m, shared.targets[0][0].served > 0 && shared.targets[1][0].served > 0);
+    expect(m, shared.targets[0][0].served + shared.targets[1][0].served == 20);
+    shared_run(m, 2 * OUTLIER_MAX_MS * MS);
+    before[0] = asked_at(0);
+    before[1] = asked_at(1);
+    expect(m, lost_calls(m, 20, (struct prompt){ CODER }) == 0);
+    expect(m, asked_at(0) > before[0] && asked_at(1) > before[1]);
+    shared_end(m);
+}
+
+static void
+a_hanging_target_is_learned_once_by_any_timeout(struct mesh *m)
+{
+    shared_begin(m, ROUTE("llm", "{ match: [{ headers: { x-each: { exact: a } } }], " TO_LLM
+                                 ", retries: { attempts: 1, perTryTimeout: 1s, retryOn: '429' } },"
+                                 "{ " TO_LLM ", timeout: 4s }"));
+    shared_set_status(HANGS, 0);
+    expect(m, lost_calls(m, 14, (struct prompt){ CODER }) == 3);
+    expect(m, lost_calls(m, 14, (struct prompt){ GUEST, .fields = "x-each: a\r\n" }) == 3);
+    shared_set_status(STALLS, 0);
+    expect(m, lost_calls(m, 8, (struct prompt){ LOOPER, .is_stream = true }) == 3);
+    shared_end(m);
+}
+
+/* Returns the holder at which the agent has lost a call, and therefore stays. */
+static uint32_t
+lose_a_call(struct mesh *m, enum agent a)
+{
+    uint32_t before = asked_at(1);
+
+    shared_set_status(HANGS, 0);
+    expect(m, lost_calls(m, 1, (struct prompt){ a }) == 1);
+    shared_set_status(0, 0);
+    return asked_at(1) > before;
+}
+
+static void
+a_caller_does_not_stay_at_a_broken_holder(struct mesh *m)
+{
+    uint32_t at;
+
+    shared_begin(m, ROUTE("llm", "{ " TO_LLM ", timeout: 2s }"));
+    at = lose_a_call(m, CODER);
+    shared.targets[at][0].status = shared.targets[at][1].status = HANGS;
+    expect(m, lost_calls(m, 20, (struct prompt){ CODER }) < 10);
+    shared_run(m, 3 * 60 * SECOND);
+    at = lose_a_call(m, LOOPER);
+    shared.targets[at][0].status = shared.targets[at][1].status = 500;
+    expect(m, lost_calls(m, 20, (struct prompt){ LOOPER }) < 10);
+    shared_run(m, 3 * 60 * SECOND);
+    node_kill(&m->nodes[lose_a_call(m, GUEST)]);
+    expect(m, lost_calls(m, 20, (struct prompt){ GUEST }) == 0);
     shared_end(m);
 }
 
@@ -776,6 +872,9 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_holder_with_a_refused_key_hands_calls_back),
     HOLDERS(a_call_that_a_target_has_got_is_not_handed_back, .timeouts.response_ms = 5000),
     HOLDERS(streams_outlast_planned_changes),
+    HOLDERS(a_hanging_target_is_learned_once),
+    HOLDERS(a_hanging_target_is_learned_once_by_any_timeout),
+    HOLDERS(a_caller_does_not_stay_at_a_broken_holder),
     HOLDERS(a_killed_holder_loses_only_its_open_calls),
     HOLDERS(without_a_live_holder_calls_and_check_fail),
     HOLDERS(no_change_of_external_loses_a_bill),
