@@ -149,6 +149,12 @@ changes_use_holder(unsigned node, unsigned service)
 }
 
 bool
+changes_is_holder(unsigned node)
+{
+    return GS_ANY(s, CONFIGURED + 1, kinds[node][s] == HOLDER);
+}
+
+bool
 changes_have_shared(unsigned service, uint64_t since_ns)
 {
     return service <= CONFIGURED &&

@@ -44,6 +44,7 @@ end_call(struct party *p)
         !p->request->deliveries[1].is_good && p->request->fate == p->request->number)
         unlucky[unlucky_count++ % GS_COUNT(unlucky)] = p->request;
     p->request->is_over = true;
+    p->request->ended_ns = machines.now_ns;
     p->request = NULL;
     run.open--;
     gs_loop_disarm(p->loop, &p->leaves);
@@ -169,10 +170,11 @@ clients_call(void *unused, uint64_t number)
     uint64_t count = run_number("crowd", number);
     struct draw d = run_draw("request", number);
     struct gs_buf text = BUFFER;
-    char subject[16];
+    char subject[32];
 
     (void)unused;
-    (void)snprintf(subject, sizeof(subject), "s%u %s", service, count > 1 ? "x-crowd" : "");
+    (void)snprintf(subject, sizeof(subject), "s%u %s %s", service, count > 1 ? "x-crowd" : "",
+                   kills_are_planned() ? "own-user" : "");
     d.subject = gs_slice_str(subject);
     draw_set(&d, "s", "%u", service);
     draw_set(&d, "handle", "%s", handles[service][0] ? handles[service] : "made-by-0");

@@ -73,6 +73,7 @@ uint64_t run_number(const char *rule, uint64_t number); /* draws by a rule that 
 
 struct delivery { /* of a request to a server */
     unsigned port;
+    unsigned sender; /* the node that has connected to the server */
     uint64_t digest; /* of the response's body */
     uint64_t tokens; /* that the response reports */
     bool is_sent;    /* the whole response */
@@ -84,7 +85,7 @@ struct delivery { /* of a request to a server */
 
 struct request {
     unsigned long long id;
-    uint64_t started_ns;
+    uint64_t started_ns, ended_ns;
     /* The numbers of two draws: that of the request, and that of its node, its service and the
      * servers' responses. The calls of a crowd share both. */
     uint64_t number, fate;
@@ -209,9 +210,19 @@ bool changes_have_kept(unsigned service, const char *word, uint64_t since_ns);
 /* Has the called host been a service for the calling node, ever since the call has started? */
 bool changes_have_kept_service(const struct request *r);
 bool changes_use_holder(unsigned node, unsigned service); /* the node lacks its keys */
+bool changes_is_holder(unsigned node);                    /* of any service */
 /* Has the service had holders, and no other kind on any node, ever since that time? */
 bool changes_have_shared(unsigned service, uint64_t since_ns);
 bool changes_have_ignored_tokens(void); /* on any node, at any time */
+
+/* ---- a holder that is killed (kills.c) ---- */
+
+void kills_plan(void); /* before the first call */
+bool kills_are_planned(void);
+uint64_t kills_stretch(void);             /* the factor for the pauses between calls */
+void kills_after_change(uint64_t number); /* may kill a holder, and returns when it runs again */
+/* Was the node killed during the call, or less than after_ns after the call's end? */
+bool kills_have_hit(unsigned node, const struct request *r, uint64_t after_ns);
 
 /* ---- the oracles (oracles.c, memory.c) ---- */
 

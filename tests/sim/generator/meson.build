@@ -5,6 +5,7 @@ generator_lib = static_library('generator',
         'changes.c',
         'clients.c',
         'grammar.c',
+        'kills.c',
         'memory.c',
         'oracles.c',
         'party.c',
@@ -68,12 +69,15 @@ if cmocka_dep.found()
         'authz_decide',
         'cost_count',
         'end_read',
+        'ledger_load',
+        'node_take_spent',
         'origin_keys',
         'predict_change',
         'proxy_counters',
         'secrets_remove',
         'trust_account_principal',
         'spending_settle',
+        'survey_put_missing',
     ]
         wraps += '-Wl,--wrap=' + name
     endforeach

@@ -11,6 +11,12 @@
 /* If no server fails, a call reaches one server, and those of two mirrors. Each of up to three
  * targets may be asked for its models, or lead to a service with mirrors of its own. */
 #define GOOD_DELIVERIES_MAX 12
+/* What a killed node has counted within these times may be lost, as the manual says. It saves the
+ * totals of `cost` every 10 s, and reports the usage of budgets to the other nodes of its site
+ * twice a second. A node that is alone in its site has only its disk. */
+#define COST_LOST_NS (10500 * MS)
+#define USAGE_LOST_NS SECOND
+#define USAGE_LOST_ALONE_NS (20 * SECOND)
 #define MIRROR_MARK GS_SLICE("x-gossamer-mirror")
 
 /* ---- body: each body arrives whole, with its declared length ---- */
@@ -277,6 +283,16 @@ judge_request(struct party *server)
 
 /* ---- budget: a service has served what its budget was charged ---- */
 
+/* A provider's node charges its calls, whereas those to an instance are charged by the caller's. */
+static bool
+may_have_lost_usage(const struct request *r)
+{
+    unsigned node = is_provider(r->served_by->port) ? r->served_by->sender : r->node;
+
+    return kills_have_hit(node, r,
+                          node == 2 && run_has("sites") ? USAGE_LOST_ALONE_NS : USAGE_LOST_NS);
+}
+
 /* The budget "audit" has an account for each call, so one call's charge cannot hide another's. The
  * account must have at least the tokens of the response that the client got from this service.
  * Apart from estimates, it must not have more than all servers have reported. A call that passes
@@ -310,7 +326,7 @@ judge_budget(const struct request *r, unsigned service)
                  service);
     used = number_after(account, "\"used\":");
     estimated = number_after(account, "\"estimated\":");
-    if (used < served ||
+    if ((used < served && !may_have_lost_usage(r)) ||
         used > estimated + (changes_have_shared(service, r->started_ns) ? 1 : 2) * reported)
         run_fail(ORACLE_BUDGET,
                  "call %llu: s%u has served %llu tokens and all servers %llu, but its budget was "
@@ -340,37 +356,81 @@ judge_call(const struct request *r)
 
 /* ---- bill: two nodes see each call to a shared provider, but only one bills it ---- */
 
-/* `gossamer cost` must have at least the tokens that the clients got from the service. Apart from
- * estimates, it must not have more than the service's targets have reported. */
+struct bill {          /* in tokens */
+    uint64_t served;   /* what the clients got from the service */
+    uint64_t at_risk;  /* the part of that which a killed holder may not have saved */
+    uint64_t reported; /* by the service's targets */
+};
+
+static void
+add_to_bill(struct bill *b, const struct request *r, unsigned service)
+{
+    GS_EACH(const struct delivery, d, r->deliveries, r->delivered) {
+        if (service_at(d->port) != service)
+            continue;
+        b->reported += d->tokens;
+        if (d != r->served_by || !r->is_billable)
+            continue;
+        b->served += d->tokens;
+        b->at_risk += kills_have_hit(d->sender, r, COST_LOST_NS) ? d->tokens : 0;
+    }
+}
+
+/* A row of `gossamer cost` must have at least the tokens that were served, unless the response
+ * names a gap. Apart from estimates, it must never have more than the targets have reported.
+ * row: NULL if it is missing. */
+static void
+judge_row(const char *row, struct bill b, bool has_gap, const char *subject)
+{
+    uint64_t billed =
+        number_after(row, "\"input_tokens\":") + number_after(row, "\"output_tokens\":");
+    uint64_t most = b.reported + number_after(row, "\"estimated_input_tokens\":") +
+                    number_after(row, "\"estimated_output_tokens\":");
+
+    if (billed > most)
+        run_fail(ORACLE_BILL, "%s has billed %llu tokens too many", subject,
+                 (unsigned long long)(billed - most));
+    if (billed < b.served - b.at_risk)
+        run_fail(ORACLE_BILL, "%s has billed %llu tokens too few", subject,
+                 (unsigned long long)(b.served - b.at_risk - billed));
+    else if (billed < b.served && !has_gap)
+        run_fail(ORACLE_BILL, "%s has lost %llu tokens in a kill, but cost names no gap", subject,
+                 (unsigned long long)(b.served - billed));
+}
+
+/* In the total, the calls that a kill may have lost would hide others that are billed twice. So in
+ * a run with a kill, each call has a user of its own, and thus a row. */
 void
 judge_bill(unsigned service)
 {
-    uint64_t served = 0, reported = 0, billed, estimated;
-    const char *total;
-    char path[64];
+    struct bill total = { 0 };
+    const char *response;
+    char text[64], subject[32];
+    bool has_gap;
 
-    if (run.outcome->calls == 0 || !changes_have_shared(service, request_find(1)->started_ns))
+    if (run.outcome->calls == 0 || !changes_have_shared(service, machines.now_ns))
         return;
+    (void)snprintf(text, sizeof(text), "/api/v1/cost?since=2000-01&by=user&service=s%u", service);
+    response = operator_get(&run.mesh->nodes[0], text);
+    has_gap = strstr(response, "last calls may be missing") != NULL;
     for (uint64_t id = 1; id <= run.outcome->calls; id++) {
         const struct request *r = request_find(id);
+        struct bill own = { 0 };
 
-        GS_EACH(const struct delivery, d, r->deliveries, r->delivered) {
-            reported += service_at(d->port) == service ? d->tokens : 0;
-            if (service_at(d->port) == service && d == r->served_by && r->is_billable)
-                served += d->tokens;
-        }
+        add_to_bill(&total, r, service);
+        if (!kills_are_planned() || !changes_have_shared(service, r->started_ns))
+            continue;
+        add_to_bill(&own, r, service);
+        (void)snprintf(text, sizeof(text), "\"user\":\"user-%llu\"", r->id);
+        (void)snprintf(subject, sizeof(subject), "call %llu: s%u", r->id, service);
+        judge_row(strstr(response, text), own, has_gap, subject);
     }
-    (void)snprintf(path, sizeof(path), "/api/v1/cost?since=2000-01&service=s%u", service);
-    total = strstr(operator_get(&run.mesh->nodes[0], path), "\"total\":");
-    billed = number_after(total, "\"input_tokens\":") + number_after(total, "\"output_tokens\":");
-    estimated = number_after(total, "\"estimated_input_tokens\":") +
-                number_after(total, "\"estimated_output_tokens\":");
-    if (billed > estimated + reported)
-        run_fail(ORACLE_BILL, "s%u has billed %llu tokens too many", service,
-                 (unsigned long long)(billed - estimated - reported));
-    if (billed < served)
-        run_fail(ORACLE_BILL, "s%u has billed %llu tokens too few", service,
-                 (unsigned long long)(served - billed));
+    (void)snprintf(subject, sizeof(subject), "s%u", service);
+    run_trace(gs_slice_str(strstr(response, "\"total\":") ?: ""),
+              "s%u has served %llu tokens, of which a kill may have lost %llu; cost has", service,
+              (unsigned long long)total.served, (unsigned long long)total.at_risk);
+    if (changes_have_shared(service, request_find(1)->started_ns))
+        judge_row(strstr(response, "\"total\":"), total, has_gap, subject);
 }
 
 /* ---- rest: all counts are 0 ---- */

@@ -164,13 +164,17 @@ make_calls_and_changes(struct mesh *m)
 {
     uint64_t start_ns = machines.now_ns, end_ns = start_ns;
 
-    for (uint64_t i = 1; i <= CALLS; i++)
-        machines_at(end_ns += run_number("call_pause_ms", i) * MS, clients_call, NULL, i);
+    kills_plan();
+    for (uint64_t i = 1; i <= CALLS; i++) {
+        end_ns += run_number("call_pause_ms", i) * kills_stretch() * MS;
+        machines_at(end_ns, clients_call, NULL, i);
+    }
     for (uint64_t i = 1; i <= CHANGES; i++) {
         uint64_t at_ns = start_ns + (end_ns - start_ns) * i / CHANGES;
 
         mesh_run(m, at_ns > machines.now_ns ? at_ns - machines.now_ns : 0);
         changes_make(i);
+        kills_after_change(i);
     }
     while (run.open > 0 && machines.now_ns < end_ns + CALLS_END_NS) {
         mesh_run(m, 100 * MS);

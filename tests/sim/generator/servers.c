@@ -85,6 +85,17 @@ on_sent(struct party *p)
 
 /* ---- requests ---- */
 
+static unsigned
+node_at(struct gs_addr a)
+{
+    for (unsigned node = 0; node < NODES; node++) {
+        a.port = machines.at[node].address.port;
+        if (gs_addr_eq(&a, &machines.at[node].address))
+            return node;
+    }
+    GS_UNREACHABLE("only nodes connect to servers");
+}
+
 static void
 note_delivery(struct party *p)
 {
@@ -94,6 +105,7 @@ note_delivery(struct party *p)
 
     p->delivery = &r->deliveries[r->delivered++];
     p->delivery->port = port;
+    p->delivery->sender = node_at(stream_peer_addr(p->stream));
     p->delivery->is_ordinary = gs_slice_contains(message_word(&p->in, 1), "?ordinary") &&
                                message_number(&p->in, "x-gossamer-hops") == 1 &&
                                !has_field(&p->in, "x-gossamer-mirror");

@@ -10,9 +10,11 @@
 #include <gossamer/authz.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/spending.h>
+#include <gossamer/totals.h>
 #include <gossamer/trust.h>
 
 #include "mesh/api/preview/predict.h"
+#include "mesh/peers/survey.h"
 #include "proxy/agents/budgets/cost.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/origin.h"
@@ -38,6 +40,9 @@ enum mutation {
     SHOWS_KEYS,         /* a holder does not mask its key in a provider's error */
     BILLS_NEVER,        /* at a holder */
     BILLS_TWICE,        /* likewise */
+    SAVES_LATE,         /* a node keeps its totals in memory for as long as calls arrive */
+    LOADS_TWICE,        /* the totals that a killed node has saved */
+    HIDES_GAPS,         /* in `gossamer cost` */
     KEEPS_COUNTING,     /* one request too many */
 };
 
@@ -70,6 +75,9 @@ static const struct bite {
     { "charged more", ORACLE_BUDGET, "was charged 30000", CHARGES_MORE },
     { "never billed", ORACLE_BILL, "too few", BILLS_NEVER },
     { "billed twice", ORACLE_BILL, "too many", BILLS_TWICE },
+    { "lost in a kill", ORACLE_BILL, "too few", SAVES_LATE },
+    { "billed again after a kill", ORACLE_BILL, "too many", LOADS_TWICE },
+    { "hidden gap", ORACLE_BILL, "names no gap", HIDES_GAPS },
     { "copied twice", ORACLE_FAN_OUT, "copy of a copy", REPLACES, "x-request-id: call",
       "x-gossamer-mirror:" },
     { "served often", ORACLE_FAN_OUT, "was served", REPLACES, "x-call: 1??\r\nx-req",
@@ -168,6 +176,31 @@ WRAP(void, cost_count, struct exchange *x, const struct model_use *u, struct sta
         __real_cost_count(x, u, m);
 }
 
+WRAP(struct totals, node_take_spent, struct node *n, struct gs_wake *on_next)
+{
+    bool has_calls = run.outcome->calls > 0 &&
+                     machines.now_ns < request_find(run.outcome->calls)->started_ns + SECOND;
+    struct totals none;
+
+    if (bite->mutation != SAVES_LATE || !has_calls)
+        return __real_node_take_spent(n, on_next);
+    totals_init(&none, 1, 0);
+    return none;
+}
+
+WRAP(void, ledger_load, void *self, struct gs_slice bytes, bool is_saved)
+{
+    __real_ledger_load(self, bytes, is_saved);
+    if (bite->mutation == LOADS_TWICE)
+        __real_ledger_load(self, bytes, is_saved);
+}
+
+WRAP(void, survey_put_missing, struct json_out *j, struct gs_slice node, const char *why)
+{
+    if (bite->mutation != HIDES_GAPS)
+        __real_survey_put_missing(j, node, why);
+}
+
 WRAP(void, proxy_counters, const struct proxy *p, struct proxy_counters *out)
 {
     __real_proxy_counters(p, out);
@@ -185,6 +218,8 @@ fails(const struct bite *b, uint64_t seed)
 
     if (b->oracle == ORACLE_BILL) /* it judges only a service that has been shared all along */
         without |= grammar_feature(GS_SLICE("kind_changes"));
+    if (b->mutation != SAVES_LATE && b->mutation != LOADS_TWICE && b->mutation != HIDES_GAPS)
+        without |= grammar_feature(GS_SLICE("kills"));
     generator_run(&(struct options){ seed, without }, &outcome);
     return strstr(outcome.failures[b->oracle], b->says) != NULL;
 }

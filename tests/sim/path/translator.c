@@ -236,6 +236,14 @@ hop_close(struct stream *s)
     hop_abort(s);
 }
 
+static struct gs_addr
+hop_peer(struct stream *s)
+{
+    struct session *session = GS_CONTAINER(s, struct hop, base)->session;
+
+    return session && session->below ? stream_peer_addr(session->below) : (struct gs_addr){ 0 };
+}
+
 static struct hop *
 hop_new(struct session *s)
 {
@@ -244,7 +252,8 @@ hop_new(struct session *s)
                                            .shutdown = hop_close,
                                            .resume = hop_touch,
                                            .close = hop_close,
-                                           .abort = hop_abort };
+                                           .abort = hop_abort,
+                                           .peer = hop_peer };
     struct hop *h = gs_zalloc(sizeof(*h));
 
     h->base.ops = &ops;
