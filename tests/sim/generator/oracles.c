@@ -293,10 +293,19 @@ may_have_lost_usage(const struct request *r)
                           node == 2 && run_has("sites") ? USAGE_LOST_ALONE_NS : USAGE_LOST_NS);
 }
 
+/* A call that passes the same host twice counts twice. A call to a shared provider can do that only
+ * through a target in the mesh, which a holder uses only for the callers on its own machine. */
+static uint64_t
+most_passes(const struct request *r, unsigned service)
+{
+    bool may_return = run_has("inner") && !changes_use_holder(r->node, service);
+
+    return changes_have_shared(service, r->started_ns) && !may_return ? 1 : 2;
+}
+
 /* The budget "audit" has an account for each call, so one call's charge cannot hide another's. The
  * account must have at least the tokens of the response that the client got from this service.
- * Apart from estimates, it must not have more than all servers have reported. A call that passes
- * the same host twice counts twice, which a call to a shared provider never does. */
+ * Apart from estimates, it must not have more than all servers have reported. */
 static void
 judge_budget(const struct request *r, unsigned service)
 {
@@ -327,7 +336,7 @@ judge_budget(const struct request *r, unsigned service)
     used = number_after(account, "\"used\":");
     estimated = number_after(account, "\"estimated\":");
     if ((used < served && !may_have_lost_usage(r)) ||
-        used > estimated + (changes_have_shared(service, r->started_ns) ? 1 : 2) * reported)
+        used > estimated + most_passes(r, service) * reported)
         run_fail(ORACLE_BUDGET,
                  "call %llu: s%u has served %llu tokens and all servers %llu, but its budget was "
                  "charged %llu, of which %llu are estimated",
