@@ -3,6 +3,8 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include <gossamer/limits/inference.h>
+
 #include "tests/sim/baseline/baseline.h"
 
 #define NEVER UINT64_MAX  /* the duration of a call that has failed */
@@ -187,6 +189,18 @@ control_has_long_queue(const struct run *control, uint32_t call)
     return false;
 }
 
+/* Did the control have more open calls when this one began than a node lets wait for a slot? */
+static bool
+control_exceeds_queue(const struct run *control, uint32_t call)
+{
+    uint64_t at_ns = control->outcomes[call].began_ns;
+    uint32_t open = 0;
+
+    GS_EACH(const struct outcome, o, control->outcomes, control->plan->call_count)
+        open += o->began_ns <= at_ns && at_ns < o->ended_ns;
+    return open > SLOT_WAITING_MAX;
+}
+
 /* Were calls already late when the nodes got their first ones, or had the good servers been without
  * room since before then? The nodes then have no calm time with which they could compare. */
 static bool
@@ -232,6 +246,9 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (s->slots > 0 &&
         (s->pace == POLLS || s->errands > 0 || s->trouble == HANGING || s->trouble == DYING))
         return LIMIT_SLOTS;
+    if (s->slots > 0 && with->ending == ERROR_STATUS && !with->arrivals &&
+        control_exceeds_queue(control, call))
+        return LIMIT_FULL_QUEUE;
     /* A short surge makes the queue outlast the patience, as a long call does. */
     if (s->slots > 0 && s->cancels &&
         (mesh->plan->has_hopeless_calls || (peak_load(s) > 1 && s->load < 1 && !with->arrivals)))
