@@ -9,6 +9,7 @@ import shutil
 import socket
 import struct
 import subprocess
+import sys
 
 import pytest
 
@@ -170,8 +171,8 @@ def test_a_suggestion_names_the_commands_that_have_run_for_longer(mesh):
     """The node is restarted without its history, so only `old` has started before the records begin."""
 
     def call_as(name):
-        script = "while read _; do curl -s -o /dev/null -w '%{http_code}\\n' http://tools/; done"
-        command = [BIN, "exec", "--socket", n.socket, "--as", name, "--", "sh", "-c", script]
+        script = "import sys, urllib.request as r\nfor _ in sys.stdin: print(r.urlopen('http://tools/').status)"
+        command = [BIN, "exec", "--socket", n.socket, "--as", name, "--", sys.executable, "-uc", script]
         return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment())
 
     def call(p):

@@ -10,8 +10,9 @@ import types
 import jwt
 import pytest
 from cryptography import x509
-from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from lib import http1, token_tasks
 from lib.app import App
@@ -81,6 +82,11 @@ def test_each_algorithm_passes_and_no_attack(mesh):
         text = f"{b64(json.dumps({'alg': 'HS256', 'kid': kid}).encode())}.{good[0].split('.')[1]}"
         return f"{text}.{b64(hmac.digest(secret, text.encode(), hashlib.sha256))}"
 
+    def with_wrong_hash(key):  # a newer PyJWT refuses to use a key of P-256 for ES384
+        text = f"{b64(json.dumps({'alg': 'ES384', 'kid': key.kid}).encode())}.{good[0].split('.')[1]}"
+        numbers = decode_dss_signature(key.secret.sign(text.encode(), ec.ECDSA(hashes.SHA384())))
+        return f"{text}.{b64(b''.join(n.to_bytes(32, 'big') for n in numbers))}"
+
     public = rsa.secret.public_key().public_bytes(PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     unsigned = jwt.encode(claims, None, "none")
     attacks = {
@@ -109,7 +115,7 @@ def test_each_algorithm_passes_and_no_attack(mesh):
             *(tampered(token, sub="root") for token in good),
             theirs.token(header={"kid": "ES256"}, **claims),
             rsa.token(header={"kid": "only-ps"}, **claims),
-            curves[0].token(algorithm="ES384", **claims),
+            with_wrong_hash(curves[0]),
             good[6].rpartition(".")[0] + "." + b64(bytes(64)),
         ],
         "expired": [rsa.token(life_s=-90, **claims)],

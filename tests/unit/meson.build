@@ -218,6 +218,10 @@ cmocka_dep = dependency('cmocka', version: '>=1.1.5', required: get_option('test
 if not cmocka_dep.found()
     warning('cmocka is missing: no unit tests are built')
     unit_tests = {}
+elif cmocka_dep.version().version_compare('>=2.0')
+    # It deprecates macros such as assert_in_range(), but cmocka 1 lacks their successors.
+    cmocka_dep = declare_dependency(dependencies: cmocka_dep,
+        compile_args: '-DCMOCKA_DISABLE_DEPRECATION_WARNINGS')
 endif
 
 # These start threads, so CI runs them under TSan. no_threads.c fails any other test that does.

@@ -65,7 +65,7 @@ on_stopped(void *arg)
 }
 
 static void
-stop(void)
+stop_gossip(void)
 {
     gossip_loop_stop(b.l, on_stopped, &b);
     while (!b.stopped)
@@ -143,7 +143,7 @@ calls_keep_their_order(void **state)
     for (size_t i = 0; i < CALLS; i++)
         assert_int_equal(calls[i].done_at, i + 1);
     gs_free(calls);
-    stop();
+    stop_gossip();
 }
 
 /* All events that a call causes are delivered before the call is done. */
@@ -163,7 +163,7 @@ events_come_before_done(void **state)
     assert_int_equal(none.done_at, 3);
     assert_int_equal(b.events, EVENTS + 1);
     assert_int_equal(b.out_of_order, 0);
-    stop();
+    stop_gossip();
 }
 
 /* The event has only the id. */
@@ -178,7 +178,7 @@ removed_members_are_reported(void **state)
     ask_and_wait(&many);
     assert_int_equal(b.forgotten, EVENTS + 1);
     assert_int_equal(b.out_of_order, 0);
-    stop();
+    stop_gossip();
 }
 
 static void
@@ -191,7 +191,7 @@ a_stop_waits_for_pending_calls(void **state)
         calls[i].more_events = 10;
         ask(&calls[i]);
     }
-    stop();
+    stop_gossip();
     assert_int_equal(b.done, GS_COUNT(calls));
     assert_int_equal(b.events, 10 * GS_COUNT(calls));
 }
@@ -235,7 +235,7 @@ after_a_stall_input_is_processed_before_the_tick(void **state)
     assert_string_equal(fake_log(b.core, log), "rrrt");
     assert_true(b.core->heard[3].now_ms >= due_ms + 100);
     close(fd);
-    stop();
+    stop_gossip();
 }
 
 static void
@@ -254,7 +254,7 @@ the_core_is_ticked_at_its_deadline(void **state)
     assert_true(b.core->heard[0].now_ms >= due_ms);
     gossip_loop_counters(b.l, &n);
     assert_int_equal(n.datagrams_dropped + n.datagrams_failed + n.unreachable, 0);
-    stop();
+    stop_gossip();
 }
 
 /* Given  a core that asks for a pause between events, and has no deadline
@@ -282,7 +282,7 @@ events_wait_for_the_pause_but_calls_do_not(void **state)
     ask_and_wait(&one);
     assert_int_equal(one.events, 3);
     close(fd);
-    stop();
+    stop_gossip();
 }
 
 /* More than one batch, with different senders. One datagram is too long. */
@@ -316,7 +316,7 @@ all_datagrams_are_delivered_unchanged(void **state)
     }
     assert_true(b.core->heard[81].len > PACKET_BYTES_MAX); /* so the core can reject it */
     close(fd);
-    stop();
+    stop_gossip();
 }
 
 static struct gs_addr
@@ -371,7 +371,7 @@ an_unreachable_port_is_reported_and_affects_no_other_datagram(void **state)
     assert_int_equal(n.datagrams_failed, 0);
     assert_int_equal(n.unreachable, 5);
     close(fd);
-    stop();
+    stop_gossip();
 }
 
 /* Given  an address that is blocked
@@ -401,7 +401,7 @@ a_blocked_address_gets_no_datagrams(void **state)
     ask_and_wait(&kick);
     assert_int_equal(recv(fd, got, sizeof(got), MSG_DONTWAIT), 5);
     close(fd);
-    stop();
+    stop_gossip();
 }
 
 /* ---- streams ---- */
@@ -427,7 +427,7 @@ a_stream_is_opened_for_the_core(void **state)
     do {
         ask_and_wait(&look);
     } while (!strchr(look.log, FAKE_OPENED) || !strchr(look.log, FAKE_ACCEPT));
-    stop();
+    stop_gossip();
 }
 
 /* ---- sockets ---- */
@@ -492,7 +492,7 @@ a_stop_frees_no_wake_that_is_being_sent(void **state)
     (void)state;
     start(false);
     is_preempted = true;
-    stop();
+    stop_gossip();
     is_preempted = false;
     assert_false(closed_while_sending);
 }

@@ -39,7 +39,7 @@ uint64_t
 body_digest(struct gs_buf *body)
 {
     for (size_t i = 0; i < GS_COUNT(edits); i++) {
-        char *from = strstr(gs_buf_cstr(body), edits[i].from);
+        char *from = strstr((char *)(uintptr_t)gs_buf_cstr(body), edits[i].from);
         char *to = from ? strstr(from + strlen(edits[i].from), edits[i].to) : NULL;
 
         if (!to)

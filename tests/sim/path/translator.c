@@ -324,7 +324,7 @@ put_head(struct hop *h, bool ends)
 {
     const char *line = gs_buf_cstr(&h->line);
     bool interim = strncmp(line, "HTTP/1.1 1", 10) == 0;
-    char *length = strstr(gs_buf_cstr(&h->fields), "content-length:");
+    char *length = strstr((char *)(uintptr_t)gs_buf_cstr(&h->fields), "content-length:");
 
     if (length)
         length[0] = 'x';
