@@ -146,6 +146,7 @@ proxy_sources = files(
     'http2/h2_request.c',
     'http2/h2_block.c',
     'http2/h2_head.c',
+    'http2/h2_library.c',
     'http2/h2_life.c',
     'http2/h2_send.c',
     'http2/h2_server.c',

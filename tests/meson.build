@@ -32,12 +32,13 @@ net_groups = {
 
 if is_variable('gossamer')
     with_a_bug = executable('gossamer_with_a_bug', 'net/record_bugs.c', 'net/small_kernel.c', 'net/wrong_belief.c',
-        'net/over_read.c',
+        'net/over_read.c', 'net/other_library.c',
         objects: gossamer.extract_all_objects(recursive: false),
         dependencies: [mesh_dep, nghttp2_dep, ssl_dep],
         link_args: [
             '-Wl,--wrap=body_writer_data,--wrap=build_routes,--wrap=endpoints_check,--wrap=getifaddrs,--wrap=netlink_put_text,--wrap=policy_validate',
             '-Wl,--wrap=h1_feed,--wrap=SSL_read_ex,--wrap=nghttp2_session_mem_recv,--wrap=session_decrypt,--wrap=wire_read_packet',
+            '-Wl,--wrap=nghttp2_version',
         ])
     foreach name, files_of : net_groups
         paths = []

@@ -19,6 +19,12 @@
  * payload, so that the other node can distinguish it from ordinary PINGs. */
 #define PROBE_DATA "liveness"
 
+/* nghttp2 has this option since version 1.67. A distribution can update the library without
+ * building gossamer again, so the loader looks for the function, and leaves it NULL if it is
+ * missing. */
+__attribute__((weak)) void nghttp2_option_set_glitch_rate_limit(nghttp2_option *option,
+                                                                uint64_t burst, uint64_t rate);
+
 /* Counts frames without content against the flood limit. Returns 0, or the error that makes nghttp2
  * end the connection. */
 static int
@@ -113,6 +119,16 @@ on_header(nghttp2_session *session GS_UNUSED, const nghttp2_frame *frame, const 
     /* Count the decoded bytes as work. With HPACK, one read can expand to megabytes of headers, and
      * rules and policy examine all of them. */
     return add_work(m, namelen + valuelen);
+}
+
+/* Resets the stream of a field with a forbidden character (RFC 9113 8.2.1), and nghttp2 then calls
+ * on_invalid_frame(). Without this callback, versions from 1.67 on would only skip the field. */
+static int
+on_invalid_header(nghttp2_session *session GS_UNUSED, const nghttp2_frame *frame GS_UNUSED,
+                  nghttp2_rcbuf *name GS_UNUSED, nghttp2_rcbuf *value GS_UNUSED,
+                  uint8_t flags GS_UNUSED, void *arg GS_UNUSED)
+{
+    return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
 }
 
 static void
@@ -631,6 +647,7 @@ callbacks_new(void)
     h2_wire_set_callbacks(c);
     nghttp2_session_callbacks_set_on_begin_headers_callback(c, on_begin_headers);
     nghttp2_session_callbacks_set_on_header_callback(c, on_header);
+    nghttp2_session_callbacks_set_on_invalid_header_callback2(c, on_invalid_header);
     nghttp2_session_callbacks_set_on_begin_frame_callback(c, on_begin_frame);
     nghttp2_session_callbacks_set_unpack_extension_callback(c, on_extension);
     nghttp2_session_callbacks_set_on_frame_recv_callback(c, on_frame);
@@ -649,6 +666,12 @@ options_new(const struct h2_options *of)
 
     GS_ASSERT(nghttp2_option_new(&o) == 0);
     nghttp2_option_set_no_auto_window_update(o, 1);
+    /* We rely on nghttp2 to check the preface, the fields and the length of a body, and to respond
+     * to PINGs. These are its defaults today, but defaults have changed before. */
+    nghttp2_option_set_no_recv_client_magic(o, 0);
+    nghttp2_option_set_no_http_messaging(o, 0);
+    nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(o, 0);
+    nghttp2_option_set_no_auto_ping_ack(o, 0);
     /* Let nghttp2 keep closed streams only in a server session for applications. It then keeps up
      * to streams_max of them, so that it can refuse frames on a closed stream (RFC 9113 5.1). */
     nghttp2_option_set_no_closed_streams(o, !(of->forwards && of->role == H2_SERVER));
@@ -671,6 +694,11 @@ options_new(const struct h2_options *of)
     nghttp2_option_set_max_continuations(o, of->role == H2_SERVER ? H2_CONTINUATIONS_MAX
                                                                   : H2_BLOCK_FRAMES_MAX);
 #endif
+    /* Turn off nghttp2's limit of suspicious frames, because spend() is our limit for those. The
+     * library also counts frames that were in flight when we reset their stream. So one caller who
+     * cancels many calls would end a connection that all callers share. */
+    if (nghttp2_option_set_glitch_rate_limit)
+        nghttp2_option_set_glitch_rate_limit(o, UINT32_MAX, UINT32_MAX);
     return o;
 }
 

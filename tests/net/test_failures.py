@@ -261,6 +261,16 @@ def buggy(monkeypatch):
     monkeypatch.setattr("lib.gossamer.COMPLAINT", re.compile(r"\w+Sanitizer|runtime error:"))
 
 
+@pytest.mark.parametrize(
+    "version, is_faulty", [("1.66.9", False), ("1.67.0", True), ("1.68.1", True), ("1.69.0", False)]
+)
+def test_check_names_a_library_with_a_known_fault(buggy, mesh, version, is_faulty):
+    """The version comes from other_library.c."""
+    n = mesh.node(env={"NGHTTP2_VERSION": version})
+    found = [f for f in n.api("GET", "check")["check"] if f"nghttp2 {version} has a known fault" in str(f)]
+    assert [(f["name"], f["result"]) for f in found] == [("library", "warning")] * is_faulty
+
+
 @pytest.mark.parametrize("place", ["http1", "tls", "datagram", "decrypted datagram", "frame", "decrypted frame"])
 def test_asan_reports_a_read_of_one_byte_past_received_data(buggy, mesh, place):
     """The read is in over_read.c. Its report goes to the node's log, because one in CI's folder fails the stage."""

@@ -459,7 +459,8 @@ test_window_overrun(void **state)
     attack_free(a);
 }
 
-/* The reset waits for the end of the turn. Until then, the stream holds more than its window. */
+/* The reset waits for the end of the turn. Until then, the stream holds more than its window. From
+ * version 1.67 on, nghttp2 drops that frame and ends the connection instead. */
 static void
 test_the_frame_beyond_a_window_breaks_no_invariant(void **state)
 {
@@ -474,9 +475,12 @@ test_the_frame_beyond_a_window_breaks_no_invariant(void **state)
     for (unsigned i = 0; i < 10; i++)
         put(a, DATA, 0, 1, gs_slice(bytes, sizeof(bytes)));
     h2_sink_ops.data(a->server.mux, gs_buf_slice(&a->out));
-    assert_true(a->loop.blocks.used_bytes > H2_WINDOW_BYTES);
+    gs_buf_clear(&a->out);
     h2_check(a->server.mux);
-    attack_free(a);
+    if (a->loop.blocks.used_bytes > H2_WINDOW_BYTES)
+        attack_free(a);
+    else
+        assert_ended(a, REASON_MUX_FLOW);
 }
 
 /* A window that overflows (of a stream and of the connection), and an increment of zero. */
@@ -603,6 +607,28 @@ test_data_after_close(void **state)
     attack_free(a);
 }
 
+/* When callers cancel their calls, the frames that are in flight still arrive. Newer versions of
+ * nghttp2 count those as suspicious, and would by default end the connection after 1,000 or 10,000.
+ */
+static void
+test_frames_that_cross_a_reset_are_no_flood(void **state)
+{
+    struct attack *a = attack_new(true);
+
+    (void)state;
+    put_connect(a, 1, NULL);
+    strike(a);
+    stream_abort(a->pair->taps[0].s);
+    strike(a);
+    for (unsigned i = 0; i < 30000; i++) {
+        put(a, DATA, 0, 1, GS_SLICE("x"));
+        put(a, HEADERS, END_HEADERS, 1, GS_SLICE("\x40\1x\1y"));
+    }
+    strike(a);
+    assert_alive(a);
+    attack_free(a);
+}
+
 /* Many servers and clients keep the window of the whole connection at 64 KiB. That window, and not
  * the network, then decides when a stream can send. */
 static void
@@ -651,6 +677,7 @@ main(void)
         cmocka_unit_test(test_unread_responses),
         cmocka_unit_test(test_unread_refusals),
         cmocka_unit_test(test_data_after_close),
+        cmocka_unit_test(test_frames_that_cross_a_reset_are_no_flood),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

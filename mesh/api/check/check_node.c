@@ -18,6 +18,7 @@
 #include <gossamer/base/contain.h>
 #include <gossamer/base/map.h>
 #include <gossamer/base/problem.h>
+#include <gossamer/h2_library.h>
 #include <gossamer/proxy.h>
 #include <gossamer/limits/requests.h>
 
@@ -160,6 +161,24 @@ put_process(struct check_lines *l, const struct node *n)
     if (blocked.count > 0)
         check_put(l, "node", "faults", CHECK_WARNING, "gossamer debug unblock --all",
                   "gossamer debug block cuts this node off from %s", check_names_text(&blocked));
+}
+
+static void
+put_libraries(struct check_lines *l)
+{
+    struct h2_library h2 = h2_library();
+
+    if (h2.ends_connections)
+        check_put(l, "node", "library", CHECK_WARNING,
+                  "update nghttp2 to 1.69 or later and reload the node, or use the single binary",
+                  "nghttp2 %s has a known fault: one malformed HTTP/2 request or response ends "
+                  "all calls on its connection, also those of other callers",
+                  h2.version);
+    if (h2.lacks_flood_limits)
+        check_put(l, "node", "library", CHECK_WARNING,
+                  "build gossamer with nghttp2 1.61 or later, or use the single binary",
+                  "gossamer was built with an nghttp2 that cannot limit floods of RST_STREAM or "
+                  "CONTINUATION frames");
 }
 
 /* Shows which layers of the sandbox are active. A missing one is no warning, because most operators
@@ -621,6 +640,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     registry_errors(n->registry, put_rejected_file, l);
     put_outdated(l, n);
     put_process(l, n);
+    put_libraries(l);
     put_sandbox(l, n);
     put_crashes(l, n);
     put_old_processes(l, n);

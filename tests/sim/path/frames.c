@@ -1,6 +1,9 @@
 /* frames.c - HTTP/2 clients that write their own frames: floods, pings, and closed windows. */
 #include <string.h>
 
+#include <nghttp2/nghttp2.h>
+
+#include <gossamer/h2_library.h>
 #include <gossamer/limits/http.h>
 
 #include "proxy/state/local.h"
@@ -73,11 +76,21 @@ a_stall_begins_with_the_data(struct mesh *m)
     line_close(l);
 }
 
+static bool
+nghttp2_is_at_least(int minor)
+{
+    return nghttp2_version(0x010000 | minor << 8) != NULL;
+}
+
 static void
 flood(struct line *l, unsigned kind, uint32_t id)
 {
     static const struct gs_slice zeros = { "\0\0\0\0\0\0\0\0", 8 };
 
+    if (kind == 8) { /* a reset that is provoked with an invalid field */
+        frame(l, HEADERS, END_HEADERS, id, GS_SLICE(GET "\x00\x03x:y\x01z"));
+        return;
+    }
     if (kind <= 1 || id == 1)
         frame(l, HEADERS, kind == 2 ? 0 : END_HEADERS, id, GS_SLICE(GET));
     if (kind == 0) /* rapid reset */
@@ -103,7 +116,12 @@ static void
 floods_end_the_connection(struct mesh *m)
 {
     loop_freeze(m->outside[1], true);
-    for (unsigned kind = 0; kind < 8; kind++) {
+    for (unsigned kind = 0; kind < 9; kind++) {
+        /* nghttp2 ends the connection by itself for too many CONTINUATION frames, and from version
+         * 1.67 on also for the first window that overflows. */
+        bool is_protocol_error = kind == 2 || (kind == 1 && nghttp2_is_at_least(67));
+        enum reason why = is_protocol_error ? REASON_HTTP2_PROTOCOL : REASON_HTTP2_FLOOD;
+        uint64_t before = node_counters(&m->nodes[0]).refused[why];
         struct line *l = http2_line(m);
 
         m->nodes[0].raw_requests += 3000;
@@ -112,9 +130,9 @@ floods_end_the_connection(struct mesh *m)
         mesh_run(m, 100 * MS);
         expect(m, l->ended);
         expect(m, node_counters(&m->nodes[0]).exchanges_open == 0);
+        expect(m, node_counters(&m->nodes[0]).refused[why] == before + 1);
         line_close(l);
     }
-    expect(m, node_counters(&m->nodes[0]).refused[REASON_HTTP2_FLOOD] >= 7);
     loop_freeze(m->outside[1], false);
     expect(m, get(m)->status == 200);
 }
@@ -144,11 +162,19 @@ ambiguous_requests_are_refused(struct mesh *m)
     static char bomb[8000] = GET "\x40\x01x\x7f\x81\x1e"; /* a value of 3,968 bytes follows */
     struct line *l = http2_line(m);
     uint32_t id = 1;
+    uint64_t ended = 0; /* connections */
 
     for (size_t i = 0; i < GS_COUNT(blocks); i++, id += 2) {
         frame(l, HEADERS, END_HEADERS | END_STREAM, id, blocks[i]);
         mesh_run(m, MS);
-        expect(m, node_counters(&m->nodes[0]).refused[REASON_BAD_HEAD] == i + 1);
+        if (l->ended) { /* only a library with that known fault may refuse the request this way */
+            expect(m, h2_library().ends_connections);
+            ended++;
+            line_close(l);
+            l = http2_line(m);
+        }
+        expect(m, node_counters(&m->nodes[0]).refused[REASON_HTTP2_PROTOCOL] == ended);
+        expect(m, node_counters(&m->nodes[0]).refused[REASON_BAD_HEAD] == i + 1 - ended);
     }
     memset(bomb + 16, 'v', 3968);
     memset(bomb + 16 + 3968, 0xbe, sizeof(bomb) - 16 - 3968); /* each repeats that field */
@@ -196,6 +222,8 @@ many_streams_allow_fewer_costly_frames(struct mesh *m)
 {
     for (unsigned kind = 0; kind < 6; kind++) {
         bool has_many = kind % 2 == 1;
+        /* From version 1.65 on, nghttp2 has no tree of priorities, and skips PRIORITY frames. */
+        bool is_costly = kind / 2 != 0 || !nghttp2_is_at_least(65);
         struct line *l = http2_line(m);
 
         frame(l, SETTINGS, 0, 0, GS_SLICE("\0\x04\0\0\0\0"));
@@ -209,7 +237,7 @@ many_streams_allow_fewer_costly_frames(struct mesh *m)
         for (int i = 0; kind / 2 == 2 && i < H2_IDLE_FRAMES_BURST * 3 / 4; i++)
             frame(l, GOAWAY, 0, 0, GS_SLICE("\0\0\0\0\0\0\0\0"));
         mesh_run(m, 100 * MS);
-        expect(m, l->ended == has_many);
+        expect(m, l->ended == (has_many && is_costly));
         line_close(l);
     }
 }
