@@ -219,6 +219,44 @@ def test_the_certificate_is_verified(shared, api, tls, error):
         assert "TLS failed" not in n.cli("endpoints", "api.test")[0]
 
 
+def with_openssl_cnf(mesh, *settings):
+    """Returns the environment of a node whose host has these defaults for TLS."""
+    path = mesh.folder / "openssl.cnf"
+    path.write_text("openssl_conf = a\n[a]\nssl_conf = b\n[b]\nsystem_default = c\n[c]\n" + "\n".join(settings) + "\n")
+    return {"OPENSSL_CONF": str(path)}
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "MaxProtocol = TLSv1.2",
+        "Protocol = -TLSv1.3",
+        "SignatureAlgorithms = RSA+SHA256",
+        "ClientSignatureAlgorithms = RSA+SHA256",
+        "CipherString = DEFAULT@SECLEVEL=4",
+    ],
+)
+def test_the_openssl_cnf_of_a_host_cuts_off_no_node(mesh, setting):
+    mesh.node([service("tools", v1=mesh.app("v1"))], env=with_openssl_cnf(mesh, setting))
+    assert mesh.node().ask(host="tools").body == b"v1"
+
+
+@pytest.mark.parametrize(
+    "ciphers, setting, status",
+    [
+        ("DEFAULT", "CipherString = ALL:eNULL@SECLEVEL=0", 200),
+        ("ECDHE-ECDSA-NULL-SHA@SECLEVEL=0", "CipherString = ALL:eNULL@SECLEVEL=0", 503),
+        ("DEFAULT", "MinProtocol = TLSv1.3", 503),
+    ],
+)
+def test_the_openssl_cnf_of_a_host_can_only_tighten_tls_to_servers(mesh, ciphers, setting, status):
+    app, n = tls_app(mesh, "api"), mesh.node(env=with_openssl_cnf(mesh, setting))
+    app.tls.maximum_version = ssl.TLSVersion.TLSv1_2
+    app.tls.set_ciphers(ciphers)
+    mesh.apply(n, entry("api.test", app), with_tls("api.test", mode="SIMPLE", caCertificates=app.ca))
+    assert n.ask(host="api.test").status == status
+
+
 def test_large_bodies_pass_through_tls(shared, api):
     n, body = shared.nodes[0], pattern(8_000_000)
     shared.apply(n, with_tls("api.test", mode="SIMPLE", caCertificates=api.ca))

@@ -184,11 +184,11 @@ tls_context_new(const struct gs_slice pem[TLS_FILES], struct tls_context **out,
                 enum tls_file *wrong, struct gs_why *why)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    SSL_CTX *c = SSL_CTX_new(TLS_client_method());
+    SSL_CTX *c = tls_ssl_context_new(TLS_client_method());
 
-    GS_ASSERT(c);
-    SSL_CTX_set_min_proto_version(c, TLS1_2_VERSION);
-    SSL_CTX_set_options(c, SSL_OP_NO_RENEGOTIATION);
+    /* For servers outside the mesh, the host's policy may demand more than we do, but not less. */
+    if (SSL_CTX_get_min_proto_version(c) < TLS1_2_VERSION)
+        GS_ASSERT(SSL_CTX_set_min_proto_version(c, TLS1_2_VERSION));
     SSL_CTX_set_mode(c, SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_verify(c, SSL_VERIFY_PEER, NULL);
     SSL_CTX_set_verify_depth(c, CHAIN_DEPTH_MAX);

@@ -203,18 +203,35 @@ on_alpn(SSL *ssl, const unsigned char **out, unsigned char *len, const unsigned 
 
 static SSL_CTX *context;
 
+/* All nodes must agree on the protocol and the algorithms, so we override what a host's openssl.cnf
+ * has chosen. For example, its list of signatures may lack Ed25519, which our certificates use. */
 static void
-make_context(void)
+set_algorithms(void)
 {
-    context = SSL_CTX_new(TLS_method());
-    GS_ASSERT(context);
+    static const char signatures[] = "ed25519:ed448:ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:"
+                                     "rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:"
+                                     "rsa_pss_pss_sha256:rsa_pss_pss_sha384:rsa_pss_pss_sha512:"
+                                     "RSA+SHA256:RSA+SHA384:RSA+SHA512";
+
+    SSL_CTX_clear_options(context, SSL_OP_NO_TLSv1_3);
+    SSL_CTX_set_security_level(context, SECURITY_LEVEL);
     GS_ASSERT(SSL_CTX_set_min_proto_version(context, TLS1_3_VERSION));
+    GS_ASSERT(SSL_CTX_set_max_proto_version(context, TLS1_3_VERSION));
+    GS_ASSERT(SSL_CTX_set1_sigalgs_list(context, (uintptr_t)signatures));
+    GS_ASSERT(SSL_CTX_set1_client_sigalgs_list(context, (uintptr_t)signatures));
     GS_ASSERT(SSL_CTX_set_ciphersuites(context, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
                                                 "TLS_CHACHA20_POLY1305_SHA256"));
     /* Allow only fast key exchanges. The default groups include ffdhe8192, which is so slow that a
      * stranger could block a worker with it. The first list needs OpenSSL 3.5. */
     GS_ASSERT(SSL_CTX_set1_groups_list(context, (uintptr_t) "X25519MLKEM768:X25519:P-256") ||
               SSL_CTX_set1_groups_list(context, (uintptr_t) "X25519:P-256"));
+}
+
+static void
+make_context(void)
+{
+    context = tls_ssl_context_new(TLS_method());
+    set_algorithms();
     GS_ASSERT(SSL_CTX_set_num_tickets(context, 0));
     GS_ASSERT(SSL_CTX_set_max_early_data(context, 0));
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);

@@ -9,6 +9,8 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/trust.h>
 
+#define SECURITY_LEVEL 2 /* 112 bits: no SHA-1, no RSA below 2048 bits */
+
 /* ---- tls.c ---- */
 
 struct tls {
@@ -42,6 +44,9 @@ struct tls {
     bool fatal_alert; /* the last alert of the peer was not close_notify */
 };
 
+/* Makes a context with the options that all our connections need. OpenSSL has already applied the
+ * host's openssl.cnf to it, so the caller must set everything else on which it relies. */
+SSL_CTX *tls_ssl_context_new(const SSL_METHOD *method);
 /* Takes ownership of `lower`. The handshake starts when `lower` connects, or after
  * stream_resume(). */
 struct tls *tls_new(struct stream *lower, SSL_CTX *context);

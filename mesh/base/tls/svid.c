@@ -7,7 +7,6 @@
 #define DOMAIN_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789.-_"
 #define PATH_CHARACTERS DOMAIN_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 #define INTERMEDIATES_MAX 4
-#define SECURITY_LEVEL 2 /* 112 bits: no SHA-1, no RSA below 2048 bits */
 
 void
 svid_fini(struct svid *s)

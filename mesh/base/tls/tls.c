@@ -584,6 +584,25 @@ static const struct stream_ops tls_ops = {
     .held = tls_held,
 };
 
+SSL_CTX *
+tls_ssl_context_new(const SSL_METHOD *method)
+{
+    SSL_CTX *c = SSL_CTX_new(method);
+
+    GS_ASSERT(c);
+    SSL_CTX_set_options(c, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+    /* From OpenSSL 3.2 on, a small compressed certificate could make us allocate megabytes. */
+    SSL_CTX_set_options(c, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
+    /* A connection that is cut must never look like a complete response. */
+    SSL_CTX_clear_options(c, SSL_OP_IGNORE_UNEXPECTED_EOF);
+    /* A lower level would allow weak keys, and level 0 even ciphers that do not encrypt. */
+    if (SSL_CTX_get_security_level(c) < SECURITY_LEVEL)
+        SSL_CTX_set_security_level(c, SECURITY_LEVEL);
+    return c;
+}
+
 struct tls *
 tls_new(struct stream *lower, SSL_CTX *context)
 {
