@@ -74,6 +74,15 @@ codec_of(struct h1 *c)
     return (struct codec *)(void *)c->opaque;
 }
 
+/* Each lenient flag of llhttp accepts messages that another parser may frame differently, which
+ * allows request smuggling. So we clear them all, whatever the library's defaults are. */
+static void
+parser_init(llhttp_t *parser, size_t role, const llhttp_settings_t *callbacks)
+{
+    llhttp_init(parser, role == H1_REQUESTS ? HTTP_REQUEST : HTTP_RESPONSE, callbacks);
+    parser->lenient_flags = 0;
+}
+
 /* ---- storage ---- */
 
 struct h1_pool *
@@ -87,7 +96,7 @@ h1_pool_new(void)
         llhttp_t *parser = &p->after_line[role];
         llhttp_errno_t e;
 
-        llhttp_init(parser, role == H1_REQUESTS ? HTTP_REQUEST : HTTP_RESPONSE, &no_callbacks);
+        parser_init(parser, role, &no_callbacks);
         e = llhttp_execute(parser, usual_lines[role], strlen(usual_lines[role]));
         GS_ASSERT(e == HPE_OK);
     }
@@ -341,7 +350,7 @@ static const llhttp_settings_t settings_without_fields = {
 static void
 message_start(struct codec *c)
 {
-    llhttp_init(&c->parser, c->role == H1_REQUESTS ? HTTP_REQUEST : HTTP_RESPONSE, &settings);
+    parser_init(&c->parser, c->role, &settings);
     h1_validator_init(&c->validator, c->role == H1_RESPONSES);
     c->state = H1_HEAD;
     c->complete = false;

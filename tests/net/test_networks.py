@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import shutil
 import socket
 import struct
@@ -276,6 +277,19 @@ def test_ipv6_comes_first_if_ipv4_has_no_route(mesh, ipv4, used):
         n = mesh.node()
         mesh.apply(n, dns_entry(8080))
         wait_for("the address", lambda: list(n.states("api.example")) == [used + ":8080"])
+
+
+def test_the_dns_is_used_whatever_nsswitch_has(mesh):
+    nsswitch = pathlib.Path("/etc/nsswitch.conf")
+    before = nsswitch.read_text()
+    nsswitch.write_text(before.replace("files dns", "files myhostname"))
+    try:
+        with name_server(lambda _, family: "127.0.0.77" if family == socket.AF_INET else ""):
+            n = mesh.node()
+            mesh.apply(n, dns_entry(8080))
+            wait_for("the address", lambda: list(n.states("api.example")) == ["127.0.0.77:8080"])
+    finally:
+        nsswitch.write_text(before)
 
 
 def test_a_container_is_an_instance_and_a_caller(mesh):

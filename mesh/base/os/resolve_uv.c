@@ -268,13 +268,33 @@ on_finish(struct gs_defer *d)
     r->done(r); /* last access: the owner may free it */
 }
 
+/* Only the servers and the search list are left to the host's configuration. */
+static bool
+open_channel(struct gs_lookup *q)
+{
+    char lookups[] = "fb"; /* first /etc/hosts, then the DNS, whatever nsswitch.conf has */
+    struct ares_options options = {
+        .timeout = TIMEOUT_MS,
+        .tries = TRIES,
+        .lookups = lookups,
+        .sock_state_cb = on_socket,
+        .sock_state_cb_data = q,
+    };
+    int given = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB;
+
+#ifdef ARES_OPT_QUERY_CACHE
+    /* From version 1.31 on, c-ares has a cache by default. The second query of on_finish() must
+     * reach the server, so we turn the cache off. */
+    options.qcache_max_ttl = 0;
+    given |= ARES_OPT_QUERY_CACHE;
+#endif
+    return ares_init_options(&q->channel, &options, given) == ARES_SUCCESS;
+}
+
 void
 gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
 {
     struct gs_lookup *q = gs_zalloc(sizeof(*q));
-    struct ares_options options = {
-        .timeout = TIMEOUT_MS, .tries = TRIES, .sock_state_cb = on_socket, .sock_state_cb_data = q
-    };
 
     GS_ASSERT(!r->lookup);
     r->lookup = q;
@@ -286,9 +306,7 @@ gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
     gs_list_init(&q->sockets);
     gs_timer_init(&q->timer, on_timer);
     gs_defer_init(&q->finish, on_finish);
-    if (ares_init_options(&q->channel, &options,
-                          ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_SOCK_STATE_CB) !=
-        ARES_SUCCESS) {
+    if (!open_channel(q)) {
         q->failed = true;
         gs_loop_defer(l, &q->finish);
         return;
