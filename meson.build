@@ -117,6 +117,8 @@ protobuf_dep = dependency('libprotobuf-c', version: '>=1.3', static: portable)
 jansson_dep = dependency('jansson', version: '>=2.13', static: portable)
 cjose_dep = dependency('cjose', version: '>=0.6.2', static: portable)
 
+left_out = [] # the parts whose optional dependency is missing, for the summary
+
 # The order is the architecture: each folder makes one library of the files it lists, linked with
 # nothing but what stands above it here and its own dependencies (tests/unit proves that each
 # links alone, tests/tidy.py checks the includes).
@@ -179,6 +181,7 @@ endif
 
 summary({
     'llhttp': llhttp_text,
+    'left out': left_out.length() > 0 ? ', '.join(left_out) : 'nothing',
     'sanitizers': sanitizers,
     'fuzz': get_option('fuzz'),
 })

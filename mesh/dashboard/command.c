@@ -4,6 +4,7 @@
 #include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include <gossamer/base/listener.h>
@@ -11,6 +12,7 @@
 
 #include "mesh/cli/command.h"
 #include "mesh/dashboard/browser.h"
+#include "mesh/dashboard/files.h"
 #include "mesh/dashboard/server.h"
 
 #define NODE_WAIT_S 120
@@ -47,6 +49,20 @@ print_advice(const struct gs_addr *listen, const struct gs_addr *local)
         (void)fprintf(stderr, "On another machine, first run: ssh -N -L %u:%s %s\n", local->port,
                       gs_addr_text(local, address), host);
     (void)fprintf(stderr, "Anyone with this URL can use the dashboard. Press Ctrl-C to stop it.\n");
+}
+
+/* The build leaves out a library that it does not find (meson.build). */
+static void
+warn_if_left_out(const char *path, const char *library, const char *part)
+{
+    for (const struct dashboard_file *f = dashboard_files; f->path; f++) {
+        if (strcmp(f->path, path) == 0)
+            return;
+    }
+    (void)fprintf(stderr,
+                  "gossamer: warning: this program was built without %s, so the dashboard has no "
+                  "%s\n",
+                  library, part);
 }
 
 static void
@@ -86,6 +102,8 @@ run(struct gs_addr listen, const char *socket, struct access *access)
                    access->token);
     (void)printf("%s\n", url);
     (void)fflush(stdout);
+    warn_if_left_out("/lib/chart.js", "Chart.js", "charts");
+    warn_if_left_out("/lib/dagre.js", "dagre", "graph");
     print_advice(&listen, &local);
     gs_timer_init(&timer, on_browser_time);
     if (isatty(STDOUT_FILENO) && browser_open(url))

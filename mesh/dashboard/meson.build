@@ -29,22 +29,27 @@ page = files(
     'page/widgets.js',
 )
 
-# Debian's libraries. `./run setup` unpacks dagre below the second folder, because its package
-# depends on Node.js and 200 other packages.
+# The page works without these scripts, except for the part that each one draws. A script may lie
+# directly in a folder of js_dirs, or where Debian puts it. `./run setup` unpacks dagre below the
+# second folder, because its package depends on Node.js and 200 other packages.
 libraries = []
-foreach package, path : { 'libjs-chart.js': 'javascript/chart.js/chart.min.js',
-                          'node-dagre-layout': 'nodejs/dagre/dist/dagre.min.js' }
-    found = ''
+foreach part, path : { 'charts': 'javascript/chart.js/chart.min.js',
+                       'graph': 'nodejs/dagre/dist/dagre.min.js' }
+    found = []
     foreach folder : get_option('js_dirs')
-        if found == '' and fs.is_file(folder / path)
-            found = folder / path
-        endif
+        foreach file : [folder / path, folder / fs.name(path)]
+            if fs.is_file(file)
+                found += file
+            endif
+        endforeach
     endforeach
-    if found == ''
-        error('@0@ is missing: run ./run setup, install @1@, or set the option js_dirs'
-            .format(path, package))
+    if found.length() > 0
+        libraries += found[0]
+    else
+        left_out += 'the dashboard\'s ' + part
+        warning('the dashboard will have no @0@, because @1@ is in no folder of the option js_dirs'
+            .format(part, fs.name(path)))
     endif
-    libraries += found
 endforeach
 
 dashboard_files = custom_target('dashboard_files',

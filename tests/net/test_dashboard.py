@@ -30,12 +30,18 @@ def board(node):
     assert f"ssh -N -L {d.address[1]}:127.0.0.1:{d.address[1]} " in d.errors and d.token not in d.errors
 
 
+@pytest.mark.parametrize("library, text", [("Chart.js", b"Chart.js v"), ("dagre", b"graphlib")])
+def test_a_library_is_served_or_reported_as_left_out(node, library, text):
+    """A build leaves out the libraries that it does not find."""
+    with Dashboard(node) as d, d.open(f"/lib/{library.lower().removesuffix('.js')}.js", Authorization=None) as r:
+        is_served = r.status == 200 and r.headers.get_content_type() == "text/javascript" and text in r.read()
+    assert is_served != (f"was built without {library}," in d.errors)
+    if not is_served:
+        pytest.skip(f"the program was built without {library}")
+
+
 def test_files_need_no_token(board):
-    for path, kind, text in [
-        ("/", "text/html", b"<title>"),
-        ("/lib/chart.js", "text/javascript", b"Chart.js v"),
-        ("/lib/dagre.js", "text/javascript", b"graphlib"),
-    ]:
+    for path, kind, text in [("/", "text/html", b"<title>"), ("/main.js", "text/javascript", b"import")]:
         with board.open(path, Authorization=None) as r:
             assert r.status == 200 and r.headers.get_content_type() == kind and text in r.read()
             policy = r.headers["Content-Security-Policy"]

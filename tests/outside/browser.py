@@ -89,6 +89,27 @@ def overlapping_texts(page):
 # ---- nodes of their own ----
 
 
+def test_the_page_names_what_a_build_has_left_out(page, mesh):
+    """The browser blocks the two libraries, as if the build had not found them."""
+    node = mesh.node(
+        [service("triage", v1=mesh.app("v1"))],
+        external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}],
+    )
+    assert node.ask(host="triage").status == ask(node, "small").status == 200
+    page.call("Network.setBlockedURLs", urls=["*/lib/*"])
+    try:
+        with dashboard_of(node, page) as dashboard:
+            page.open(dashboard.url)
+            page.wait(".empty", "has no graph")
+            for fragment in "#/service/default/triage", "#/cost":
+                page.go(fragment)
+                page.wait(".empty", "has no charts")
+                page.wait("tbody tr")
+    finally:
+        page.call("Network.setBlockedURLs", urls=[])
+    page.errors[:] = [error for error in page.errors if "/lib/" not in str(error)]
+
+
 def test_a_month_of_cost(page, mesh):
     """The node runs on each of the last 30 days. With SCREENSHOT=FILE, the page is saved."""
     provider = billing(mesh)

@@ -217,6 +217,7 @@ unit_tests = {
 cmocka_dep = dependency('cmocka', version: '>=1.1.5', required: get_option('tests'))
 if not cmocka_dep.found()
     warning('cmocka is missing: no unit tests are built')
+    left_out += 'the unit tests'
     unit_tests = {}
 elif cmocka_dep.version().version_compare('>=2.0')
     # It deprecates macros such as assert_in_range(), but cmocka 1 lacks their successors.

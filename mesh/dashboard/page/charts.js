@@ -101,6 +101,8 @@ function options({ since, until, step, format, atLeast, atMost }) {
   };
 }
 
+export const hasCharts = 'Chart' in window; // false if gossamer was built without Chart.js
+
 // spec: { series: [{ name, points: [{ x, y }] }], marks: [{ time, kind }], since, until, step,
 // format(y), atLeast, atMost }. A y of null is a gap.
 export function drawChart(canvas, spec) {
@@ -138,5 +140,6 @@ export function drawBars(canvas, { labels, values, format }) {
 
 // Frees the charts that have left the page, or all of them.
 export function destroyCharts({ all = false } = {}) {
+  if (!hasCharts) return;
   for (const chart of Object.values(Chart.instances)) if (all || !chart.canvas.isConnected) chart.destroy();
 }

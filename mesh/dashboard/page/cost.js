@@ -1,12 +1,12 @@
 // What the mesh has spent on models: by day, caller, model and user, and the budgets.
 
 import { Feed, api, now } from './api.js';
-import { destroyCharts, drawBars } from './charts.js';
+import { destroyCharts, drawBars, hasCharts } from './charts.js';
 import { h, patch } from './dom.js';
 import { NONE, command, count, duration, list, money, percent, short } from './format.js';
 import { here, link, route, serviceLink } from './route.js';
 import { callerService } from './traffic.js';
-import { choice, empty, loading, panel, status, table } from './widgets.js';
+import { choice, empty, leftOut, loading, panel, status, table } from './widgets.js';
 
 const POLL_MS = 15000; // each poll asks all nodes
 const ROWS_MAX = 10;
@@ -163,7 +163,7 @@ export function costView() {
         days.data.unknown?.length > 0 && h('p.more', unknownText(days.data)),
         days.data.tiers?.length > 0 && h('p.more', tierText(days.data)),
         gapRemark(days.data)),
-      panel(title, { note: 'Days are in UTC' },
+      panel(title, { note: 'Days are in UTC' }, !hasCharts ? leftOut('charts', 'Chart.js') :
         h('div.charts.days', h('figure', h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))),
       largest.data && h('div.columns', { 'data-key': 'largest' },
         largestPanel('Callers', callers, nameColumn('Caller', 'caller', 'unknown')),

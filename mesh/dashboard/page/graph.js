@@ -10,7 +10,7 @@ import { Topology, neighbourhood } from './topology.js';
 import { OLDER_EVERY_MS, SEVERITY, byHealth, figures, groupBy, idOf, isTrouble, olderFigures, services, success, sum,
   withQuiet } from './traffic.js';
 import { Viewport } from './viewport.js';
-import { empty, icon, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
+import { empty, icon, leftOut, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
   from './widgets.js';
 
 const BOXES_MAX = 300; // a larger mesh is shown by namespace
@@ -174,10 +174,14 @@ export function graphView() {
       h('div.headline', mesh && headline(mesh.boxes.filter((b) => !ns || b.namespace === ns))),
       searchBox('Find a service'), namespaceChoice());
     const { graph, note } = mesh ? select(mesh) : {};
-    const visible = graph?.boxes.length > 0;
+    const hasBoxes = graph?.boxes.length > 0;
+    const visible = hasBoxes && 'dagre' in window;
     const button = (text, label, onclick) => h('button', { 'aria-label': label, onclick }, text);
     viewport.element.classList.toggle('hidden', !visible);
-    patch(overlay, !mesh ? loading() : !graph ? namespaceTiles(mesh.boxes) : !visible && nothingToShow());
+    if (!mesh) patch(overlay, loading());
+    else if (!graph) patch(overlay, namespaceTiles(mesh.boxes));
+    else if (!hasBoxes) patch(overlay, nothingToShow());
+    else patch(overlay, !visible && leftOut('graph', 'dagre'));
     const found = visible ? drawCanvas(graph) : patch(viewport.content);
     patch(controls, visible && legend(styleFor(graph.boxes).labels),
       h('span.note', q && found === 0 ? `No service matches “${q}”.` : note),

@@ -2,7 +2,7 @@
 
 import { Feed, api, now, settings } from './api.js';
 import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
-import { chartLegend, destroyCharts, drawChart } from './charts.js';
+import { chartLegend, destroyCharts, drawChart, hasCharts } from './charts.js';
 import { budgetPanel, spendingOf } from './cost.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
@@ -15,7 +15,7 @@ import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
 import { OLDER_EVERY_MS, byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, idOf,
   isTrouble, limitedShare, olderFigures, providerName, serviceHealth, services, sinceOf, success, sum, sumBy,
   withQuiet } from './traffic.js';
-import { empty, healthStatus, icon, limitNote, loading, panel, periodText, status, table, trafficColumns }
+import { empty, healthStatus, icon, leftOut, limitNote, loading, panel, periodText, status, table, trafficColumns }
   from './widgets.js';
 
 const ROWS_MAX = 50;
@@ -296,6 +296,7 @@ export function serviceView(namespace = '', name = '') {
   }
 
   function chartPanel(service) {
+    if (!hasCharts) return panel('History', {}, leftOut('charts', 'Chart.js'));
     if (!series.data) return panel('History', {}, loading());
     const { source, groups } = lines();
     if (groups.length === 0) {

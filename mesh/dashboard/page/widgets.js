@@ -35,6 +35,10 @@ export function empty(title, ...explanation) {
   return h('div.empty', h('strong', title), h('p', explanation));
 }
 
+// Stands in for a part whose library was missing when gossamer was built.
+export const leftOut = (part, library) => empty(`This build of gossamer has no ${part}`,
+  `It was built without ${library}. The other parts of the dashboard work.`);
+
 export const loading = () => h('div.empty', h('p', 'Loading…'));
 
 export function panel(title, options, ...content) {
