@@ -110,8 +110,8 @@ ssl_dep = dependency('libssl', version: '>=3.0', static: portable)
 crypto_dep = dependency('libcrypto', version: '>=3.0', static: portable)
 # Debian 12 calls it msgpack, Debian 13 msgpack-c.
 msgpack_dep = dependency('msgpack-c', 'msgpack', version: '>=4.0', static: portable)
-nghttp2_dep = dependency('libnghttp2', version: '>=1.43', static: portable)
-yaml_dep = dependency('yaml-0.1', static: portable)
+nghttp2_dep = dependency('libnghttp2', version: '>=1.52', static: portable)
+yaml_dep = dependency('yaml-0.1', version: '>=0.2', static: portable)
 cares_dep = dependency('libcares', version: '>=1.18', static: portable)
 protobuf_dep = dependency('libprotobuf-c', version: '>=1.3', static: portable)
 jansson_dep = dependency('jansson', version: '>=2.13', static: portable)
@@ -149,7 +149,12 @@ if is_variable('mesh_dep')
                 sanitized or get_option('fuzz') ? '-fno-sanitize=all' : [],
                 get_option('fuzz') ? '-Wno-unused-command-line-argument' : []], # the list of uncovered files
             link_args: ['-static-pie', '-Wl,--gc-sections'],
-            override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lto=false', 'b_pgo=off'])
+            override_options: ['b_sanitize=none', 'b_coverage=false', 'b_lto=false', 'b_pgo=off'],
+            install: true) # beside gossamer, which copies it from there to the host
+    else
+        left_out += 'gossamer-cni'
+        warning('gossamer-cni is left out, because the static C library is missing. Only pods on '
+            + 'Kubernetes need it.')
     endif
 
     if meson.can_run_host_binaries()

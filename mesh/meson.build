@@ -309,13 +309,19 @@ else
         configuration: build_info)
 endif
 
+# protoc-c needs nothing else, but is deprecated, and some distributions have dropped it.
+protoc = find_program('protoc-c', required: false)
+if not protoc.found()
+    protoc = find_program('protoc')
+    find_program('protoc-gen-c') # the plugin that protoc runs
+endif
 protobuf_sources = []
 protobuf_headers = []
 foreach name, folder : { 'health': 'instances', 'otlp': 'history', 'workload': 'identity' }
     generated = custom_target(name,
         input: folder / name + '.proto',
         output: [name + '.pb-c.c', name + '.pb-c.h'],
-        command: [find_program('protoc-c'), '--proto_path=@CURRENT_SOURCE_DIR@' / folder,
+        command: [protoc, '--proto_path=@CURRENT_SOURCE_DIR@' / folder,
                   '--c_out=@OUTDIR@', '@PLAINNAME@'])
     protobuf_sources += generated
     protobuf_headers += generated[1]
@@ -332,6 +338,7 @@ install_texts = custom_target('install_texts',
     command: [find_program('python3'), files('install/embed.py'), '@OUTPUT@', '@INPUT@'])
 
 subdir('dashboard')
+subdir('install')
 
 mesh_lib = static_library('mesh', mesh_sources, install_texts, build_info_h, protobuf_headers,
     dashboard_files,
