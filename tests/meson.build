@@ -70,6 +70,7 @@ foreach name, arguments : {
     'tidy': [files('tidy.py'), meson.project_source_root()],
     'tidy-self-test': [files('tidy.py'), '--self-test'],
     'cycles-self-test': [files('cycles.py'), '--self-test'],
+    'requirements': [files('install/requirements.py')],
     'summary-self-test': [files('summary.py'), '--self-test'],
 }
     test(name, python, args: ['-B', arguments], timeout: 120, priority: name == 'tidy' ? 1 : 0,
