@@ -417,7 +417,10 @@ def test_run_knows_each_name_in_the_help_of(command, tmp_path):
 def test_the_jobs_on_github_cover_all_stages_of_ci():
     stages = set(re.findall(r"^stage_(\w+)\(", (ROOT / ".ci/run").read_text(), re.M))
     _, after_a_merge = re.findall(r"'(\[.*?\])'", (ROOT / ".github/workflows/ci.yml").read_text(), re.S)
-    assert set(" ".join(json.loads(after_a_merge)).split()) == {"test", *stages} - {"asan_build", "tsan_build"}
+    weekly = set(re.findall(r"run: \.ci/run (\w+)", (ROOT / ".github/workflows/distributions.yml").read_text()))
+    merged = set(" ".join(json.loads(after_a_merge)).split())
+    assert merged | weekly == {"test", *stages} - {"asan_build", "tsan_build"}
+    assert not merged & weekly, "other distributions must not decide a merge"
 
 
 # ---- other machines ----
