@@ -83,14 +83,29 @@ pace_of(const struct exchange *x, const struct tracker_evidence *endpoint)
 }
 
 static bool
-exceeds(const struct exchange *x, const struct tracker_evidence *endpoint, double ratio)
+exceeds(const struct exchange *x, const struct tracker_evidence *endpoint, double ratio,
+        double least_ms)
 {
     double waited = waited_ms(x), calm_ms;
 
-    if (waited <= JUDGEMENT_LATE_MIN_MS)
+    if (waited <= least_ms)
         return false;
     calm_ms = pace_of(x, endpoint)->calm_ms;
     return calm_ms > 0 && waited > ratio * calm_ms;
+}
+
+static bool
+is_late_call(const struct exchange *x, const struct tracker_evidence *endpoint)
+{
+    return exceeds(x, endpoint, JUDGEMENT_LATE_RATIO, JUDGEMENT_LATE_MIN_MS);
+}
+
+/* A delay below a second is no reason to act while calls still succeed. But a server whose own
+ * timeout is that short loses its calls before any of them is late. */
+static bool
+is_late_error(const struct exchange *x, const struct tracker_evidence *endpoint)
+{
+    return exceeds(x, endpoint, SLOW_ERROR_RATIO, PATIENCE_MIN_MS);
 }
 
 /* A long poll takes as long as nothing happens, so it shows nothing about its server. Its path is
@@ -138,7 +153,7 @@ count_open_calls(struct endpoint_state *at, uint64_t now_ns)
             return;
         if (!awaits_answer(x, at->evidence)) {
             gs_list_remove(&x->attempt.untimed);
-        } else if (x->request_ended && exceeds(x, at->evidence, JUDGEMENT_LATE_RATIO)) {
+        } else if (x->request_ended && is_late_call(x, at->evidence)) {
             add_time(x, at->evidence, true);
         } else {
             gs_list_remove(&x->attempt.untimed);
@@ -174,7 +189,7 @@ trouble_on_attempt(struct exchange *x, struct endpoint_state *at)
 void
 trouble_add_result(struct exchange *x, struct tracker_evidence *endpoint, bool has_failed)
 {
-    if (x->attempt.is_judged && has_failed && exceeds(x, endpoint, SLOW_ERROR_RATIO))
+    if (x->attempt.is_judged && has_failed && is_late_error(x, endpoint))
         trouble_on_timeout(x, endpoint);
     if (x->attempt.is_judged && (has_failed || endpoint->judgement.failing > 0))
         judgement_add_result(&endpoint->judgement, has_failed,
@@ -192,7 +207,7 @@ trouble_on_queue_timeout(struct exchange *x, struct tracker_evidence *endpoint)
     double silent_ms = (double)x->worker->loop->now_ms - (double)endpoint->pace.at_ms;
 
     if (!x->attempt.is_judged || x->attempt.load <= 1 || !judgement_has_queue(endpoint) ||
-        !exceeds(x, endpoint, SLOW_ERROR_RATIO) || silent_ms > SILENT_RATIO * waited_ms(x))
+        !is_late_error(x, endpoint) || silent_ms > SILENT_RATIO * waited_ms(x))
         return false;
     trouble_on_timeout(x, endpoint);
     return true;
@@ -229,7 +244,7 @@ void
 trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint)
 {
     uint64_t now_ms = x->worker->loop->now_ms;
-    bool was_late = exceeds(x, endpoint, JUDGEMENT_LATE_RATIO);
+    bool was_late = is_late_call(x, endpoint);
 
     add_time(x, endpoint, was_late);
     if (endpoint->judgement.refused > 0)
@@ -419,8 +434,8 @@ trouble_take_repeat(struct exchange *x, bool has_response)
     if (!has_response || !trouble_is_judged(x) || !judgement_covers(e))
         return take_repeat(x, false);
     evidence = worker_endpoint(x->worker, e)->evidence;
-    is_slow = exceeds(x, evidence, SLOW_ERROR_RATIO);
-    if (x->result.status == 504 && exceeds(x, evidence, 1) && may_only_be_slow(x))
+    is_slow = is_late_error(x, evidence);
+    if (x->result.status == 504 && exceeds(x, evidence, 1, PATIENCE_MIN_MS) && may_only_be_slow(x))
         return false;
     if (judgement_is_saturated(all, x->route.subset, now_ms) ||
         (is_slow && judgement_peers_reach(all, x->route.subset, e, PEERS_WERE_LATE, now_ms)))
