@@ -240,18 +240,22 @@ trouble_expects_end(const struct exchange *x, const struct tracker_evidence *end
     return calm_ms > 0 && calm_ms < ANSWER_STREAM_MS;
 }
 
+/* Most attempts are so young that they cannot be late, which is cheaper to test than their wait. */
 void
 trouble_on_answer(struct exchange *x, struct tracker_evidence *endpoint)
 {
     uint64_t now_ms = x->worker->loop->now_ms;
-    bool was_late = is_late_call(x, endpoint);
+    uint64_t age_ns = x->worker->loop->now_ns - x->attempt.started_ns;
+    bool is_long =
+        age_ns > JUDGEMENT_LATE_MIN_MS * UINT64_C(1000000) && waited_ms(x) > JUDGEMENT_LATE_MIN_MS;
+    bool was_late = is_long && is_late_call(x, endpoint);
 
     add_time(x, endpoint, was_late);
     if (endpoint->judgement.refused > 0)
         judgement_add_admission(&endpoint->judgement, false, now_ms);
     if (!was_late && x->attempt.load > endpoint->judgement.proven_load)
         endpoint->judgement.proven_load = x->attempt.load;
-    if (now_ms < endpoint->pace.at_ms + SAMPLE_EVERY_MS && waited_ms(x) <= JUDGEMENT_LATE_MIN_MS)
+    if (now_ms < endpoint->pace.at_ms + SAMPLE_EVERY_MS && !is_long)
         return;
     pace_add(&endpoint->pace, waited_ms(x), now_ms);
     pace_add_kind(&x->worker->proxy->paces, key_of(x, endpoint), waited_ms(x), now_ms);
