@@ -240,6 +240,19 @@ may_be_same_client(const struct exchange *x, const struct tracker_evidence *endp
                                 : affinity_binds(&x->affinity);
 }
 
+/* Suppose that calls take 4 s, and that a gateway's own queue leaves them only 2 s. They are then
+ * given up at every endpoint, and to avoid the first of those would only overload the others. But
+ * a service with long calls may also have quick ones, for which the same wait is enough. */
+static bool
+is_too_short_anywhere(const struct exchange *x, const struct subset *s, const struct endpoint *e,
+                      uint64_t waited_ns)
+{
+    return !trouble_outlasts_kind(x, evidence_of(x, e)) &&
+           GS_ALL(i, s->count,
+                  (double)waited_ns <
+                      latency_usual_wait_ns(&evidence_of(x, s->endpoints[i])->latency));
+}
+
 enum hang_verdict
 hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
                 uint64_t waited_ns)
@@ -250,7 +263,7 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
     double usual_ns = latency_usual_wait_ns(&evidence->latency);
     bool is_extreme = usual_ns > 0 && (double)waited_ns > EXTREME_RATIO * usual_ns;
 
-    if (waited_ms < SILENCE_MIN_MS && !is_extreme)
+    if ((waited_ms < SILENCE_MIN_MS && !is_extreme) || is_too_short_anywhere(x, s, e, waited_ns))
         return HANG_NONE;
     evidence->timed_out_ms = now_ms;
     silence_on_nothing(&x->worker->proxy->silences, hang_key(x, evidence), waited_ms, now_ms);

@@ -289,6 +289,12 @@ trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint)
                            x->worker->loop->now_ms);
 }
 
+bool
+trouble_outlasts_kind(const struct exchange *x, const struct tracker_evidence *endpoint)
+{
+    return exceeds(x, endpoint, 1, 0);
+}
+
 static bool
 is_quick(const struct pace_record *r)
 {

@@ -24,6 +24,8 @@ void trouble_on_timeout(struct exchange *x, struct tracker_evidence *endpoint);
 /* Call it for an error status. Returns true if that is probably the timeout of a server with a long
  * queue. The call has then been counted as late, and is no fault of the endpoint. */
 bool trouble_on_queue_timeout(struct exchange *x, struct tracker_evidence *endpoint);
+/* Has the attempt waited for longer than a calm call of its kind takes at this endpoint? */
+bool trouble_outlasts_kind(const struct exchange *x, const struct tracker_evidence *endpoint);
 /* Does the endpoint answer a call like this one within a second, as far as this node has seen? */
 bool trouble_is_quick(const struct exchange *x);
 
