@@ -462,6 +462,42 @@ the_only_instance_may_pause(struct mesh *m)
     expect(m, have_all_succeeded(m));
 }
 
+/* ---- services with quick and long calls ---- */
+
+/* The many polls make both instances seem quick. But a report is known to take seconds, so it is
+ * not worth repeating after a stall of half a second. */
+static void
+a_stall_repeats_no_get_of_a_long_kind(struct mesh *m)
+{
+    const struct ask report = { .path = "/report", .how = "late:5000" };
+    struct call *c;
+
+    converge_within(m, 10 * SECOND);
+    start_calls(m, 8, SECOND, &report);
+    mesh_until(m, m->calls_open == 0);
+    start_calls(m, 400, 20 * MS, &(struct ask){ .path = "/status" });
+    c = ask_start(m, &report);
+    mesh_until(m, c->arrived == 1);
+    trouble_cut_off(m, c->arrivals[0].at->machine->index, true);
+    mesh_run(m, 500 * MS);
+    trouble_cut_off(m, c->arrivals[0].at->machine->index, false);
+    expect(m, have_all_succeeded(m) && c->arrived == 1);
+}
+
+/* Two seconds are too short for the usual call at any instance, but plenty for a lookup. So a
+ * lookup that is lost after that time steers its caller away. */
+static void
+a_quick_kind_finds_a_hang_among_long_calls(struct mesh *m)
+{
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }");
+    start_calls(m, 12, SECOND, POST(.path = "/lookup", .how = "late:100"));
+    start_calls(m, 200, SECOND, POST(.path = "/ask", .how = "late:60000"));
+    mesh_until(m, m->calls_open == 0);
+    set_moods(m, "hang", "late:100");
+    start_calls(m, 6, 3 * SECOND, POST(.path = "/lookup", .leaves_ms = 2000));
+    expect(m, m->instances[0].asked == 1);
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "overload." #run, run, .where = place, .setup = { WHOLE, __VA_ARGS__ }                     \
@@ -496,5 +532,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_zone_proves_that_it_takes_bursts, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
              .zones = zones),
     SCENARIO(the_only_instance_may_pause, ONLY_THERE, .instances = 1),
+    SCENARIO(a_stall_repeats_no_get_of_a_long_kind, ONLY_THERE),
+    SCENARIO(a_quick_kind_finds_a_hang_among_long_calls, ONLY_THERE),
     { NULL },
 };
