@@ -22,8 +22,8 @@ test('sim_baseline', sim_baseline,
 
 test('sim_baseline_finds', sim_baseline,
     args: ['--finds', '--seeds', '3'],
-    suite: 'sim',
-    priority: 1, # it takes minutes with the sanitizers, so it must not start last
+    suite: ['sim', 'finds'],
+    priority: 1, # it takes over a minute, so it must not start last
     timeout: 600)
 
 test('sim_baseline_search_bites',
