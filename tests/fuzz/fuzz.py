@@ -33,16 +33,19 @@ HERE = pathlib.Path(__file__).resolve().parent
 RELEASE_SECONDS = {"network": 600, "local": 120}  # of CPU time
 CAMPAIGN_HEAD = """\
 # What `./run fuzz release` has done; see README.md. The seconds are CPU time. The edges are those of the
-# code that the seeds and the saved inputs reach. To run a target again, delete its line.
+# code that the seeds and the saved inputs reach. The decoder is a hash of the files that decoders.txt
+# names, as they were then. To run a target again although those have not changed, delete its line.
 #
 """
-CAMPAIGN_COLUMNS = ["# target", "version", "seconds", "runs", "edges before", "edges after", "saved inputs"]
+CAMPAIGN_COLUMNS = ["# target", "decoder", "seconds", "runs", "edges before", "edges after", "saved inputs"]
 CAMPAIGN_LOCK = threading.Lock()
 CORPUS_BYTES_MAX = 5_000_000  # the seeds and the archives together, as they are in the repository
 LIMITS = ["-timeout=20", "-rss_limit_mb=2048"]
 # A slow target runs so much code for each input that libFuzzer's default schedule would take almost half
 # of the time. It also keeps only inputs that reach a new edge, because each one takes long to load.
 SLOW = ["-entropic=0", "-use_counters=0"]
+# A string such as "*/*" must not be taken for the start of a comment.
+LITERAL_OR_COMMENT = re.compile(r"""("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|/\*.*?\*/""", re.S)
 LOG_LINES = 120  # are shown of a target that has failed
 
 
@@ -54,13 +57,27 @@ def say(text):
     print(f"fuzz: {text}", flush=True)
 
 
+def read_rows(file):
+    """Returns {first word: the other words} for each line that is no comment."""
+    path = HERE / file
+    lines = path.read_text().splitlines() if path.exists() else []
+    return {name: rest for name, *rest in (line.split() for line in lines if line and not line.startswith("#"))}
+
+
 def read_table():
     """Returns {name: (source, dictionaries, is_slow)} from targets.txt."""
-    rows = (line.split() for line in (HERE / "targets.txt").read_text().splitlines() if not line.startswith("#"))
     return {
         name: (source, [word for word in words if word != "slow"], "slow" in words)
-        for name, source, *words in filter(None, rows)
+        for name, (source, *words) in read_rows("targets.txt").items()
     }
+
+
+def hash_of_decoder(name):
+    """Comments and layout are left out, so that a better explanation does not cost ten minutes."""
+    files = sorted(path for pattern in read_rows("decoders.txt")[name] for path in HERE.parents[1].glob(pattern))
+    code = "\n".join(path.read_text() for path in files)
+    code = LITERAL_OR_COMMENT.sub(lambda match: match[1] or " ", code)
+    return hashlib.sha1(" ".join(code.split()).encode()).hexdigest()[:8]
 
 
 # ---- archives ----
@@ -233,10 +250,8 @@ def save(build, *names):
 
 
 def read_campaign():
-    """Returns {name: [version, seconds, ...]}, in the order of CAMPAIGN_COLUMNS."""
-    path = HERE / "campaign.txt"
-    lines = path.read_text().splitlines() if path.exists() else []
-    return {name: rest for name, *rest in (line.split() for line in lines if line and not line.startswith("#"))}
+    """Returns {name: [decoder, seconds, ...]}, in the order of CAMPAIGN_COLUMNS."""
+    return read_rows("campaign.txt")
 
 
 def add_to_campaign(name, *row):
@@ -248,20 +263,20 @@ def add_to_campaign(name, *row):
 
 
 def release(build, *names):
-    """Each target that has passed gets a line in campaign.txt, and is skipped the next time. That file is
-    committed, so the hours of a campaign can be spread over several machines. Each line has the version,
-    so the next release starts again."""
-    version = re.search(r"version: '(.*?)'", (HERE.parents[1] / "meson.build").read_text())[1]
+    """Each target that has passed gets a line in campaign.txt, and is skipped until its decoder changes.
+    That file is committed, so the hours of a campaign can be spread over several machines."""
+    decoders = {name: hash_of_decoder(name) for name in names}  # now, as the targets have just been built
 
     def work(target):
         seconds, before = RELEASE_SECONDS[target.source], target.coverage()
         runs = target.fuzz(seconds, is_cpu_time=True)[2]
         target.save()
         after = target.coverage()
-        add_to_campaign(target.name, version, seconds, runs, before, after, len(read_archive(target.archive)))
+        saved = len(read_archive(target.archive))
+        add_to_campaign(target.name, decoders[target.name], seconds, runs, before, after, saved)
         return f"from {before} to {after} edges, in {runs} runs"
 
-    done = {name for name, row in read_campaign().items() if row[0] == version}
+    done = {name for name, row in read_campaign().items() if row[0] == decoders.get(name)}
     left = [name for name in names if name not in done]
     minutes = sum(RELEASE_SECONDS[read_table()[name][0]] for name in left) // 60
     say(f"{len(left)} of {len(names)} targets are left, which need {minutes} minutes of one core")
@@ -289,6 +304,12 @@ def problems():
             yield f"{name} needs a seed in corpus/{name}/"
         for missing in (d for d in dictionaries if not (HERE / "dictionaries" / f"{d}.dict").exists()):
             yield f"targets.txt: dictionaries/{missing}.dict does not exist"
+    decoders = read_rows("decoders.txt")
+    for name in table:
+        if not decoders.get(name):
+            yield f"{name} needs a line in decoders.txt, with the source files that it tests"
+        for missing in (pattern for pattern in decoders.get(name, []) if not any(HERE.parents[1].glob(pattern))):
+            yield f"decoders.txt: {missing} does not exist; name the file that has the decoder of {name} now"
     for path in HERE.glob("saved/*"):
         if path not in map(archive_of, table):
             yield f"saved/{path.name} belongs to no target: delete it"
@@ -336,8 +357,9 @@ def self_test():
             (HERE / f"fuzz_{name}.c").touch()
             (HERE / f"fuzz_{name}").write_text(FAKE_TARGET)
             (HERE / f"fuzz_{name}").chmod(0o755)
+            pathlib.Path(root, f"{name}.c").write_text('f("/*", 1); /* old */')
         (HERE / "targets.txt").write_text("a network\nb local\n")
-        pathlib.Path(root, "meson.build").write_text("version: '1'")
+        (HERE / "decoders.txt").write_text("a a.c\nb b*.c\n")
 
         def fuzzed(name):
             return [int(n) / os.sysconf("SC_CLK_TCK") for n in (HERE / f"fuzz_{name}.ticks").read_text().split()]
@@ -348,9 +370,10 @@ def self_test():
         (HERE / "fuzz_b.crash").unlink()
         assert release(root, "a", "b") == 0 and len(fuzzed("a")) == len(fuzzed("b")) == 1
         assert fuzzed("a")[0] >= 0.4 and fuzzed("b")[0] >= 0.1
-        assert read_campaign() == {"a": "1 0.4 9 1 2 1".split(), "b": "1 0.1 9 1 2 1".split()}, read_campaign()
-        pathlib.Path(root, "meson.build").write_text("version: '2'")
-        assert release(root, "b") == 0 and len(fuzzed("b")) == 2 and read_campaign()["a"][0] == "1"
+        assert [row[1:] for row in read_campaign().values()] == ["0.4 9 1 2 1".split(), "0.1 9 1 2 1".split()]
+        pathlib.Path(root, "a.c").write_text('/* new */\nf("/*",  1);')
+        pathlib.Path(root, "b.c").write_text('f("/*", 2); /* old */')
+        assert release(root, "a", "b") == 0 and len(fuzzed("a")) == 1 and len(fuzzed("b")) == 2
         assert read_archive(archive_of("a")) == {b"new"}
         assert archive_of("a").read_bytes() == archive_of("b").read_bytes()
         shutil.rmtree(pathlib.Path(root, "found"))
@@ -358,7 +381,8 @@ def self_test():
         assert replay("a", "sh", "-c", 'grep -qr new "$2"', "sh") == 0 and replay("a", "false") != 0
         (HERE / "corpus" / "a" / "large").write_bytes(bytes(CORPUS_BYTES_MAX))
         (HERE / "targets.txt").write_text("a remote json\n")
-        assert check() == 5, output.getvalue()
+        pathlib.Path(root, "a.c").unlink()
+        assert check() == 6, output.getvalue()
     return 0
 
 
