@@ -830,7 +830,8 @@ attempt_judge_status(struct exchange *x, const struct head *h)
             exchange_is_balanced(x) && !x->attempt.caller_erred && !x->attempt.is_inner;
 
         if (is_endpoints_limit)
-            cooling_on_response(x->worker, x->attempt.endpoint, &x->retries.tried, h, x->failover);
+            cooling_on_response(x->worker, x->attempt.endpoint, &x->retries.tried, h,
+                                x->failover || hang_is_at_shared_target(x));
     }
     if (x->placement && x->placement->lacks_model && retries_have_usable(x)) {
         x->result.status = h->status;

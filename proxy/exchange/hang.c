@@ -253,6 +253,15 @@ is_too_short_anywhere(const struct exchange *x, const struct subset *s, const st
                       latency_usual_wait_ns(&evidence_of(x, s->endpoints[i])->latency));
 }
 
+static void
+steer_caller_away(struct exchange *x, struct tracker_evidence *endpoint, uint64_t waited_ms)
+{
+    uint64_t now_ms = x->worker->loop->now_ms;
+
+    endpoint->timed_out_ms = now_ms;
+    silence_on_nothing(&x->worker->proxy->silences, hang_key(x, endpoint), waited_ms, now_ms);
+}
+
 enum hang_verdict
 hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoint *e,
                 uint64_t waited_ns)
@@ -265,8 +274,7 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
 
     if ((waited_ms < SILENCE_MIN_MS && !is_extreme) || is_too_short_anywhere(x, s, e, waited_ns))
         return HANG_NONE;
-    evidence->timed_out_ms = now_ms;
-    silence_on_nothing(&x->worker->proxy->silences, hang_key(x, evidence), waited_ms, now_ms);
+    steer_caller_away(x, evidence, waited_ms);
     if ((double)waited_ns <= UNUSUAL_RATIO * usual_ns)
         return HANG_NONE;
     if (answered_ms(x, e) > began_ms)
@@ -291,13 +299,24 @@ hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waite
     return answered_ms(x, e) <= began_ms && (x->affinity.session == 0 || x->retries.attempts == 1);
 }
 
+/* ---- shared targets ---- */
+
 bool
-hang_is_at_holder(const struct exchange *x, enum reason r)
+hang_is_at_shared_target(const struct exchange *x)
 {
     const struct service *s;
 
-    if (r != REASON_RESPONSE_TIMEOUT || !x->failover)
-        return false;
+    if (exchange_is_at_holder(x))
+        return true;
     s = snapshot_service(x->worker->root, x->service_id);
-    return exchange_is_at_holder(x) || (s && s->is_shared);
+    return s && s->is_shared && exchange_is_balanced(x);
+}
+
+void
+hang_on_shared_timeout(struct exchange *x, const struct endpoint *e, enum reason r)
+{
+    uint64_t waited_ms = waited_until_ms(x, 0);
+
+    if (!x->failover && (r == REASON_RESPONSE_TIMEOUT || waited_ms >= SILENCE_MIN_MS))
+        steer_caller_away(x, evidence_of(x, e), waited_ms);
 }

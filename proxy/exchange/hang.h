@@ -48,8 +48,11 @@ enum hang_verdict hang_on_timeout(struct exchange *x, const struct subset *s,
  * because it is then only busy. The retries of a session stay at `e`, so only its first attempt
  * counts. */
 bool hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waited_ns);
-/* Is r the timeout of a model call to a target that this node shares? A hard prompt can keep a
- * provider silent. An ejection or a lower score would affect all callers of the site, even if the
- * prompt is from the holder's own machine. So such a silence is recorded only for the caller that
- * has met it (failover.c). */
-bool hang_is_at_holder(const struct exchange *x, enum reason r);
+/* Does the call go to a target that this node shares? A hard prompt can keep a provider silent. An
+ * ejection or a lower score would affect all callers of the site, even if the prompt is from the
+ * holder's own machine. So no silence there counts for anyone but the caller that has met it. That
+ * must not depend on the request, because a caller can make a model call look like any other. */
+bool hang_is_at_shared_target(const struct exchange *x);
+/* Records such a silence at `e`, unless failover.c does so. r is REASON_RESPONSE_TIMEOUT or
+ * REASON_CLIENT_LEFT. */
+void hang_on_shared_timeout(struct exchange *x, const struct endpoint *e, enum reason r);

@@ -814,7 +814,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
         if (!exchange_is_balanced(x) || tracker_is_unreachable(x->attempt.tracker) ||
-            x->attempt.caller_erred || (is_broken && caller_was_slow(x)) || hang_is_at_holder(x, r))
+            x->attempt.caller_erred || (is_broken && caller_was_slow(x)) ||
+            (r == REASON_RESPONSE_TIMEOUT && hang_is_at_shared_target(x)))
             return;
         if (exchange_is_to_holder(x)) { /* as in result_response() */
             balance_count(x->worker, at, BALANCE_FAILURE);
@@ -921,8 +922,12 @@ result_abandoned(struct exchange *x)
         record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
     /* A hard prompt can keep a provider silent, so that never affects other callers. failover.c
      * records it for this one. */
-    if (!agents_call_provider(x) && !a->waiter.ticket &&
-        !hold_may_cause(x, REASON_RESPONSE_TIMEOUT) && find_subject(x, &to))
+    if (agents_call_provider(x) || a->waiter.ticket || hold_may_cause(x, REASON_RESPONSE_TIMEOUT) ||
+        !find_subject(x, &to))
+        return;
+    if (hang_is_at_shared_target(x))
+        hang_on_shared_timeout(x, to.endpoint, REASON_CLIENT_LEFT);
+    else
         record_timeout(x, &to);
 }
 
@@ -985,8 +990,12 @@ result_failure(struct exchange *x, enum reason r)
             record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_RESPONSE_TIMEOUT:
-        if (body_waits_for_caller(x) || a->waiter.ticket || hang_is_at_holder(x, r))
+        if (body_waits_for_caller(x) || a->waiter.ticket)
             return;
+        if (hang_is_at_shared_target(x)) {
+            hang_on_shared_timeout(x, a->endpoint, r);
+            return;
+        }
         balance_observe_error(x->worker, a->endpoint, latency_ns(x));
         trouble_on_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence);
         if (is_timeout_a_fault(x))

@@ -24,8 +24,9 @@ uint64_t cooling_until_ms(const struct worker *w, const struct endpoint *e,
 /* Does the endpoint have a cool-down for this request, or did it have one a short time ago? */
 bool cooling_is_recent(const struct worker *w, const struct endpoint *e,
                        const struct tried *request);
-/* Call this when the endpoint has responded with 429 or 503. Set is_provider if the endpoint is a
- * target, and the request is for the API of a model. */
+/* Call this when the endpoint has responded with 429 or 503. With is_provider, a 429 concerns only
+ * the request's model, or its path. Set it if the endpoint is a target, and either the request is
+ * for the API of a model, or the target is shared. */
 void cooling_on_response(struct worker *w, const struct endpoint *e, const struct tried *request,
                          const struct head *response, bool is_provider);
 /* Returns the delay that a response asks for with Retry-After (RFC 9110 10.2.3) or retry-after-ms,

@@ -170,6 +170,91 @@ a_callers_cut_streams_eject_no_target(struct mesh *m)
     shared_end(m);
 }
 
+/* A provider may ignore the content type or a part of the path, for which the holder no longer
+ * takes the call for one to a model. */
+static const struct prompt disguised[] = {
+    { GUEST, .is_grpc = true },
+    { GUEST, .path = "/v1/other" },
+};
+
+static void
+disguised_timeouts_eject_no_target(struct mesh *m)
+{
+    shared_begin(m, ONE_SECOND_EACH);
+    GS_EACH(const struct prompt, p, disguised, GS_COUNT(disguised)) {
+        shared_set_status(HANGS, 0);
+        start_prompts(m, 24, *p);
+        shared_run(m, 3 * SECOND);
+        expect_first_targets_serve(m, CODER);
+    }
+    shared_end(m);
+}
+
+/* With another User-Agent, the caller does not pass over the target. */
+static void
+disguised_calls_that_are_given_up_eject_no_target(struct mesh *m)
+{
+    char agent[32];
+
+    shared_begin(m, "");
+    GS_EACH(const struct prompt, p, disguised, GS_COUNT(disguised)) {
+        shared_set_status(HANGS, 0);
+        for (uint32_t i = 0; i < 24; i++) {
+            struct prompt next = *p;
+            struct answer *a;
+
+            (void)snprintf(agent, sizeof(agent), "user-agent: %u\r\n", i);
+            next.fields = agent;
+            a = prompt_start(m, next);
+            shared_run(m, 2 * SECOND);
+            if (a->stream)
+                prompt_give_up(m, a);
+        }
+        expect_first_targets_serve(m, CODER);
+    }
+    shared_end(m);
+}
+
+static void
+a_disguised_call_cools_no_other_model(struct mesh *m)
+{
+    shared_begin(m, "");
+    shared.external[1] = NULL;
+    shared_reload(m);
+    GS_EACH(const struct prompt, p, disguised, GS_COUNT(disguised)) {
+        shared_set_status(429, 0);
+        (void)prompt_wait(m, prompt_start(m, *p));
+        expect_first_targets_serve(m, CODER);
+    }
+    expect(m, shared.targets[0][0].asked == shared.targets[0][0].served + GS_COUNT(disguised));
+    shared_end(m);
+}
+
+/* No timeout ejects a shared target, so each caller must find its way past one that hangs, also
+ * with an API that has no models. This caller first gives up, and then meets a route's timeout. */
+static void
+other_calls_pass_over_a_hanging_target(struct mesh *m)
+{
+    shared_begin(m, ROUTE("llm", "{ " TO_LLM ", timeout: 20s, retries: { attempts: 0 } }"));
+    shared_set_status(HANGS, 0);
+    for (enum agent from = CODER; from <= LOOPER; from += LOOPER - CODER) {
+        uint32_t lost = 0;
+
+        for (uint32_t i = 0; i < 8; i++) {
+            struct answer *a = prompt_start(m, (struct prompt){ from, .path = "/v1/other" });
+
+            shared_run(m, SECOND);
+            if (a->stream)
+                shared_run(m, (from == CODER ? 9 : 20) * SECOND);
+            if (a->stream)
+                prompt_give_up(m, a);
+            lost += a->status != 200;
+        }
+        expect(m, lost == 3);
+    }
+    shared_end(m);
+}
+
 /* The first target is ejected for its errors, and has recovered. A hard prompt happens to be the
  * call that tests it. */
 static void
@@ -361,6 +446,10 @@ const struct scenario_of_path holder_abuse_scenarios[] = {
     HOLDERS(the_timeouts_of_a_holders_own_caller_eject_no_target),
     HOLDERS(a_callers_timeouts_move_no_share_of_calls),
     HOLDERS(a_callers_cut_streams_eject_no_target),
+    HOLDERS(disguised_timeouts_eject_no_target),
+    HOLDERS(disguised_calls_that_are_given_up_eject_no_target),
+    HOLDERS(a_disguised_call_cools_no_other_model),
+    HOLDERS(other_calls_pass_over_a_hanging_target),
     HOLDERS(a_callers_timeout_prolongs_no_ejection),
     HOLDERS(a_greedy_caller_leaves_room_in_the_pool),
     HOLDERS(a_limited_node_is_no_holder),
