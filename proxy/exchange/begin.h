@@ -117,8 +117,10 @@ struct exchange_route { /* destination of a request */
     /* The request is one of several that the node sends for another request, as for a list of
      * models. Only that other request is counted. */
     bool is_part;
-    bool has_rerouted_parent; /* with is_part: route_is_rerouted() holds for that other request */
-    bool is_mirror;           /* a copy of another request */
+    /* route_is_rerouted() holds for that other request, or at a holder for the request on the
+     * caller's node. */
+    bool was_rerouted;
+    bool is_mirror; /* a copy of another request */
     /* The request is inbound, but no other node reads its response or retries it. For example, the
      * caller's node only relays the bytes of a TCP connection. */
     bool is_only_proxy;
@@ -144,7 +146,7 @@ struct exchange_route { /* destination of a request */
 static inline bool
 route_is_rerouted(const struct exchange_route *route)
 {
-    return route->is_mirror || route->has_rerouted_parent ||
+    return route->is_mirror || route->was_rerouted ||
            (route->rule && route->called_service != route->service->id);
 }
 

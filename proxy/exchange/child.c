@@ -26,7 +26,7 @@ route_of(const struct exchange *parent, enum child_kind kind, const struct child
         .has_node_key = p->has_node_key || (kind == CHILD_INNER && parent->attempt.has_key),
         /* This is not inherited: a part's inner request counts for the service that it reaches. */
         .is_part = kind == CHILD_PART,
-        .has_rerouted_parent = kind == CHILD_PART && route_is_rerouted(p),
+        .was_rerouted = kind == CHILD_PART && route_is_rerouted(p),
     };
 }
 

@@ -13,6 +13,7 @@
 #define FIELD_FROM "gossamer-from"
 #define MORE_LABELS "*" /* an item which stands for labels that are left out */
 #define NOTE_LAST ":last"
+#define NOTE_REROUTED ":rerouted"
 #define NOTE_RULE ":rule=" /* then INDEX.HASH, with the hash of the rule's name */
 
 /* ---- the caller ---- */
@@ -48,7 +49,9 @@ holder_describe_call(const struct exchange *x, bool has_other, struct gs_arena *
     }
     if (!is_complete)
         (void)gs_buf_put_str(&text, "," MORE_LABELS);
-    if (x->route.rule && !route_is_rerouted(&x->route))
+    if (route_is_rerouted(&x->route))
+        (void)gs_buf_put_str(&text, "," NOTE_REROUTED);
+    else if (x->route.rule)
         (void)gs_buf_printf(&text, "," NOTE_RULE "%u.%" PRIu64, x->route.rule_index,
                             hash_name(x->route.rule));
     if (x->affinity.session || !has_other)
@@ -117,6 +120,14 @@ holder_read_rule(const struct head *h, const struct route_table *t)
             return &t->rules[i];
     }
     return NULL;
+}
+
+bool
+holder_read_is_rerouted(const struct head *h)
+{
+    struct gs_slice value;
+
+    return find_note(h, GS_SLICE(NOTE_REROUTED), &value);
 }
 
 /* ---- handing a call back ---- */

@@ -33,6 +33,9 @@ enum reason holder_refused_key(const struct head *response);
 void holder_read_caller(const struct head *h, struct caller *from, struct gs_arena *arena);
 /* Returns the rule of t that this header names, or NULL. t may be NULL. */
 const struct route_rule *holder_read_rule(const struct head *h, const struct route_table *t);
+/* Does that header note that the caller has called another host? Its credentials are then meant for
+ * that host (origin_is_foreign()). A node that lies about this only exposes its own callers'. */
+bool holder_read_is_rerouted(const struct head *h);
 /* Does that header note that the caller's node has no other holder to try? */
 bool holder_read_is_last(const struct head *h);
 /* May a target have worked on the request, if the current attempt ends with r? */

@@ -278,6 +278,30 @@ a_callers_timeout_prolongs_no_ejection(struct mesh *m)
     shared_end(m);
 }
 
+/* The cookie is for the host `gateway`, for which only the first target stands. If the caller calls
+ * `llm` itself, the cookie is for the target that speaks the request's API. */
+static void
+credentials_for_another_host_reach_no_later_vendor(struct mesh *m)
+{
+    struct prompt p = { CODER, .path = "/v1/messages", .model = "claude-1",
+                        .fields = "anthropic-version: 1\r\ncookie: a=b\r\n" };
+    const struct message *seen = &shared.targets[0][1].last;
+
+    shared_begin(m, ROUTE("gateway.example.com", "{ " TO_LLM " }"));
+    shared.external[0] =
+        "{ name: llm, shared: true, targets: ["
+        "{ url: 'http://2.test:9100', headers_file: /etc/key-9100, serves: [m, 'gpt-*'] }, "
+        "{ url: 'http://2.test:9101', headers_file: /etc/key-9101, serves: ['claude-*'] }] }";
+    shared.external[1] = NULL;
+    shared_reload(m);
+    expect(m, prompt_wait(m, prompt_start(m, p))->status == 200);
+    expect(m, message_field(seen, "cookie").len > 0);
+    p.host = "gateway.example.com";
+    expect(m, prompt_wait(m, prompt_start(m, p))->status == 200);
+    expect(m, shared.targets[0][1].served == 2 && message_field(seen, "cookie").len == 0);
+    shared_end(m);
+}
+
 /* The guest asks for a place ten times as often as coder, and keeps each one for a whole stream. */
 static void
 a_greedy_caller_leaves_room_in_the_pool(struct mesh *m)
@@ -451,6 +475,7 @@ const struct scenario_of_path holder_abuse_scenarios[] = {
     HOLDERS(a_disguised_call_cools_no_other_model),
     HOLDERS(other_calls_pass_over_a_hanging_target),
     HOLDERS(a_callers_timeout_prolongs_no_ejection),
+    HOLDERS(credentials_for_another_host_reach_no_later_vendor),
     HOLDERS(a_greedy_caller_leaves_room_in_the_pool),
     HOLDERS(a_limited_node_is_no_holder),
     HOLDERS(another_site_is_refused),
