@@ -9,6 +9,7 @@
 #include <gossamer/proxy.h>
 
 #include "mesh/config/config.h"
+#include "mesh/model/admin/holders.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/workloads.h"
 
@@ -86,6 +87,41 @@ external_configure(struct node *n)
         t->origin.apis = proxy_apis_of(&t->origin);
     model_set_targets(n->model, all.items, all.count);
     gs_free(all.items);
+}
+
+/* ---- services that move to holders ---- */
+
+static const char *
+name_of(const struct config_external *e, struct gs_arena *a)
+{
+    return gs_arena_printf(a, "%s/%s:%u", e->ns, e->name, e->port);
+}
+
+const char *
+external_list(const struct config *c, struct gs_arena *a)
+{
+    GS_BUF_LOCAL(names, SIZE_MAX);
+
+    GS_VEC_EACH(const struct config_external, e, &c->external)
+        (void)gs_buf_printf(&names, "%s%s", names.len > 0 ? " " : "", name_of(e, a));
+    return gs_arena_strdup(a, gs_buf_slice(&names));
+}
+
+const struct config_external *
+external_find_lost(const struct node *n, const char *kept)
+{
+    GS_ARENA_LOCAL(a, 1024);
+
+    GS_VEC_EACH(const struct config_external, e, &n->config->external) {
+        struct endpoints_key key = { gs_slice_str(e->ns), gs_slice_str(e->name),
+                                     (uint16_t)e->port };
+        bool can_be_shared = e->protocol != CONFIG_TCP && e->protocol != CONFIG_AUTO;
+
+        if (can_be_shared && !gs_slice_among(gs_slice_str(name_of(e, &a)), kept) &&
+            !holders_are_ready(n->model, &key))
+            return e;
+    }
+    return NULL;
 }
 
 /* ---- lookups ---- */

@@ -4,10 +4,18 @@
 
 #include <gossamer/base/loop.h>
 
+struct config;
+struct config_external;
+struct gs_arena;
 struct node;
 
 /* Passes the targets of `external` in the configuration to the model. The caller flushes it. */
 void external_configure(struct node *n);
+/* Returns the names of the external services, such as "default/llm:80", separated by blanks. */
+const char *external_list(const struct config *c, struct gs_arena *a);
+/* Suppose that this node keeps only the external services in `kept`, a result of external_list().
+ * Returns one of the others that holders could serve, but that has no ready holder now, or NULL. */
+const struct config_external *external_find_lost(const struct node *n, const char *kept);
 
 struct external_lookups {
     struct node *node;

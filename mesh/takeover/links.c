@@ -33,15 +33,17 @@
 
 #define TO(state) GS_FSM_BIT(TAKEOVER_##state)
 static const char *const state_names[] = { "IDLE",    "ASKING",  "PREPARING", "PREPARED",
-                                           "STARTED", "GREETED", "QUIETING",  "PAUSING",
-                                           "SAVING",  "WAITING", "RESUMING",  "RETIRED" };
+                                           "STARTED", "GREETED", "DELAYING",  "QUIETING",
+                                           "PAUSING", "SAVING",  "WAITING",   "RESUMING",
+                                           "RETIRED" };
 static const uint32_t state_moves[] = {
     [TAKEOVER_IDLE] = TO(ASKING) | TO(GREETED),
     [TAKEOVER_ASKING] = TO(PREPARING) | TO(IDLE),
     [TAKEOVER_PREPARING] = TO(PREPARED) | TO(IDLE),
     [TAKEOVER_PREPARED] = TO(STARTED) | TO(IDLE),
     [TAKEOVER_STARTED] = TO(IDLE),
-    [TAKEOVER_GREETED] = TO(QUIETING) | TO(IDLE),
+    [TAKEOVER_GREETED] = TO(DELAYING) | TO(IDLE),
+    [TAKEOVER_DELAYING] = TO(QUIETING) | TO(IDLE),
     [TAKEOVER_QUIETING] = TO(PAUSING) | TO(IDLE),
     [TAKEOVER_PAUSING] = TO(SAVING) | TO(RESUMING),
     [TAKEOVER_SAVING] = TO(WAITING) | TO(RESUMING),
@@ -508,6 +510,7 @@ takeover_free(struct takeover *t)
 {
     GS_ASSERT(gs_list_empty(&t->links));
     gs_buf_wipe(&t->keys);
+    gs_free(t->kept);
     gs_free(t->state.members.items);
     gs_arena_fini(&t->arena);
     gs_free(t);

@@ -13,6 +13,7 @@
 
 #include "mesh/host/build_text.h"
 #include "mesh/host/dir.h"
+#include "mesh/node/external.h"
 #include "mesh/takeover/parts.h"
 #include "mesh/history/journal.h"
 
@@ -57,7 +58,7 @@ on_identity(struct identity_watch *w)
     if (!identity_is_ready(i) || features_lack(t->node) ||
         (i->issued && issued_expiry(i->issued, gs_clock_wall_ms(), &leaf) == EXPIRY_PAST))
         return;
-    takeover_enter(t, TAKEOVER_PREPARED, STEP_MS);
+    takeover_enter(t, TAKEOVER_PREPARED, HOLDER_WAIT_MS + STEP_MS);
     /* Bind later, from the loop. If binding failed here, that would close the source of
      * certificates, which is calling us right now. */
     gs_loop_defer(t->node->loop, &t->bind);
@@ -74,6 +75,8 @@ static void
 on_bind(struct gs_defer *d)
 {
     struct takeover *t = GS_CONTAINER(d, struct takeover, bind);
+    GS_ARENA_LOCAL(arena, 1024);
+    struct message prepared = { MESSAGE_PREPARED, .text = external_list(t->node->config, &arena) };
     struct gs_why why;
 
     if (!gs_fsm_is(&t->fsm, TAKEOVER_PREPARED))
@@ -81,7 +84,7 @@ on_bind(struct gs_defer *d)
     if (listeners_bind(&t->running->listeners, t->node->config, &why) != GS_E_OK)
         fail(t, why.text);
     else
-        link_send(t->other, &(struct message){ MESSAGE_PREPARED }, -1);
+        link_send(t->other, &prepared, -1);
 }
 
 static gs_err

@@ -15,6 +15,7 @@
 #include "mesh/api/server.h"
 #include "mesh/instances/host_names.h"
 #include "mesh/node/dataplane.h"
+#include "mesh/node/external.h"
 #include "mesh/node/node_run.h"
 #include "mesh/node/reload.h"
 #include "mesh/takeover/parts.h"
@@ -32,6 +33,7 @@
 #define LOAD_BYTES_PER_MS 50
 #define HISTORY_WAIT_MS 1000
 #define POLL_MS 10
+#define HOLDER_POLL_MS 100
 /* When a retired process sends its first MESSAGE_REPORT. Most retired processes have exited by
  * then. */
 #define FIRST_REPORT_MS 500
@@ -296,11 +298,9 @@ on_paused(struct gossip_call *c)
     identity_save(t->node->identity);
 }
 
-void
-old_on_poll(struct gs_timer *poll)
+static void
+try_to_pause(struct takeover *t)
 {
-    struct takeover *t = GS_CONTAINER(poll, struct takeover, poll);
-
     if (recorder_is_saving(t->node->recorder) && t->node->loop->now_ms < t->history_until_ms) {
         /* The history is being saved, so check again later. Otherwise the new process would load
          * the history's files before they have the latest counts. */
@@ -321,13 +321,85 @@ on_quiet(void *arg)
     t->node->duty = NODE_PAUSED;
     t->history_until_ms = t->node->loop->now_ms + HISTORY_WAIT_MS;
     takeover_enter(t, TAKEOVER_PAUSING, 0);
-    old_on_poll(&t->poll);
+    try_to_pause(t);
+}
+
+static void
+begin_quieting(struct takeover *t)
+{
+    takeover_enter(t, TAKEOVER_QUIETING, QUIET_MS);
+    admin_pause(t->running->admin, on_quiet, t);
+}
+
+/* ---- waiting for holders ----
+ *
+ * Suppose that an operator moves a provider's key to holders, and updates all nodes at once, as
+ * `helm upgrade` does. If this node handed over before the first holder is ready, its calls to that
+ * provider would fail. So it goes on serving with its own key until then, or for HOLDER_WAIT_MS. */
+
+static const struct config_external *
+lost_service(const struct takeover *t)
+{
+    return t->kept ? external_find_lost(t->node, t->kept) : NULL;
+}
+
+static void
+check_holders(struct takeover *t)
+{
+    if (lost_service(t))
+        gs_loop_arm(t->node->loop, &t->poll, HOLDER_POLL_MS);
+    else
+        begin_quieting(t);
+}
+
+static void
+on_prepared(struct takeover *t, const char *kept)
+{
+    const struct config_external *lost;
+
+    gs_free(t->kept);
+    t->kept = kept ? gs_strdup(kept) : NULL;
+    takeover_enter(t, TAKEOVER_DELAYING, HOLDER_WAIT_MS);
+    if ((lost = lost_service(t)))
+        LOG_INFO("takeover.delayed",
+                 "service=%s/%s why=\"the new configuration lacks this external service; waiting "
+                 "up to %d s for a node that shares it\"",
+                 lost->ns, lost->name, HOLDER_WAIT_MS / 1000);
+    check_holders(t);
+}
+
+static void
+give_up_on_holders(struct takeover *t)
+{
+    const struct config_external *lost = lost_service(t);
+
+    if (lost)
+        LOG_WARN("takeover.no_holder",
+                 "service=%s/%s why=\"no node shares this external service; handing over without "
+                 "it\"",
+                 lost->ns, lost->name);
+    begin_quieting(t);
+}
+
+/* ---- timers ---- */
+
+void
+old_on_poll(struct gs_timer *poll)
+{
+    struct takeover *t = GS_CONTAINER(poll, struct takeover, poll);
+
+    if (gs_fsm_is(&t->fsm, TAKEOVER_DELAYING))
+        check_holders(t);
+    else
+        try_to_pause(t);
 }
 
 void
 old_on_deadline(struct takeover *t)
 {
-    if (gs_fsm_is(&t->fsm, TAKEOVER_QUIETING) && gs_list_empty(&t->node->edits)) {
+    if (gs_fsm_is(&t->fsm, TAKEOVER_DELAYING)) {
+        give_up_on_holders(t);
+    } else if (gs_fsm_is(&t->fsm, TAKEOVER_QUIETING) && gs_list_empty(&t->node->edits)) {
         on_quiet(t);
     } else if (gs_fsm_is(&t->fsm, TAKEOVER_GREETED) || gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
         /* Kill the new process, because it holds our sockets and the lock of state_dir. */
@@ -348,8 +420,7 @@ on_message(struct link *l, const struct message *m, int *fd GS_UNUSED)
     if (m->type == MESSAGE_FAILED) {
         go_on(t, m->text);
     } else if (m->type == MESSAGE_PREPARED && gs_fsm_is(&t->fsm, TAKEOVER_GREETED)) {
-        takeover_enter(t, TAKEOVER_QUIETING, QUIET_MS);
-        admin_pause(t->running->admin, on_quiet, t);
+        on_prepared(t, m->text);
     } else if (m->type == MESSAGE_READY && gs_fsm_is(&t->fsm, TAKEOVER_WAITING)) {
         retire(t, m->limit_ms);
     }

@@ -11,6 +11,11 @@
 #include "mesh/takeover/message.h"
 #include "mesh/takeover/takeover.h"
 
+/* How long the old process waits for the holder of a service that the new process lacks. An
+ * operator may also have removed the service for good, and then each take-over takes this much
+ * longer. The preStop hook in the chart's daemonset.yaml allows for this time. */
+#define HOLDER_WAIT_MS 10000
+
 /* Each process has one state machine. It runs through the states of new.c when it takes over, and
  * later through those of old.c when it is replaced. If a message causes a move, its name is above
  * the arrow.
@@ -18,9 +23,9 @@
  *                      HELLO                      GO        DONE
  * new.c:  IDLE ─▶ ASKING ─▶ PREPARING ─▶ PREPARED ─▶ STARTED ─▶ IDLE
  *
- *                      PREPARED                                     READY
- * old.c:  IDLE ─▶ GREETED ─▶ QUIETING ─▶ PAUSING ─▶ SAVING ─▶ WAITING ─▶ RETIRED
- *          ▲─────────┴──────────┘           └─────────┴──────────┴─▶ RESUMING ─▶ IDLE
+ *                      PREPARED                                                 READY
+ * old.c:  IDLE ─▶ GREETED ─▶ DELAYING ─▶ QUIETING ─▶ PAUSING ─▶ SAVING ─▶ WAITING ─▶ RETIRED
+ *          ▲─────────┴──────────┴───────────┘           └─────────┴──────────┴─▶ RESUMING ─▶ IDLE
  *
  * The last line shows a failure. Before PAUSING, the old process simply returns to IDLE. Later it
  * must first resume gossip. */
@@ -31,6 +36,7 @@ enum takeover_state {
     TAKEOVER_PREPARED,
     TAKEOVER_STARTED,
     TAKEOVER_GREETED,
+    TAKEOVER_DELAYING, /* waits for holders of the services that the new process lacks */
     TAKEOVER_QUIETING, /* waits for operators' commands to finish */
     TAKEOVER_PAUSING,  /* announces the restart, then pauses gossip */
     TAKEOVER_SAVING,
@@ -91,6 +97,7 @@ struct takeover {
     uint64_t keys_hash;    /* The hash of the last MESSAGE_KEYS that was sent. */
     uint64_t reload_ms;    /* When the last SIGHUP arrived, or 0 if none has. */
     void (*closed)(struct running *r);
+    char *kept; /* The text of the last MESSAGE_PREPARED that this process has received, or NULL. */
     /* The rest is for old.c. While `pause` or `resume` runs, the gossip thread uses these
      * members. */
     uint64_t history_until_ms; /* until when to wait for a write of the history */

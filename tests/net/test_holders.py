@@ -46,6 +46,23 @@ def test_an_invited_node_calls_a_provider_without_its_key(mesh):
     wait_for("the finding", lambda: "llm has no live holder" in guest.cli("check", code=1)[0])
 
 
+def test_a_node_keeps_its_key_until_there_is_a_holder(mesh):
+    llm = shared_llm(mesh, mesh.app("provider"))
+    holder, caller = mesh.node(), mesh.node(external=[{**llm[0], "shared": False}])
+    del caller.config["external"]
+    caller.write()
+    caller.retired.append(caller.process)
+    caller.spawn("--take-over")
+    wait_for("the delay", lambda: caller.logged("takeover.delayed"))
+    assert chat(caller).status == 200
+
+    holder.config["external"] = llm
+    holder.take_over()
+    wait_for("the take-over", lambda: caller.logged("takeover.done"))
+    assert chat(caller).status == 200
+    assert "(holder)" in caller.cli("endpoints", "llm")[0]
+
+
 def test_the_recipe_for_an_agent_without_any_key(mesh):
     def call(path):
         with http1.Client((guest.host, 5181)) as client:

@@ -2,6 +2,7 @@
  * protocol, there are too many endpoints, or a workloadSelector selects none or too many. It also
  * describes the holders of a shared service, for `gossamer check`. */
 #include "mesh/model/admin/analyze.h"
+#include "mesh/model/admin/holders.h"
 
 #include <gossamer/base/pulse.h>
 #include <gossamer/limits/services.h>
@@ -117,6 +118,23 @@ model_holders(const struct model *m, const struct service *of, struct model_hold
             out->hidden = o->owner == m->catalog.cluster ? GS_SLICE("Kubernetes") : o->owner->name;
     }
     return true;
+}
+
+/* A hidden holder has no tier in effect, so this goes by what the holder has reported. */
+bool
+holders_are_ready(const struct model *m, const struct endpoints_key *k)
+{
+    const struct catalog_service *s = catalog_find(&m->catalog, k);
+
+    if (!s)
+        return false;
+    GS_VEC_EACH_POINTER(const struct catalog_offer, o, &s->offers) {
+        bool is_reachable = o->owner->state == MODEL_NODE_UP && o->owner->mesh.family != 0;
+
+        if (is_reachable && holders_accept(o) && o->instances[0].reported == TIER_HEALTHY)
+            return true;
+    }
+    return false;
 }
 
 void

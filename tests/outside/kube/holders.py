@@ -50,11 +50,9 @@ def holders():
         )
         report("without `shared`, every Node has the key", nodes_with_key() == list(lab.nodes()))
         with meanings.outside_servers():
-            kubectl("label", "node", "--all", f"{LABEL}=")  # as the manual says for a provider that is in use
+            kubectl("label", "node", "n2", f"{LABEL}=")
             with lab.load(callers, changes.WEB) as judge, lab.load(callers, LLM) as judge_llm:
                 helm("upgrade", True)
-                expect_holders("an upgrade makes all Nodes holders", callers, list(lab.nodes()))
-                kubectl("label", "node", *(f"n{n}" for n in lab.nodes() if n != 2), f"{LABEL}-")
                 expect_holders("an upgrade shares it", callers, [2])
                 judge("that upgrade")
                 judge_llm("the calls to llm in that upgrade")

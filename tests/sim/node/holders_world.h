@@ -1,4 +1,4 @@
-/* holders_world.h - a mesh with a shared provider, for holders.c and holders_abuse.c.
+/* holders_world.h - a mesh with a shared provider, for holders.c and the files beside it.
  *
  *     n2: coder (v1), canary (coder v2), looper, gateway ─┬─▶ n0, a holder ─▶ its two targets
  *     n3, limited: guest, other ──────────────────────────┴─▶ n1, a holder ─▶ its two targets

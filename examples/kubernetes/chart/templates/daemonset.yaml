@@ -80,9 +80,10 @@ spec:
             terminationGracePeriodSeconds: 5
           {{- if .Values.providers }}
           # When a Node becomes a holder or ceases to be one, its pod is deleted while that of the other DaemonSet still starts.
-          # So it goes on serving until that one has taken the node over.
+          # So it goes on serving until that one has taken the node over. That allows 20 s for the start, and 10 s in which the
+          # last holder waits for another one.
           lifecycle:
-            preStop: { sleep: { seconds: {{ min 20 (div .Values.terminationGracePeriodSeconds 4) }} } }
+            preStop: { sleep: { seconds: {{ min 30 (div .Values.terminationGracePeriodSeconds 2) }} } }
           {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
