@@ -172,8 +172,9 @@ billing_path_is_plain(struct gs_slice path)
     for (size_t i = 0; i < path.len; i++) {
         struct gs_slice rest = gs_slice_from(path, i);
 
-        if (path.ptr[i] == ';' || path.ptr[i] == '#' || path.ptr[i] == '\\' ||
-            gs_slice_starts(rest, GS_SLICE("..")))
+        if (path.ptr[i] == ';' || path.ptr[i] == '#' || path.ptr[i] == '\\')
+            return false;
+        if (path.ptr[i] == '.' && gs_slice_starts(rest, GS_SLICE("..")))
             return false;
         if (path.ptr[i] == '%' && !gs_slice_starts_nocase(rest, GS_SLICE("%3a")) &&
             !gs_slice_starts_nocase(rest, GS_SLICE("%2f")))
