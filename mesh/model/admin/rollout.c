@@ -9,42 +9,13 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/model/compile/build.h"
+#include "mesh/model/admin/rollout_rules.h"
 #include "mesh/model/admin/split.h"
 #include "mesh/model/admin/versions.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
 #define NONE UINT32_MAX
-
-static struct service_range
-services_of(const struct model *m, struct gs_slice host, struct gs_slice ns)
-{
-    char text[HOST_TEXT];
-
-    return catalog_host(&m->catalog, host_canonical(host, ns, text), ns);
-}
-
-struct rule_cursor { /* zeroed to start */
-    size_t port, rule;
-};
-
-/* Iterates over the compiled rules of all ports of a service. Returns NULL after the last rule. */
-static const struct route_rule *
-next_rule(const struct model *m, struct service_range of, struct rule_cursor *at)
-{
-    const struct snapshot *root = snapshot_current(m->o.hub);
-
-    for (; at->port < of.count; at->port++, at->rule = 0) {
-        uint32_t id = of.items[at->port]->vhost;
-        const struct route_rule *rule = id < root->vhost_count && root->vhosts[id]
-                                            ? rollouts_rule_at(root->vhosts[id], at->rule++)
-                                            : NULL;
-
-        if (rule)
-            return rule;
-    }
-    return NULL;
-}
 
 static uint32_t
 own_weight(const struct route_rule *rule, uint32_t backend)
@@ -243,74 +214,6 @@ rollout_facts(const struct model *m, const struct rollout *r)
     for (enum rollout_role k = 0; k < ROLLOUT_ROLES && stable.len > 0; k++)
         f.health[k] = health_of(m, of, (struct gs_slice[]){ stable, canary }, k);
     return f;
-}
-
-/* ---- the revisions of the canary ---- */
-
-bool
-rollout_has_revision(const struct revisions *all, uint64_t revision)
-{
-    size_t at = GS_VEC_LOWER_BOUND(all, item, *item < revision);
-
-    return at < all->count && all->items[at] == revision;
-}
-
-static void
-add_revision(struct revisions *all, uint64_t revision)
-{
-    size_t at = GS_VEC_LOWER_BOUND(all, item, *item < revision);
-
-    if (!rollout_has_revision(all, revision))
-        *GS_VEC_INSERT(all, at) = revision;
-}
-
-static const struct subset *
-canary_subset(const struct model *m, const struct route_rule *rule)
-{
-    const struct route_backend *b = &rule->backends[rule->rollout->backends[ROLLOUT_CANARY]];
-    const struct service *to = snapshot_service(snapshot_current(m->o.hub), b->service);
-
-    return to && b->subset < to->subset_count ? &to->subsets[b->subset] : NULL;
-}
-
-/* Would a promotion send requests to this endpoint, now or as soon as it is ready? Another site has
- * its own rollouts, and its own templates. */
-static bool
-may_get_requests(const struct endpoint *e)
-{
-    return !e->is_far && e->weight > 0 && e->tier != TIER_DRAINING && e->tier != TIER_LOST;
-}
-
-struct revisions
-rollout_revisions(const struct model *m, const struct rollout *r, revision_fn *revision_of,
-                  const struct proxy *p)
-{
-    struct service_range of = services_of(m, r->object->rollout.host.text, r->object->ns);
-    const struct subset *last = NULL;
-    const struct route_rule *rule;
-    struct revisions all = { 0 };
-    uint64_t template = 0;
-
-    for (struct rule_cursor at = { 0 }; (rule = next_rule(m, of, &at));) {
-        const struct subset *s = rule->rollout ? canary_subset(m, rule) : NULL;
-
-        if (!s || s == last) /* most rules of a port have the same subset */
-            continue;
-        for (uint32_t i = 0; i < s->count + s->other_count; i++) {
-            const struct endpoint *e = i < s->count ? s->endpoints[i] : s->others[i - s->count];
-            uint64_t revision = revision_of(p, e);
-
-            if (i < s->count && e->tier == TIER_HEALTHY)
-                add_revision(&all, revision);
-            if (!(revision & REVISION_OF_TEMPLATE) || !may_get_requests(e))
-                continue;
-            all.is_updating |= template != 0 && template != revision;
-            template = revision;
-        }
-        last = s;
-    }
-    all.is_updating |= template != 0 && !rollout_has_revision(&all, template);
-    return all;
 }
 
 /* ---- the start ---- */
