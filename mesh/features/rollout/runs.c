@@ -59,6 +59,7 @@ runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms, struct re
                                .age_ms = age_ms,
                                .present = present };
     memcpy(to->run, r->run, sizeof(to->run));
+    (void)progress_series(r, to->series);
     if (r->state == ROLLOUT_RUNNING)
         to->steps = gs_calloc(r->step + 2, sizeof(*to->steps));
 }
@@ -70,15 +71,17 @@ struct reading {
 };
 
 /* Returns the run that a series of the history belongs to, or NULL if the series is not about a
- * running rollout. */
+ * running rollout. An older build has named its series after the run alone. */
 static struct run_counts *
 owner_of(const struct reading *r, const struct history_key *key, bool *is_canary)
 {
-    struct run_counts *of =
-        key->direction == STAT_ROLLOUT ? find(r->runs, key->texts[HISTORY_SERVICE]) : NULL;
+    struct gs_slice name = key->texts[HISTORY_SERVICE], run = gs_slice_before(name, '-');
+    struct run_counts *of = key->direction == STAT_ROLLOUT ? find(r->runs, run) : NULL;
 
     *is_canary = gs_slice_eq(key->texts[HISTORY_SUBSET], GS_SLICE("1"));
-    return of && of->steps ? of : NULL;
+    if (!of || !of->steps)
+        return NULL;
+    return name.len == run.len || gs_slice_eq(name, gs_slice_str(of->series)) ? of : NULL;
 }
 
 /* Is the series about this step, and about a revision of the canary that has no healthy instance

@@ -23,6 +23,7 @@
 
 struct run_counts {
     char run[ROLLOUT_RUN_TEXT];
+    char series[ROLLOUT_SERIES_TEXT]; /* progress_series() on this node */
     uint32_t answers; /* how many nodes know this run and have responded, including this node */
     /* How many of the other nodes among `answers` are limited, that is, have joined with an
      * invite. */

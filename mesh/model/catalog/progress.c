@@ -269,6 +269,8 @@ read_release(const struct model *m, const struct object *o, uint32_t release, st
         is_past_steps |= d->step.n == out->step_count;
         out->pauses = higher(out->pauses, d->pauses.n);
         out->settled = higher(out->settled, d->settled.n);
+        if (d->state.n == ROLLOUT_RUNNING && (out->started_ms == 0 || time_ms < out->started_ms))
+            out->started_ms = time_ms;
         out->is_outdated |= d->outdated.yes;
         out->has_recorded_abort |= d->aborting.yes;
         if (d->stable_labels.place.given || d->canary_labels.place.given ||
@@ -495,6 +497,13 @@ progress_orphans(const struct model *m, struct orphan *out, size_t max)
                                             is_replaced };
     }
     return count;
+}
+
+const char *
+progress_series(const struct rollout *r, char out[ROLLOUT_SERIES_TEXT])
+{
+    (void)snprintf(out, ROLLOUT_SERIES_TEXT, "%s-%" PRIx64, r->run, r->started_ms);
+    return out;
 }
 
 uint32_t

@@ -36,6 +36,7 @@ struct rollout { /* borrowed until the model changes */
     /* The decision that sets the state, and its time since 1970. All zero while it is pending. */
     const struct rollout_decision *last;
     uint64_t decided_ms;
+    uint64_t started_ms; /* the time of its first decision with ROLLOUT_RUNNING, or 0 */
     /* A decision with the labels that the two subsets had at the start, or NULL. Builds that do not
      * know those fields leave them out, so it need not be the last one. */
     const struct rollout_decision *labeled;
@@ -90,6 +91,11 @@ struct orphan { /* a decision whose run was replaced, or whose Rollout is missin
 };
 size_t progress_orphans(const struct model *m, struct orphan *out,
                         size_t max); /* returns how many */
+
+/* Returns the name under which the nodes count the run's requests: its id, a "-", and its start. An
+ * id returns with a former spec, and that run must not inherit the old counts. */
+#define ROLLOUT_SERIES_TEXT (ROLLOUT_RUN_TEXT + 17)
+const char *progress_series(const struct rollout *r, char out[ROLLOUT_SERIES_TEXT]);
 
 static inline bool
 progress_is_paused(const struct rollout *r)

@@ -60,12 +60,13 @@ pending_canary(const struct model *m, const struct catalog_service *s)
 void
 rollouts_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
+    char series[ROLLOUT_SERIES_TEXT];
     struct rollout r;
 
     (void)gs_buf_printf(out, "%.*s ", GS_SLICE_FMT(pending_canary(m, s)));
     if (rollouts_current(m, s, &r) && !progress_is_relabeled(m, &r))
-        (void)gs_buf_printf(out, "%s %d %u %u %u %u %u %.*s %.*s", r.run, r.state, r.step,
-                            r.settled, r.promotions, r.last->stable_weight.n,
+        (void)gs_buf_printf(out, "%s %d %u %u %u %u %u %.*s %.*s", progress_series(&r, series),
+                            r.state, r.step, r.settled, r.promotions, r.last->stable_weight.n,
                             r.last->canary_weight.n, GS_SLICE_FMT(r.last->stable.text),
                             GS_SLICE_FMT(r.last->canary.text));
 }
@@ -128,7 +129,7 @@ match_rule(const struct rollout *r, const struct route_rule *rule, const struct 
         .has_fallback = r->state == ROLLOUT_RUNNING,
         .is_rolled_back = r->state == ROLLOUT_ROLLED_BACK,
         .slow_ms = r->object->rollout.max_latency.ms,
-        .step_id = gs_hash(r->run, strlen(r->run), r->step),
+        .step_id = gs_hash(r->run, strlen(r->run), r->started_ms + r->step),
     };
     if ((uint64_t)out->own_weights[0] + out->own_weights[1] != rule->weight_total)
         return false;
@@ -153,8 +154,9 @@ match_rule(const struct rollout *r, const struct route_rule *rule, const struct 
 static uint32_t
 stat_cell(const struct model *m, const struct rollout *r, enum rollout_role role, uint32_t series)
 {
+    char name[ROLLOUT_SERIES_TEXT];
     struct stat_label label = { .ns = r->object->ns,
-                                .service = gs_slice_str(r->run),
+                                .service = gs_slice_str(progress_series(r, name)),
                                 .subset = gs_slice_str(role == ROLLOUT_CANARY ? "1" : "0"),
                                 .port = (uint16_t)series,
                                 .direction = STAT_ROLLOUT };

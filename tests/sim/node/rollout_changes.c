@@ -246,6 +246,21 @@ an_edited_rollout_undoes_no_rollback(struct mesh *m)
     mesh_until(m, are_all(m, ALL, "running"));
 }
 
+/* The first run has enough good requests for a promotion. Its spec returns after another one, and
+ * with it the run's id, but nobody calls the service any more. */
+static void
+a_spec_that_returns_inherits_no_counts(struct mesh *m)
+{
+    judge_one_canary(m, "a");
+    expect(m, COMMAND(m, 0, "abort") == 200);
+    start_rollout(m, ROLLOUT("tools", ""));
+    expect(m, COMMAND(m, 0, "abort") == 200);
+    mesh_run(m, 10 * SECOND);
+    start_rollout(m, ONE_STEP);
+    mesh_run(m, 60 * SECOND);
+    expect(m, are_all(m, ALL, "running"));
+}
+
 /* The route gives the canary 10 %, and the steps are 20 % and 50 %. */
 static void
 the_next_run_begins_with_the_routes_weight(struct mesh *m)
@@ -432,6 +447,8 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.renaming_the_canary_ends_the_run", renaming_the_canary_ends_the_run, FIVE },
     { "rollout.an_edited_rollout_undoes_no_rollback", an_edited_rollout_undoes_no_rollback, FIVE,
       .seeds = 2 },
+    { "rollout.a_spec_that_returns_inherits_no_counts", a_spec_that_returns_inherits_no_counts,
+      FIVE },
     { "rollout.the_next_run_begins_with_the_routes_weight",
       the_next_run_begins_with_the_routes_weight, FIVE },
     { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
