@@ -12,6 +12,7 @@
  * that the object has there. ROLLOUT_TRIGGER_MARK stands before that last part. */
 #define ROLLOUT_RUN "gossamer.dev/run"
 #define ROLLOUT_TRIGGER_MARK '+'
+#define ROLLOUT_TRIGGER_MAX 128 /* the longest value that a decision can record */
 /* These annotations steer a Rollout without starting a new run, as a change of its spec would. The
  * first is "true" or "false". The other two name a run by its id, because nobody removes them
  * afterwards, and they must not promote or abort the next release. */
@@ -77,7 +78,7 @@ struct rollout_decision {
      * must stay outdated even if the former labels return. */
     struct policy_bool outdated;
     /* These two record what annotations have asked for, because tools such as Flux remove those.
-     * `trigger` is the value of ROLLOUT_RUN, if a user of Kubernetes has set that annotation. */
+     * `trigger` is the value of ROLLOUT_RUN, if a user has set that annotation. */
     struct policy_text trigger;
     struct policy_bool aborting;
 };

@@ -464,6 +464,9 @@ rollout_why_needless(const struct model *m, const struct rollout *r)
         return "the new version already had all requests, so there was nothing to release";
     if (progress_are_alike(m, r, s.versions[ROLLOUT_STABLE], s.versions[ROLLOUT_CANARY]))
         return "both versions had the same labels, so there was nothing to release";
+    if (progress_was_decided_before(m, r, s.versions[ROLLOUT_CANARY]))
+        return "another Rollout had already decided about these versions; to judge them again, "
+               "give the annotation " ROLLOUT_RUN " a new value";
     return NULL;
 }
 

@@ -57,7 +57,8 @@ const char *rollout_obstacle(const struct model *m, const struct rollout *r, str
 bool rollout_canary_has_all(const struct model *m, const struct rollout *r);
 /* Suppose that v2 was promoted, and that an edit of the Rollout has made a new run pending. That
  * run must end. Otherwise it would start as soon as an operator goes back to v1, and promote v2
- * again. Returns the reason for ending r if it is such a run, or NULL. */
+ * again. Nor may a new name of the Rollout undo a rollback. Returns the reason for ending r if it
+ * is such a run, or NULL. */
 const char *rollout_why_needless(const struct model *m, const struct rollout *r);
 /* An operator wants to end a rollout as ROLLOUT_PROMOTED or ROLLOUT_ROLLED_BACK. Returns
  * why that would fail requests, or NULL if it is safe. The text is in the arena. */

@@ -45,7 +45,8 @@ base_as(const struct object *o, const struct policy_object *as, const struct gs_
     bool is_from_cluster = policy_source(as).len > 0;
     uint64_t object = add_text(is_from_cluster ? 0 : o->active->born_hlc, o->key);
     uint64_t hash = add_text(spec->step_time.ms, spec->host.text);
-    bool has_trigger = is_from_cluster && run && gs_slice_find(*run, ROLLOUT_TRIGGER_MARK) >= 0;
+    bool has_trigger = run && (is_from_cluster ? gs_slice_find(*run, ROLLOUT_TRIGGER_MARK) >= 0
+                                               : run->len <= ROLLOUT_TRIGGER_MAX);
 
     hash = add_text(add_text(hash, spec->to.text) + spec->max_latency.ms, spec->from.text);
     for (size_t i = 0; i < spec->steps.count; i++)
@@ -90,29 +91,6 @@ next_of_any_run(const struct objects *s, const struct object *o, const struct ru
     return NULL;
 }
 
-/* Suppose that a user has repeated a run with `kubectl annotate`, and that Flux then removes the
- * annotation. That must not lead back to the run before it. So a Rollout without the annotation
- * keeps the last value that a decision has recorded for its generation. */
-static struct run_base
-base_of(const struct objects *s, const struct object *o)
-{
-    const struct policy_object *own = o->active->object;
-    const struct gs_slice *run = run_annotation(own);
-    const struct run_base plain = base_as(o, own, run);
-    const struct object *d, *last = NULL;
-
-    for (size_t at = 0;
-         run && plain.trigger.len == 0 && (d = next_of_any_run(s, o, &plain, &at));) {
-        struct gs_slice rest = d->active->object->decision.trigger.text, generation;
-
-        if (rest.len > 0 && gs_slice_cut(&rest, ROLLOUT_TRIGGER_MARK, &generation) &&
-            gs_slice_eq(generation, *run) &&
-            (!last || d->active->version.hlc > last->active->version.hlc))
-            last = d;
-    }
-    return last ? base_as(o, own, &last->active->object->decision.trigger.text) : plain;
-}
-
 /* Is the decision about some release with this base? Its name is "RUN-HASH" or
  * "RUN-HASH-RELEASE". */
 static bool
@@ -128,6 +106,42 @@ find_release(const struct run_base *b, const struct object *decision, uint32_t *
     *release = (uint32_t)n;
     name_run(b, *release, run);
     return gs_slice_starts(name, gs_slice_str(run));
+}
+
+/* Is the decision about a run that ROLLOUT_RUN has started for the present spec of o? In a cluster,
+ * the annotation always begins with the generation of the spec. */
+static bool
+was_triggered(const struct object *o, const struct object *decision)
+{
+    const struct policy_object *own = o->active->object;
+    const struct gs_slice *run = run_annotation(own);
+    struct gs_slice trigger = decision->active->object->decision.trigger.text;
+    struct run_base then;
+    uint32_t release;
+
+    if (trigger.len == 0)
+        return false;
+    if (run)
+        return gs_slice_eq(gs_slice_before(trigger, ROLLOUT_TRIGGER_MARK), *run);
+    then = base_as(o, own, &trigger);
+    return find_release(&then, decision, &release);
+}
+
+/* Suppose that a user has repeated a run with an annotation, and that the next sync from git
+ * removes it. That must not lead back to the run before it. So a Rollout without the annotation
+ * keeps the last value that a decision has recorded for its spec. */
+static struct run_base
+base_of(const struct objects *s, const struct object *o)
+{
+    const struct policy_object *own = o->active->object;
+    const struct run_base plain = base_as(o, own, run_annotation(own));
+    const struct object *d, *last = NULL;
+
+    for (size_t at = 0; plain.trigger.len == 0 && (d = next_of_any_run(s, o, &plain, &at));) {
+        if (was_triggered(o, d) && (!last || d->active->version.hlc > last->active->version.hlc))
+            last = d;
+    }
+    return last ? base_as(o, own, &last->active->object->decision.trigger.text) : plain;
 }
 
 /* Sets *latest to the highest release of the Rollout o that has a decision. If there is none, it
@@ -153,8 +167,9 @@ find_latest_release(const struct objects *s, const struct object *o, const struc
 bool
 progress_is_same_run(const struct object *o, const struct policy_object *replacement)
 {
-    struct run_base before = base_as(o, o->active->object, run_annotation(o->active->object));
-    struct run_base after = base_as(o, replacement, run_annotation(replacement));
+    const struct gs_slice *run = run_annotation(o->active->object);
+    struct run_base before = base_as(o, o->active->object, run);
+    struct run_base after = base_as(o, replacement, run_annotation(replacement) ?: run);
 
     return before.object == after.object && before.spec == after.spec;
 }
@@ -407,6 +422,61 @@ progress_read(const struct model *m, const struct object *o, struct rollout *out
         read_release(m, o, out->release + 1, out);
 }
 
+/* Returns the user's own part of a trigger, which is all of it outside a cluster. */
+static struct gs_slice
+request_of(struct gs_slice trigger)
+{
+    ptrdiff_t mark = gs_slice_find(trigger, ROLLOUT_TRIGGER_MARK);
+
+    return mark >= 0 ? gs_slice_from(trigger, (size_t)mark + 1) : trigger;
+}
+
+/* Is the decision one of r's own Rollout, or of one that `rollout start` has made? */
+static bool
+is_own_or_by_command(const struct objects *s, const struct rollout *r, const struct object *d)
+{
+    struct object_range all = objects_of_host(&s->rollouts, r->stored->active->hosts[0]);
+    char run[ROLLOUT_RUN_TEXT];
+
+    for (size_t i = 0; i < all.count; i++) {
+        const struct object *o = all.items[i].o;
+        const struct run_base base = base_as(o, o->active->object, NULL);
+
+        name_run(&base, 0, run);
+        if (gs_slice_starts(d->name, gs_slice(run, ROLLOUT_RUN_TEXT / 2)))
+            return o == r->stored || policy_annotation(o->active->object, SET_GENERATED);
+    }
+    return false;
+}
+
+bool
+progress_was_decided_before(const struct model *m, const struct rollout *r, struct gs_slice canary)
+{
+    const struct objects *s = &m->objects;
+    char text[POLICY_KEY_TEXT];
+    struct gs_slice prefix =
+        gs_slice_str(policy_key(POLICY_ROLLOUT_DECISION, r->object->ns, GS_SLICE(""), text));
+
+    if (r->release > 0 || runs_once(r))
+        return false;
+    for (size_t i = objects_lower_bound(s, prefix);
+         i < s->count && gs_slice_starts(s->items[i]->key, prefix); i++) {
+        const struct object_version *v = s->items[i]->active;
+        struct rollout as_then = *r;
+
+        if (!v || !gs_slice_eq(v->hosts[0], r->stored->active->hosts[0]))
+            continue;
+        as_then.labeled = &v->object->decision;
+        if (as_then.labeled->state.n > ROLLOUT_REFUSED &&
+            gs_slice_eq(as_then.labeled->canary.text, canary) &&
+            (r->trigger.len == 0 ||
+             gs_slice_eq(request_of(r->trigger), request_of(as_then.labeled->trigger.text))) &&
+            !progress_is_relabeled(m, &as_then) && !is_own_or_by_command(s, r, s->items[i]))
+            return true;
+    }
+    return false;
+}
+
 bool
 progress_find_outdated(const struct model *m, const struct rollout *r, struct rollout *out)
 {
@@ -442,7 +512,9 @@ progress_lacks_labels(const struct model *m, const struct rollout *r)
 bool
 progress_lacks_request(const struct rollout *r)
 {
-    return (r->trigger.len > 0 && r->release == 0 && r->decisions == 0) ||
+    bool is_from_cluster = policy_source(r->object).len > 0;
+
+    return (is_from_cluster && r->trigger.len > 0 && r->release == 0 && r->decisions == 0) ||
            (r->state <= ROLLOUT_RUNNING && r->requested == ROLLOUT_ROLLED_BACK &&
             !r->has_recorded_abort);
 }

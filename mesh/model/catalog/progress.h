@@ -66,6 +66,11 @@ bool progress_are_alike(const struct model *m, const struct rollout *r, struct g
 bool progress_is_idle(const struct model *m, const struct rollout *r);
 /* Like progress_is_relabeled(), but only for the canary. */
 bool progress_has_other_canary(const struct model *m, const struct rollout *r);
+/* Has a run of another Rollout ended, whose versions were the same as those of the pending run r?
+ * That other Rollout is usually r's own under a former name, whose decisions stay for ten minutes.
+ * Returns false if a command or a new value of ROLLOUT_RUN has asked for r. */
+bool progress_was_decided_before(const struct model *m, const struct rollout *r,
+                                 struct gs_slice canary);
 /* Looks for a run whose versions have other labels now, although none of its decisions has
  * `outdated` yet. That is either r, or the run before it if r is pending. */
 bool progress_find_outdated(const struct model *m, const struct rollout *r, struct rollout *out);

@@ -261,6 +261,45 @@ a_spec_that_returns_inherits_no_counts(struct mesh *m)
     expect(m, are_all(m, ALL, "running"));
 }
 
+#define AGAIN(name) ROLLOUT(name ", annotations: { gossamer.dev/run: '2' }", "")
+
+/* The operator repeats a run by hand, and the next sync from git removes that annotation. */
+static void
+a_removed_annotation_starts_no_run(struct mesh *m)
+{
+    promote_over_a_route(m);
+    expect(m, SPLIT(m, "v1") == 200);
+    start_rollout(m, AGAIN("tools"));
+    mesh_run(m, 10 * SECOND);
+    if (m->setup.seed % 2)
+        expect(m, apply(&m->nodes[0], ROLLOUT("tools", "")) == 200);
+    expect(m, COMMAND(m, 0, "abort") == 200);
+    expect(m, apply(&m->nodes[0], ROLLOUT("tools", "")) == 200);
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "rolled-back"));
+    start_rollout(m, ONE_STEP);
+}
+
+/* The Rollout under its former name is deleted first, or stays. The new one still judges the next
+ * release, or the same one on request. */
+static void
+a_renamed_rollout_undoes_no_rollback(struct mesh *m)
+{
+    promote_over_a_route(m);
+    expect(m, SPLIT(m, "v1") == 200);
+    if (m->setup.seed % 2)
+        expect(m, post(m, 0, "/api/v1/delete", ROLLOUT("tools", "")) == 200);
+    expect(m, apply(&m->nodes[0], ROLLOUT("renamed", "")) == 200);
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/rollouts"), "had already decided"));
+    if (m->setup.seed % 2)
+        relabel(m, "tools", "version: v2", "version: v1");
+    else
+        expect(m, apply(&m->nodes[0], AGAIN("renamed")) == 200);
+    mesh_until(m, are_all(m, ALL, "running"));
+}
+
 /* The route gives the canary 10 %, and the steps are 20 % and 50 %. */
 static void
 the_next_run_begins_with_the_routes_weight(struct mesh *m)
@@ -449,6 +488,10 @@ const struct scenario_of_path rollout_change_scenarios[] = {
       .seeds = 2 },
     { "rollout.a_spec_that_returns_inherits_no_counts", a_spec_that_returns_inherits_no_counts,
       FIVE },
+    { "rollout.a_removed_annotation_starts_no_run", a_removed_annotation_starts_no_run, FIVE,
+      .seeds = 2 },
+    { "rollout.a_renamed_rollout_undoes_no_rollback", a_renamed_rollout_undoes_no_rollback, FIVE,
+      .seeds = 2 },
     { "rollout.the_next_run_begins_with_the_routes_weight",
       the_next_run_begins_with_the_routes_weight, FIVE },
     { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
