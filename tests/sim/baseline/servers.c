@@ -382,11 +382,12 @@ turn_away(struct job *j)
                    (has_trouble(s, DYING) && machines.now_ns - run->start_ns < p->hang_from_ns);
     bool has_bad_luck = has_trouble(s, FLAKY) && gs_rng_below(&luck, 1000) < 1000 * p->shape.share;
     bool is_full = shape_has_no_queue(&p->shape) && s->busy >= s->plan->places && needs_place(j);
+    const char *pause = p->shape.asks_for_pause ? "retry-after: 1\r\n" : "";
 
     if (is_down || has_bad_luck || mistreats(j, FAILING))
-        respond(j->peer, 503, "", "{}");
+        respond(j->peer, 503, pause, "{}");
     else if (is_full)
-        respond(j->peer, p->shape.when_full == SHEDS ? 429 : 503, "", "{}");
+        respond(j->peer, p->shape.when_full == SHEDS ? 429 : 503, pause, "{}");
     else if (has_trouble(s, LIMITED) && exceeds_rate(s))
         respond(j->peer, 429, "retry-after: 1\r\n", "{}");
     else if (has_trouble(s, THROTTLED))
