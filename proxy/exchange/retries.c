@@ -381,12 +381,14 @@ is_lost_connection(const struct failure *why)
 }
 
 /* Would a retry give the service more to do? That is not so if the endpoint has not read the
- * request, or has only reported its rate limit. A closed idle connection or a silent node shows
+ * request, or has only asked for a short pause. A closed idle connection or a silent node shows
  * nothing about the service, and runs_on_ms() in attempt.c has decided about a timeout already. */
 static bool
 repeats_work(const struct exchange *x, const struct failure *why)
 {
-    return why->progress != REQUEST_UNPROCESSED && !why->stale && !x->retries.tried.limited &&
+    bool is_asked_for = x->retries.tried.limited && !trouble_outlasts_waits(x);
+
+    return why->progress != REQUEST_UNPROCESSED && !why->stale && !is_asked_for &&
            why->reason != REASON_MOVED && why->reason != REASON_RESPONSE_TIMEOUT;
 }
 

@@ -337,6 +337,18 @@ trouble_on_retry_failed(struct exchange *x, const struct subset *s)
 
     u->futile_retries = futile_retries(x->worker, s) + 1;
     u->futile_ms = x->worker->loop->now_ms;
+    if (u->futile_retries == 1)
+        u->futile_since_ms = x->worker->loop->now_ms;
+}
+
+bool
+trouble_outlasts_waits(const struct exchange *x)
+{
+    const struct subset *s = x->route.subset;
+
+    return futile_retries(x->worker, s) > 0 &&
+           x->worker->loop->now_ms >
+               worker_usage(x->worker, s)->futile_since_ms + RETRY_AFTER_MAX_MS;
 }
 
 /* Each endpoint needs six first attempts to count as failing. With many instances or rare calls,

@@ -31,6 +31,9 @@ bool trouble_is_quick(const struct exchange *x);
 
 /* Call it when an attempt other than the first has failed at an endpoint of `s`. */
 void trouble_on_retry_failed(struct exchange *x, const struct subset *s);
+/* Have all retries failed for longer than a call waits for Retry-After in all? A server that keeps
+ * asking for one more second is then simply down. */
+bool trouble_outlasts_waits(const struct exchange *x);
 /* May the request repeat work that an instance has been given already? It always may while some
  * instance does well. Otherwise this takes one repeat from the subset's small budget, and returns
  * false if that is empty. `has_response`: the attempt has ended with an error status. */

@@ -206,6 +206,8 @@ struct sample { /* of the usable peers */
     bool lacks_some; /* an endpoint was left out, for example because it is ejected */
 };
 
+/* An endpoint with a cool-down takes no calls, so it cannot show that the service does well. But it
+ * counts if it fails, because many servers send Retry-After with each 503. */
 static struct sample
 sample_peers(const struct trackers *t, const struct subset *s, const struct endpoint *except,
              uint64_t now_ms)
@@ -223,7 +225,7 @@ sample_peers(const struct trackers *t, const struct subset *s, const struct endp
         if (p.shares.late > 0 && has_drained(evidence, tracker->active, now_ms))
             p.shares.late = 0;
         if (e != except && !outlier_is_ejected(tracker) && !tracker_is_unreachable(tracker) &&
-            evidence->cooling_until_ms <= now_ms)
+            (evidence->cooling_until_ms <= now_ms || p.shares.failing >= JUDGEMENT_OFTEN))
             sample.items[sample.count++] = p;
         else
             sample.lacks_some = true;

@@ -19,9 +19,9 @@ struct subset_usage {
      * the subset is overloaded (pick.c). */
     _Atomic int32_t repeat_debt;
     _Atomic uint32_t turn;
-    /* The retries that have failed in a row, and when the last one did. */
+    /* The retries that have failed in a row, and when the first and the last one did. */
     _Atomic uint32_t futile_retries;
-    _Atomic uint64_t futile_ms;
+    _Atomic uint64_t futile_since_ms, futile_ms;
     struct fair *_Atomic fair; /* the counts of each caller (fair.h); allocated on first use */
 };
 

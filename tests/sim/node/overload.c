@@ -150,6 +150,18 @@ an_outage_gets_few_retries(struct mesh *m)
 }
 
 /* By their shares alone, four instances would count as failing only after 24 calls. */
+/* The first waits are worth a try, because the service may be back in a second. */
+static void
+an_outage_with_retry_after_gets_few_retries(struct mesh *m)
+{
+    use_retries(m);
+    set_moods(m, "busy:1", "busy:1");
+    expect(m, count_tries(m, 2) == 8);
+    (void)count_tries(m, 30);
+    expect(m, count_tries(m, 100) == 100 + 100 / TROUBLE_CALLS_PER_RETRY);
+    expect(m, !is_ejected(m, 0) && !is_ejected(m, 1));
+}
+
 static void
 futile_retries_end_soon(struct mesh *m)
 {
@@ -508,6 +520,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(an_outlier_among_errors_is_ejected, ONLY_THERE),
     SCENARIO(a_caller_is_not_its_own_witness, ONLY_THERE, .instances = 3),
     SCENARIO(an_outage_gets_few_retries, ANYWHERE, .workers = 4),
+    SCENARIO(an_outage_with_retry_after_gets_few_retries, ONLY_THERE),
     SCENARIO(futile_retries_end_soon, ONLY_THERE, .instances = 4),
     SCENARIO(a_take_over_keeps_the_judgement, ONLY_THERE),
     SCENARIO(errors_in_a_burst_are_retried, ONLY_THERE, .instances = 1, .workers = 4),
