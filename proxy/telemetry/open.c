@@ -12,6 +12,7 @@
 #include <gossamer/limits/services.h>
 
 #include "proxy/agents/calls/call.h"
+#include "proxy/agents/calls/work.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
@@ -108,6 +109,7 @@ open_find_overdue(struct worker *w)
     GS_LIST_EACH_ENTRY(struct exchange, x, &w->exchanges.open, open) {
         if (w->loop->now_ns - x->time.started_ns < OVERDUE_MIN_MS * UINT64_C(1000000))
             return; /* all later ones are younger still */
+        work_review_old_call(x);
         overdue_update(x,
                        hold_waits[wait_of(x)].due_to == DUE_TO_ENDPOINT ? waited_us(x) / 1000 : 0);
     }

@@ -4,5 +4,6 @@
 #include "proxy/state/local.h"
 
 void open_answer(struct worker *w); /* answers the questions that wait for this worker */
-/* Updates the counts of overdue calls (overdue.h). Call it about once a second. */
+/* Updates the counts of overdue calls (overdue.h), and of the gRPC streams that only listen
+ * (work.h). Call it about once a second. */
 void open_find_overdue(struct worker *w);

@@ -4,6 +4,7 @@
 #include "proxy/agents/calls/call.h"
 #include "proxy/exchange/trouble.h"
 
+#define QUIET_MS 2000                 /* see work_review_old_call() */
 #define ERRAND_NS UINT64_C(100000000) /* see work_latency_ns() */
 
 static struct tracker_evidence *
@@ -67,6 +68,16 @@ work_on_stream(struct exchange *x)
 {
     if (x->attempt.tracker && exchange_is_balanced(x))
         set_listening(x, only_listens(x));
+}
+
+/* Nothing in a gRPC call shows that it subscribes to events. But one that has no deadline, has been
+ * open for long and has been quiet since its last message probably does. */
+void
+work_review_old_call(struct exchange *x)
+{
+    if (x->head.is_grpc && x->time.deadline_ns == 0 && gs_fsm_is(&x->fsm, X_RESPONDING) &&
+        x->attempt.tracker && exchange_is_balanced(x))
+        set_listening(x, x->worker->loop->now_ms > x->time.moved_ms + QUIET_MS);
 }
 
 void

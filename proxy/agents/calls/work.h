@@ -14,6 +14,8 @@
 bool work_opens_listener(const struct head *h);
 /* Call this when the response has turned out to be a stream, and after each reply in it. */
 void work_on_stream(struct exchange *x);
+/* Call this about once a second for each call that has been open for OVERDUE_MIN_MS. */
+void work_review_old_call(struct exchange *x);
 /* Counts the attempt as load again, if it has only listened. Call it before the attempt ends. */
 void work_end_listening(struct exchange *x);
 

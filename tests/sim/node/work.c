@@ -96,6 +96,32 @@ a_websocket_is_no_load(struct mesh *m)
         line_close(lines[i]);
 }
 
+/* Returns how many of twelve calls a new instance gets, while the others have these streams. */
+static uint32_t
+share_beside_grpc_streams(struct mesh *m, const char *fields)
+{
+    uint32_t share;
+
+    set_listed(m, 0, false);
+    start_many(m, &(struct ask){ "POST", .how = "open_text", .leaves_ms = 40000, .fields = fields },
+               LISTENERS);
+    set_listed(m, 0, true);
+    mesh_run(m, 25 * SECOND);
+    start_many(m, &(struct ask){ POST, .how = "late:2000", .fields = GRPC_FIELDS }, 12);
+    share = m->instances[0].asked;
+    mesh_until(m, m->calls_open == 0);
+    return share;
+}
+
+static void
+a_quiet_grpc_stream_is_no_load(struct mesh *m)
+{
+    expect(m, share_beside_grpc_streams(m, GRPC_FIELDS) <= 5);
+    expect(m, share_beside_grpc_streams(m, GRPC_FIELDS "grpc-timeout: 99S\r\n") == 12);
+    mesh_run(m, SECOND);
+    expect(m, m->nodes[0].proxy->listening_streams == 0);
+}
+
 static void
 the_stream_of_an_answer_is_load(struct mesh *m)
 {
@@ -295,6 +321,7 @@ const struct scenario_of_path work_scenarios[] = {
     SCENARIO(an_event_stream_is_no_load, .instances = 3),
     SCENARIO(a_subscription_is_no_load, .instances = 3),
     SCENARIO(a_websocket_is_no_load, .instances = 3),
+    SCENARIO(a_quiet_grpc_stream_is_no_load, .instances = 3, .protocol = WORKLOAD_GRPC),
     SCENARIO(the_stream_of_an_answer_is_load, .instances = 3),
     SCENARIO(listeners_leave_the_pool_to_calls, .instances = 1),
     SCENARIO(a_task_counts_once_while_it_runs, .instances = 2),
