@@ -103,17 +103,10 @@ stays_at_home(const struct exchange *x)
 
     if (f->storage == STORAGE_NONE || f->has_left_home)
         return false;
-    return x->head.idempotent ? f->storage == STORAGE_COLLECTION
-                              : api_has_path(API_HOME_PATH, x->head.path);
-}
-
-/* Suppose that the home is ejected, and an agent uploads a file and starts a batch with it. The
- * batch goes to the home, so the file must be there too, unless the home does not accept it. */
-static bool
-starts_at_home(const struct exchange *x)
-{
-    return x->failover->storage == STORAGE_COLLECTION && x->retries.tried.count == 0 &&
-           api_has_path(API_FILE_PATH, x->head.path);
+    if (x->head.idempotent)
+        return f->storage == STORAGE_COLLECTION;
+    return api_has_path(API_HOME_PATH, x->head.path) ||
+           (f->storage == STORAGE_COLLECTION && api_has_path(API_FILE_PATH, x->head.path));
 }
 
 /* Returns the most preferred target that speaks the request's API, or NULL if there is none. */
@@ -178,7 +171,7 @@ failover_pick(struct exchange *x, const struct endpoint *picked)
     struct failover *f = x->failover;
     char addr[GS_ADDR_TEXT];
 
-    if (stays_at_home(x) || starts_at_home(x))
+    if (stays_at_home(x))
         e = find_home(x) ?: e;
     if (e != picked && x->attempt.trial.token != 0)
         outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);

@@ -85,7 +85,7 @@ enum api_role {
     API_LIST_PATH,   /* a GET returns the list of models */
     API_STORED_PATH, /* names an object that only one target has */
     API_HOME_PATH,   /* a POST that goes to the first target, even if that is ejected */
-    API_FILE_PATH,   /* the same, but it goes on to the next target if the first one fails */
+    API_FILE_PATH,   /* the same, unless the path also names an object */
     API_SDK_AGENT,   /* the User-Agent of a vendor's SDK */
     API_ROLES,
 };

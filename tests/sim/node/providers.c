@@ -533,6 +533,9 @@ stored_objects_are_found_at_an_ejected_target(struct mesh *m)
         { .path = "/v1/agents/sessions" },
         { .path = "/v1/batches", .method = "POST", .body = 50 },
         { .path = "/v1/uploads/upload_1/parts", .method = "POST", .body = 50 },
+        { .path = "/v1/files", .method = "POST", .body = 50 },
+        { .path = "/v1/files?beta=true", .method = "POST", .body = 50 },
+        { .path = "/v1/vector_stores", .method = "POST", .body = 50 },
     };
 
     use_providers(m, "0s");
@@ -560,23 +563,6 @@ stored_objects_are_found_at_an_ejected_target(struct mesh *m)
     expect(m, first_target_of(m, (struct ask){ .method = "POST",
                                                .path = "/v1/conversations",
                                                .fields = OF_SDK }) == 1);
-}
-
-/* A batch goes to the first target, so a file at the second one would be of no use to it. */
-static void
-a_new_file_goes_to_the_first_target_unless_that_fails(struct mesh *m)
-{
-    static const char *const paths[] = { "/v1/files", "/v1/files?beta=true", "/v1/vector_stores" };
-
-    use_providers(m, "0s");
-    for (size_t i = 0; i < GS_COUNT(paths); i++) {
-        struct ask a = { .method = "POST", .path = paths[i], .body = 50, .fields = OF_SDK };
-
-        eject_the_first(m);
-        expect(m, repeat(m, 1, a) == 1);
-        set_moods(m, "ok", "ok");
-        expect(m, first_target_of(m, a) == 0);
-    }
 }
 
 static void
@@ -718,7 +704,6 @@ const struct scenario_of_path provider_scenarios[] = {
     SCENARIO(a_follow_up_waits_for_its_first_token, "", WORKLOAD_HTTP),
     SCENARIO(a_429_moves_only_its_model, "", WORKLOAD_HTTP),
     SCENARIO(stored_objects_are_found_at_an_ejected_target, "", WORKLOAD_HTTP),
-    SCENARIO(a_new_file_goes_to_the_first_target_unless_that_fails, "", WORKLOAD_HTTP),
     SCENARIO(stored_objects_are_found_at_a_drained_target, "", WORKLOAD_HTTP),
     SCENARIO(the_files_of_an_ordinary_api_are_not_searched, "", WORKLOAD_HTTP),
     SCENARIO(the_error_field_of_a_stored_object_is_no_failure, "", WORKLOAD_HTTP),
