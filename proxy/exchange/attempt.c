@@ -178,7 +178,7 @@ attempt_send(struct exchange *x)
         conn && (conn->reused || (conn->protocol == &upstream_http2 && retries_may_resend(x)));
     a->mesh = conn && conn->mesh;
     a->is_inner = !conn || exchange_is_to_holder(x);
-    a->is_full = a->got_429 = false;
+    a->is_full = a->got_429 = a->lacks_object = false;
     a->protocol = conn ? conn->protocol : &inner_protocol;
     agents_on_send(x);
     a->upstream = request_differs_for_attempt(x) ? open_with_own_head(x, conn)

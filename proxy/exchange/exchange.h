@@ -83,6 +83,7 @@ struct attempt {
     bool is_charged;   /* the node has given the attempt up, and has charged for its prompt */
     bool caller_erred; /* the request itself may have caused the provider's error */
     bool got_429;
+    bool lacks_object; /* the target does not have the stored object that the request names */
     /* Another exchange judges the servers and counts the tokens, because the endpoint is a service
      * of the mesh (inner.h) or a holder (holder.h). */
     bool is_inner;

@@ -157,8 +157,8 @@ holder_was_accepted(const struct exchange *x, enum reason r)
     bool is_sent =
         x->attempt.tracker && (gs_fsm_is(&x->fsm, X_SENT) || gs_fsm_is(&x->fsm, X_RESPONDING));
 
-    return x->retries.was_accepted ||
-           (is_sent && r != REASON_UPSTREAM_UNREAD && !is_own_refusal(x, r));
+    return x->retries.was_accepted || (is_sent && r != REASON_UPSTREAM_UNREAD &&
+                                       !is_own_refusal(x, r) && !x->attempt.lacks_object);
 }
 
 /* A call that a provider has refused is charged by the last holder. Only a full node is trusted to

@@ -440,7 +440,8 @@ failover_on_response(struct exchange *x, const struct head *h)
         return attempt_judge_status(x, h);
     if (h->status == 404 && x->failover->storage != STORAGE_NONE)
         p->blame = BLAME_STORED;
-    x->failover->has_left_home |= p->blame == BLAME_STORED;
+    x->attempt.lacks_object = p->blame == BLAME_STORED;
+    x->failover->has_left_home |= x->attempt.lacks_object;
     is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
     if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
         if (attempt_judge_status(x, h)) /* `retries` of the rule decides */

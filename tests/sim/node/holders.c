@@ -482,6 +482,23 @@ the_holder_finds_stored_objects_and_sessions(struct mesh *m)
     shared_end(m);
 }
 
+/* One holder's key for the first target is revoked. Its second target works, but has neither the
+ * stored response, nor would a batch find a file there. */
+static void
+a_holder_without_the_first_key_hands_stored_objects_back(struct mesh *m)
+{
+    const struct prompt follow_up = { CODER, .method = "GET", .path = "/v1/responses/resp_1" };
+    const struct prompt upload = { CODER, .path = "/v1/files",
+                                   .fields = "user-agent: OpenAI/1\r\n" };
+
+    shared_begin(m, "");
+    shared.targets[0][0].has_file = shared.targets[1][0].has_file = true;
+    shared.targets[0][0].status = 401;
+    expect(m, prompts_with(m, 200, 10, follow_up) == 10 && shared.targets[0][1].asked > 0);
+    expect(m, prompts_with(m, 200, 10, upload) == 10 && shared.targets[1][0].served == 10);
+    shared_end(m);
+}
+
 static void
 a_remote_call_skips_a_target_in_the_mesh(struct mesh *m)
 {
@@ -864,6 +881,7 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_failing_provider_is_no_failing_holder),
     HOLDERS(a_slow_model_is_no_hanging_holder),
     HOLDERS(the_holder_finds_stored_objects_and_sessions),
+    HOLDERS(a_holder_without_the_first_key_hands_stored_objects_back),
     HOLDERS(a_remote_call_skips_a_target_in_the_mesh),
     HOLDERS(a_keyless_external_falls_back_to_the_holders),
     HOLDERS(a_holder_without_a_target_hands_calls_back),
