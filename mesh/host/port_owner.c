@@ -4,6 +4,7 @@
 #include "mesh/host/port_owner.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -136,6 +137,11 @@ port_owner_explain(const struct gs_addr *addr, const char *key, struct gs_why *w
             "%.100s: the port is used by a process of user %u; find it with sudo ss -ltnp "
             "sport = :%u and stop it, or change %s",
             said.text, uid, addr->port, key);
+    else if (strstr(said.text, strerror(EADDRNOTAVAIL)))
+        (void)gs_refuse(why, GS_E_IO,
+                        "%.100s; this machine does not have that address, so correct %s, or bring "
+                        "its interface up first",
+                        said.text, key);
     else if (addr->port < 1024 && geteuid() != 0)
         (void)gs_refuse(
             why, GS_E_DENIED,

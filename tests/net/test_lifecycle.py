@@ -35,6 +35,12 @@ def test_a_port_in_use_is_reported_with_its_owner(mesh, section, key):
     assert re.search(owner, " ".join(cli("check", "--pre", "-c", str(second.file), code=1)[0].split()))
 
 
+def test_a_missing_address_is_not_blamed_on_its_port(mesh):
+    node = mesh.node(start=False, services=[{"name": "ci", "outbound": "192.0.2.1:5001"}])
+    node.spawn().wait(1)
+    assert "this machine does not have that address, so correct services[].outbound" in node.tail()
+
+
 def test_a_state_folder_in_use_is_reported_with_its_owner(mesh):
     first = mesh.node()
     second = mesh.node(start=False, state_dir=str(first.state))
