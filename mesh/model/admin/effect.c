@@ -329,6 +329,9 @@ why_maintenance(const struct subject *j)
         const struct catalog_instance *instance;
         const struct catalog_offer *offer;
 
+        if (gs_slice_eq(e.service, c->items[i]->name) && gs_slice_eq(e.ns, c->items[i]->ns) &&
+            maint_matches_unseen(c->items[i], &e))
+            return NULL;
         for (struct catalog_cursor at = { 0 };
              (instance = catalog_next(c->items[i], &at, &offer));) {
             if (maint_matches(&e, offer, instance))

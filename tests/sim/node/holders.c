@@ -782,7 +782,7 @@ a_target_is_drained_from_any_node(struct mesh *m)
     expect(m, node_post(m, 2, "/api/v1/drain", "{\"target\":\"llm/frist\"}") != 200);
     expect(m, strstr(operator_response(), "first") && !strstr(operator_response(), "0.0.0.1"));
     expect(m, node_post(m, 2, "/api/v1/drain", "{\"target\":\"llm/first\"}") == 200);
-    expect(m, !strstr(operator_response(), "matches none"));
+    expect(m, !strstr(operator_response(), "matches no"));
     expect(m, prompts_with(m, 200, 10, (struct prompt){ CODER }) == 10);
     expect(m, shared.targets[0][0].asked + shared.targets[1][0].asked == 0);
     expect(m, !node_shows(m, 2, "/api/v1/analyze", "matches none"));
