@@ -64,6 +64,19 @@ caller_of(const struct in_stream *is, const struct head *h, struct gs_arena *are
     return from;
 }
 
+/* The version only labels counters, which a limited node can falsify anyway. So unlike the labels
+ * for limits, it is taken from any peer. The result refers to h. */
+static struct gs_slice
+version_of(const struct in_stream *is, const struct caller *from, const struct head *h,
+           struct gs_arena *arena)
+{
+    struct caller claimed = *from;
+
+    if (!in_link_is_full(is->link))
+        holder_read_caller(h, &claimed, arena);
+    return label_version(claimed.labels, claimed.label_count);
+}
+
 /* ---- the request ---- */
 
 /* Finds the limits of the stream's service, and the rule that the request matches now, after the
@@ -140,8 +153,8 @@ holder_stream_begin(struct in_stream *is, struct side *downstream, struct head *
     /* All callers without a valid name would share one allowance. */
     if (strcmp(from.name, STAT_OTHER) == 0)
         route->source.unidentified = true;
-    route->remote_caller = callers_label_version(
-        w, is->caller, label_version(from.labels, from.label_count), &route->remote_version);
+    route->remote_caller = callers_label_version(w, is->caller, version_of(is, &from, h, &arena),
+                                                 &route->remote_version);
     route->stat = is->service->subsets[SUBSET_ALL].stat_in;
     if (affinity_may_have_session(h))
         route->session = route_take_session(h);

@@ -11,7 +11,8 @@
 
 #define STAT "/api/v1/history?samples=true&total=true&service=llm&direction=outbound"
 #define CHECK "/api/v1/check"
-#define BY_VERSION "/api/v1/history?samples=true&total=true&by=caller_version&caller=default/coder"
+#define BY_VERSION(caller)                                                                         \
+    "/api/v1/history?samples=true&total=true&by=caller_version&caller=default/" caller
 #define ALL_CALLS LIMITS("llm", "{ name: calls, requests: 1000, reset: daily }")
 
 static uint32_t
@@ -170,9 +171,28 @@ a_holder_counts_for_many_callers_and_users(struct mesh *m)
         (void)snprintf(field, sizeof(field), "baggage: user.id=u%u\r\n", i);
         expect(m, PROMPT(m, CANARY, .fields = field)->status == 200);
     }
-    expect(m, shared_number(m, BY_VERSION, "\"v149\"", "\"input_tokens\":") == 990);
+    expect(m, shared_number(m, BY_VERSION("coder"), "\"v149\"", "\"input_tokens\":") == 990);
     expect(m, node_shows(m, 2, "/api/v1/cost?since=2000-01&by=user", "\"u1"));
     expect(m, !strstr(operator_response(), "(others)"));
+    shared_end(m);
+}
+
+static void
+a_limited_nodes_calls_count_under_their_version(struct mesh *m)
+{
+    static const struct label version = { { "version", 7 }, { "v7", 2 } };
+    const struct workload_table *t;
+
+    shared_begin(m, "");
+    t = snapshot_current(m->nodes[3].hub)->workloads;
+    for (uint32_t i = 0; i < t->listener_count; i++) {
+        struct caller *c = (struct caller *)(uintptr_t)&t->listeners[i].caller;
+
+        c->labels = &version;
+        c->label_count = 1;
+    }
+    expect(m, PROMPT(m, GUEST)->status == 200);
+    expect(m, shared_number(m, BY_VERSION("guest"), "\"v7\"", "\"input_tokens\":") == 990);
     shared_end(m);
 }
 
@@ -184,8 +204,8 @@ a_holder_knows_the_labels_of_a_full_node(struct mesh *m)
     expect(m, prompts_with(m, 200, 3, (struct prompt){ CODER }) == 3);
     expect(m, PROMPT(m, CANARY, .fields = "gossamer-from: default\r\n")->status == 200);
     expect(m, budget_used(m, "llm", "blue") == CALL_TOKENS);
-    expect(m, shared_number(m, BY_VERSION, "\"v2\"", "\"input_tokens\":") == 990);
-    expect(m, shared_number(m, BY_VERSION, "\"v1\"", "\"input_tokens\":") == 3 * 990);
+    expect(m, shared_number(m, BY_VERSION("coder"), "\"v2\"", "\"input_tokens\":") == 990);
+    expect(m, shared_number(m, BY_VERSION("coder"), "\"v1\"", "\"input_tokens\":") == 3 * 990);
     expect(m, PROMPT(m, GUEST)->status == 200); /* its node might hide that label */
     expect(m, budget_used(m, "llm", "blue") == 2 * CALL_TOKENS);
     shared_end(m);
@@ -870,6 +890,7 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_used_up_budget_stops_only_its_caller),
     HOLDERS(only_the_holders_span_has_the_usage),
     HOLDERS(a_holder_counts_for_many_callers_and_users),
+    HOLDERS(a_limited_nodes_calls_count_under_their_version),
     HOLDERS(a_holder_knows_the_labels_of_a_full_node),
     HOLDERS(a_rule_applies_once),
     HOLDERS(a_rule_that_edits_its_match_keeps_its_limits),
