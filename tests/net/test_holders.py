@@ -64,9 +64,9 @@ def test_a_node_keeps_its_key_until_there_is_a_holder(mesh):
 
 
 def test_the_recipe_for_an_agent_without_any_key(mesh):
-    def call(path):
+    def call(path, method="POST"):
         with http1.Client((guest.host, 5181)) as client:
-            return client.ask("POST", path, "llm.default.mesh", fields=JSON, body=b'{"model": "m"}').status
+            return client.ask(method, path, "llm.default.mesh", fields=JSON, body=b'{"model": "m"}').status
 
     page = (pathlib.Path(__file__).parents[2] / "examples/invites/README.md").read_text()
     llm = shared_llm(mesh, mesh.app("provider"))
@@ -78,7 +78,7 @@ def test_the_recipe_for_an_agent_without_any_key(mesh):
     guest.write()
     guest.start()
     wait_for("the holder", lambda: call("/v1/chat/completions") == 200)
-    assert call("/v1/embeddings") == chat(guest).status == 403
+    assert call("/v1/embeddings") == call("/v1/chat/completions", "GET") == chat(guest).status == 403
     assert "ai/coder" in holder.cli("budgets", "llm")[0]
 
 
