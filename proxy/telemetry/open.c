@@ -87,13 +87,24 @@ wait_of(const struct exchange *x)
                                                                                 : WAIT_RESPONSE;
 }
 
+/* A server may send pings in a stream while its work hangs, as the Python SDKs of MCP and A2A do
+ * every 15 s. So if the node reads a stream, only its content counts. */
+static uint64_t
+progress_ns(const struct exchange *x)
+{
+    if (llm_reads_content(x))
+        return llm_content_ns(x);
+    if (x->result.is_event_stream && x->call && x->call->step == CALL_IN_RESPONSE)
+        return x->call->message_ms * 1000000;
+    return x->time.moved_ms * 1000000;
+}
+
 /* After the request was sent, its wait counts from the last thing that has happened to it. */
 static uint64_t
 waited_us(const struct exchange *x)
 {
-    uint64_t moved_ns = llm_reads_content(x) ? llm_content_ns(x) : x->time.moved_ms * 1000000;
     const uint64_t events_ns[] = { x->attempt.connected_ns, x->attempt.resent_ns,
-                                   x->time.responded_ns, moved_ns };
+                                   x->time.responded_ns, progress_ns(x) };
     uint64_t since_ns = x->time.wait_began_ns ?: x->time.started_ns;
 
     for (size_t i = 0; x->wait == WAIT_NONE && i < GS_COUNT(events_ns); i++)

@@ -669,6 +669,7 @@ call_on_data(struct exchange *x, struct gs_slice bytes)
     }
     while (x->call && c->step == CALL_IN_RESPONSE &&
            protocol_read_reply(&c->reply, &c->lexer, &bytes)) {
+        c->message_ms = x->worker->loop->now_ms;
         if (c->request.method->protocol == PROTOCOL_RESPONSES)
             on_stored_response(x);
         else if (is_ordinary_api(x))

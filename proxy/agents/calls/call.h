@@ -64,6 +64,7 @@ struct agent_call { /* in the arena of the exchange */
     uint64_t task;         /* the key of the task in the table of handles; 0: none so far */
     enum task_state state; /* of the task, as last recorded in that table */
     uint64_t recorded_ms;  /* when that state was recorded; 0: never */
+    uint64_t message_ms;   /* when the response had its last complete message; 0: never */
     enum call_verdict verdict;
     /* The request is examined only because its service has TRAIT_COMPRESSES. Nothing in its head
      * suggests a call of MCP or A2A. */

@@ -4,6 +4,7 @@
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
+#include "tests/sim/path/agents.h"
 #include "tests/sim/path/trouble.h"
 
 #define ERROR "\"result\":\"error\""
@@ -118,6 +119,29 @@ a_call_that_hangs_is_overdue(struct mesh *m)
     mesh_run(m, 2 * SECOND);
     expect(m, !is_overdue(m));
     mesh_run(m, 150 * SECOND);
+}
+
+static void
+pings_are_no_progress_of_a_tool(struct mesh *m)
+{
+    static const char *const events[] = {
+        ": ping\n\n", "data: {\"jsonrpc\":\"2.0\",\"method\":\"notifications/progress\"}\n\n"
+    };
+
+    converge_within(m, 5 * SECOND);
+    for (size_t i = 0; i < GS_COUNT(events); i++) {
+        char chunk[100];
+
+        ask_start(m, &(struct ask){ "POST", "/mcp", "open_events", .text = MCP_CALL("add"),
+                                    .fields = MCP_FIELDS, .leaves_ms = 140000 });
+        (void)snprintf(chunk, sizeof(chunk), "%zx\r\n%s\r\n", strlen(events[i]), events[i]);
+        for (int k = 0; k < 9; k++) {
+            mesh_run(m, 15 * SECOND);
+            instance_say(&m->instances[0], chunk);
+        }
+        expect(m, is_overdue(m) == (i == 0));
+        mesh_until(m, m->calls_open == 0);
+    }
 }
 
 static void
@@ -618,6 +642,7 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(a_quiet_outage),
     CASE(timeouts_that_recur),
     CASE(a_call_that_hangs_is_overdue),
+    CASE(pings_are_no_progress_of_a_tool),
     CASE(only_content_is_progress_of_a_model),
     { "diagnosis.a_quiet_grpc_stream_is_not_overdue", a_quiet_grpc_stream_is_not_overdue,
       .where = ONLY_EVERYWHERE,
