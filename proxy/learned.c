@@ -41,8 +41,9 @@ enum kind {
     /* The rest of what judgement.h has recorded about an endpoint, with the same key. */
     COLLAPSE = 14,
     STRAIN = 15,
-    PACE = 16,      /* see pace_item() */
-    KIND_PACE = 17, /* the same for one kind of call; the key is that of pace.h */
+    PACE = 16,        /* see pace_item() */
+    KIND_PACE = 17,   /* the same for one kind of call; the key is that of pace.h */
+    LONG_ANSWER = 18, /* an item of proxy.long_answers and of last_answers_ms, by its index */
 };
 
 #define RATE_UNITS 1e6
@@ -174,6 +175,8 @@ proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
         put(out, (struct item){ COOLING, i, { p->coolings.words[i] } });
     GS_EACH(const struct pace_kind, k, p->paces.items, TROUBLE_KINDS_MAX)
         put(out, pace_item(KIND_PACE, k->key, &k->record));
+    for (uint64_t i = 0; i < OVERDUE_KINDS_MAX; i++)
+        put(out, (struct item){ LONG_ANSWER, i, { p->long_answers[i], p->last_answers_ms[i] } });
     for (uint64_t i = 0; i < STICKY_CLIENTS_MAX; i++)
         put(out, (struct item){ STICKY, i, { p->sticky[i] } });
     for (uint32_t i = 0; i < root->service_count; i++) {
@@ -246,6 +249,13 @@ import_address(struct proxy *p, const struct item *i)
         *s = (struct shared_name){ .hash = i->key };
     if (s->count < GS_COUNT(s->addrs))
         s->addrs[s->count++] = addr;
+}
+
+static void
+import_long_answer(struct proxy *p, const struct item *i)
+{
+    p->long_answers[i->key] = i->values[0];
+    p->last_answers_ms[i->key] = i->values[1];
 }
 
 static void
@@ -345,6 +355,8 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
             p->sticky[i.key] = i.values[0];
         else if (i.kind == KIND_PACE && (pace = pace_claim_kind(&p->paces, i.key, 0)))
             import_pace(pace, &i);
+        else if (i.kind == LONG_ANSWER && i.key < OVERDUE_KINDS_MAX)
+            import_long_answer(p, &i);
         else if (i.kind == NAMES_SEED)
             p->names_seed = i.values[0];
         else if (i.kind == NAME_ADDRESS)

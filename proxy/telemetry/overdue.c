@@ -9,8 +9,6 @@
 #include "proxy/agents/inference/placement.h"
 #include "proxy/agents/models/llm.h"
 
-#define SAMPLE_EVERY_MS 10 /* how often a worker records the answer to a quick call */
-
 /* ---- the longest answers ---- */
 
 /* An item of proxy.long_answers. Two workers that write at once can lose one answer, and two kinds
@@ -43,6 +41,15 @@ overdue_kind(const struct exchange *x, uint64_t seed)
     for (size_t i = 0; i < GS_COUNT(names); i++)
         kind = names[i] ? gs_hash(names[i], strlen(names[i]), kind) : kind;
     return kind;
+}
+
+/* The key stays the same in a process that takes over, in which services have other ids. */
+static uint64_t
+key_of(const struct exchange *x)
+{
+    const struct worker *w = x->worker;
+
+    return overdue_kind(x, w->proxy->names_seed + call_traits_tag(w->root, x->service_id));
 }
 
 /* Returns the longest recent answer to a call of this kind, rounded up to a second, or 0 if there
@@ -139,7 +146,7 @@ is_overdue(const struct exchange *x, uint64_t waited_ms)
 
     if (!endpoint || waited_ms < OVERDUE_MIN_MS)
         return false;
-    kind = overdue_kind(x, x->worker->opts->seed + x->service_id);
+    kind = key_of(x);
     known_ms = longest_ms(w, kind);
     /* One tool of a server can hang while its other tools work. So if we know how long this kind of
      * call takes, the answers to other kinds do not count. */
@@ -207,6 +214,6 @@ overdue_record(struct exchange *x, enum reason r)
     set_overdue(x, false);
     if (wait_ns == UINT64_MAX || !x->attempt.tracker || !exchange_is_balanced(x))
         return;
-    w->exchanges.next_sample_ms = w->loop->now_ms + SAMPLE_EVERY_MS;
-    remember(w, overdue_kind(x, w->opts->seed + x->service_id), wait_ns / 1000000);
+    w->exchanges.next_sample_ms = w->loop->now_ms + OVERDUE_SAMPLE_MS;
+    remember(w, key_of(x), wait_ns / 1000000);
 }

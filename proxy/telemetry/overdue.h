@@ -9,6 +9,8 @@
 
 #include "proxy/exchange/exchange.h"
 
+#define OVERDUE_SAMPLE_MS 10 /* of the calls that are quicker, a worker records one in this time */
+
 /* Returns a hash of the call's *kind*: its method, path, tool and model. The parts of a
  * path that have digits are left out, because they are probably ids. The seed must
  * differ between services. */
@@ -28,6 +30,6 @@ overdue_on_attempt_end(struct exchange *x, enum reason r)
     const struct gs_loop *loop = x->worker->loop;
 
     if (loop->now_ms >= x->worker->exchanges.next_sample_ms ||
-        loop->now_ns - x->time.started_ns >= OVERDUE_MIN_MS / OVERDUE_RATIO * UINT64_C(1000000))
+        loop->now_ns - x->time.started_ns >= OVERDUE_SAMPLE_MS * UINT64_C(1000000))
         overdue_record(x, r);
 }

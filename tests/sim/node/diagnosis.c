@@ -144,6 +144,28 @@ pings_are_no_progress_of_a_tool(struct mesh *m)
     }
 }
 
+/* Without knowing how long such calls take, the new process would wait for two minutes. Two calls
+ * end in the same moment, as those of a chain do, and it must have learned of both. */
+static void
+a_take_over_keeps_how_long_calls_take(struct mesh *m)
+{
+    struct ask inner = { .path = "/inner", .how = "late:50", .node = &m->nodes[1] }, outer = inner;
+
+    outer.path = "/outer";
+    outer.how = "late:52";
+    converge_within(m, 5 * SECOND);
+    ask_start(m, &inner);
+    expect(m, ask(m, &outer)->status == 200);
+    (void)whole_take_over(&m->nodes[1]);
+    mesh_run(m, 5 * SECOND);
+    outer.how = "hang";
+    outer.leaves_ms = 30000;
+    ask_start(m, &outer);
+    mesh_run(m, 23 * SECOND);
+    expect(m, is_overdue(m));
+    mesh_until(m, m->calls_open == 0);
+}
+
 static void
 only_content_is_progress_of_a_model(struct mesh *m)
 {
@@ -643,6 +665,7 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(timeouts_that_recur),
     CASE(a_call_that_hangs_is_overdue),
     CASE(pings_are_no_progress_of_a_tool),
+    CASE(a_take_over_keeps_how_long_calls_take),
     CASE(only_content_is_progress_of_a_model),
     { "diagnosis.a_quiet_grpc_stream_is_not_overdue", a_quiet_grpc_stream_is_not_overdue,
       .where = ONLY_EVERYWHERE,
