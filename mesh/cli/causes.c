@@ -51,10 +51,14 @@ struct caller {               /* a service, with its calls to others */
     size_t failed, cancelled; /* `failed` includes overdue calls */
     /* How many services follow it in the longest chain of such calls. It is 0 for the last one. */
     unsigned distance;
+    bool relays; /* its own calls explain one of its causes */
+    /* A service that relays has given up on this one, which is then no mere doing of a caller. */
+    bool is_awaited_in_vain;
 };
 
 struct edge { /* a call that has failed, was cancelled or is overdue */
     struct caller *from, *to;
+    bool is_cancelled;
 };
 
 struct causes {
@@ -238,7 +242,7 @@ add_edge(struct causes *c, const struct tree *request, bool is_cancelled)
 {
     struct edge e = { caller_of(c,
                                 causes_short_name(c->arena, tree_text_or(request, "caller", ""))),
-                      caller_of(c, causes_service_of(c->arena, request)) };
+                      caller_of(c, causes_service_of(c->arena, request)), is_cancelled };
 
     if (e.from == e.to)
         return;
@@ -279,6 +283,22 @@ add_overdue(struct causes *c, const struct tree *request)
     add_edge(c, request, false);
 }
 
+/* Suppose that an agent waits 5 s for a database that hangs, and then responds with 500. The calls
+ * that it has cancelled then explain its failures, and take their rank. */
+static void
+place_in_chain(struct cause *r, struct caller *service)
+{
+    bool is_explained = 2 * (service->failed + service->cancelled) >= r->count;
+
+    if (r->harm == HARM_CALLER && r->is_cancelled && service->is_awaited_in_vain)
+        r->harm = is_explained ? HARM_RELAYED : HARM_FAILED;
+    if (r->harm == HARM_FAILED && r->may_be_relayed && is_explained)
+        r->harm = HARM_RELAYED;
+    if (r->harm == HARM_RELAYED || (r->is_cancelled && is_explained))
+        r->distance = service->distance;
+    service->relays |= r->harm == HARM_RELAYED;
+}
+
 /* Marks the causes that the service's own calls can explain, and finds how far each is from the end
  * of its chain. */
 static void
@@ -290,14 +310,11 @@ follow_chains(struct causes *c)
                 e->from->distance = e->to->distance + 1;
         }
     }
-    GS_VEC_EACH_POINTER(struct cause, r, &c->all) {
-        const struct caller *s = caller_of(c, r->service);
-
-        if (r->harm == HARM_FAILED && r->may_be_relayed && 2 * s->failed >= r->count)
-            r->harm = HARM_RELAYED;
-        if (r->harm == HARM_RELAYED ||
-            (r->is_cancelled && 2 * (s->failed + s->cancelled) >= r->count))
-            r->distance = s->distance;
+    for (unsigned round = 0; round < CHAIN_MAX; round++) {
+        GS_VEC_EACH_POINTER(struct cause, r, &c->all)
+            place_in_chain(r, caller_of(c, r->service));
+        GS_VEC_EACH(const struct edge, e, &c->edges)
+            e->to->is_awaited_in_vain |= e->is_cancelled && e->from->relays;
     }
 }
 

@@ -156,6 +156,18 @@ def test_why_starts_with_the_end_of_a_chain(stub, status, flag):
     assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["llm", "gateway", "tool", "agent"]
 
 
+def test_why_starts_with_the_service_on_which_a_failing_one_has_given_up(stub):
+    def calls(count, caller, name, status, flag):
+        return [record(caller, name, status, (name, status, flag), flag=flag)] * count
+
+    records = calls(9, "me", "agent", 500, "-") + calls(8, "agent", "tool", 500, "-")
+    records += (
+        calls(7, "tool", "gateway", 0, "DC") + calls(6, "gateway", "llm", 0, "DC") + calls(20, "me", "feed", 0, "DC")
+    )
+    order = [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])]
+    assert order == ["llm", "gateway", "tool", "agent", "feed"]
+
+
 def test_why_shows_overdue_calls_although_none_has_failed(stub):
     def waits(caller, name, **more):
         return record(caller, name, 0, (name, 0, "-"), waits_for="the response", **more)
