@@ -256,7 +256,7 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     /* The queue of a series cannot grow, so the oldest first would have served nearly all. */
     if (s->slots > 0 && is_series(s) && s->load > 1 && !with->arrivals)
         return LIMIT_NEWEST_FIRST;
-    if (s->trouble == LIMITED && rule == RULE_RETRIES &&
+    if ((s->trouble == LIMITED || s->asks_for_pause) && rule == RULE_RETRIES &&
         patience_of(mesh->plan, call) < mesh->plan->mean_work_ns + RETRIES * SECOND)
         return LIMIT_NO_TIME_TO_WAIT;
     if (s->trouble == THROTTLED && meets_queue_of_cool_down(mesh, with))
