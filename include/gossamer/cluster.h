@@ -74,9 +74,10 @@ bool cluster_pod_excludes(const struct endpoint *e, uint16_t port);
 struct pod_target { /* where a connection to the address of a pod goes; both NULL: nowhere */
     const struct service *service;
     const struct endpoint *endpoint;
+    bool is_closed; /* it goes nowhere, because the port has a hidden instance with a policy */
 };
 
 /* Finds the endpoint for a port of a pod on this node: the instance of a Service at that port, or
  * else the pod's instance of POD_SERVICE. If several Services have the port, the one with the most
- * enforced policies is chosen. */
+ * enforced policies is chosen. If one of them is hidden (hidden.h), the port may be closed. */
 struct pod_target cluster_pod_target(const struct snapshot *s, uint64_t netns, uint16_t port);

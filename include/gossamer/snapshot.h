@@ -783,7 +783,7 @@ void former_names_put(struct former_names *f, uint64_t hash); /* may replace the
 /* Local instances and outside servers that their service no longer lists. Connections to them may
  * stay open for days, and must still follow changes of the authorization policy. So each is kept
  * here as an endpoint with its current policy. Only the members that authorization reads are set in
- * these endpoints. */
+ * these endpoints. The instances that a provider hides are here too; see hidden.h. */
 struct unlisted {
     /* How many snapshots that are still in use point to this struct. Control thread. */
     uint32_t roots;

@@ -16,6 +16,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/path.h>
 #include <gossamer/cluster.h>
+#include <gossamer/hidden.h>
 #include <gossamer/workload.h>
 
 #include "proxy/accept/callers.h"
@@ -174,19 +175,20 @@ enforce_current_endpoint(const struct exchange *x)
     for (uint32_t i = 0; t && i < t->count; i++) {
         const struct endpoint *e = &t->items[i].endpoint;
 
-        if (trackers_at(x->worker->root->trackers, e->tracker) == x->attempt.tracker &&
+        if (!hidden_is(&t->items[i]) &&
+            trackers_at(x->worker->root->trackers, e->tracker) == x->attempt.tracker &&
             e->generation == x->attempt.tracker->generation)
             return e;
     }
     return NULL;
 }
 
-/* For a request in flight that was sent to the address of a pod, returns the endpoint that a new
- * request to that address would get, or NULL if there is none. The two endpoints can differ,
+/* For a request in flight that was sent to the address of a pod, returns the target that a new
+ * request to that address would get, which may be empty. The two endpoints can differ,
  * because a Service that selects the pod may have been created since the request began, or may have
  * got a policy. */
-static const struct endpoint *
-current_pod_endpoint(const struct exchange *x)
+static struct pod_target
+current_pod_target(const struct exchange *x)
 {
     const struct snapshot *root = x->worker->root;
     const struct workload_pod *pod =
@@ -194,7 +196,8 @@ current_pod_endpoint(const struct exchange *x)
             ? workload_table_pod_at(root->workloads, &x->route.original)
             : NULL;
 
-    return pod ? cluster_pod_target(root, pod->netns, x->route.original.port).endpoint : NULL;
+    return pod ? cluster_pod_target(root, pod->netns, x->route.original.port)
+               : (struct pod_target){ NULL };
 }
 
 /* Should the request be counted as plaintext? In a mesh without TLS, all requests of other nodes
@@ -407,7 +410,7 @@ read_call(struct exchange *x, const struct authz_ruleset *g, const struct authz_
 static void
 find_policy(struct exchange *x, struct mcp_policy *out)
 {
-    const struct endpoint *e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
+    const struct endpoint *e = current_pod_target(x).endpoint ?: enforce_current_endpoint(x);
     struct head original;
 
     out->ruleset = e && e->ruleset ? ruleset_of(x, e, &out->copy) : NULL;
@@ -501,7 +504,7 @@ enforce_admit(struct exchange *x)
 
     /* A held request was routed by an older snapshot, but the newest policy decides. */
     if (x->root != x->worker->root)
-        e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
+        e = current_pod_target(x).endpoint ?: enforce_current_endpoint(x);
     if (!e)
         e = x->attempt.endpoint;
     if (e->excluded != EXCLUDE_NONE) /* the endpoint was excluded after it had been chosen */
@@ -581,7 +584,7 @@ enforce_on_trailers(struct exchange *x, struct head *t)
     const struct endpoint *e = NULL;
 
     if (x->attempt.tracker)
-        e = current_pod_endpoint(x) ?: enforce_current_endpoint(x);
+        e = current_pod_target(x).endpoint ?: enforce_current_endpoint(x);
     for (struct field *f = t->fields; f < t->fields + t->count; f++)
         f->dropped = f->dropped || !e || (e->ruleset && authn_uses_header(e->ruleset, f->name));
 }
@@ -592,7 +595,7 @@ static void
 decide_in_turn(struct exchange *x)
 {
     if (gs_list_linked(&x->attempt.admitted))
-        decide_again(x, current_pod_endpoint(x) ?: enforce_current_endpoint(x));
+        decide_again(x, current_pod_target(x).endpoint ?: enforce_current_endpoint(x));
 }
 
 /* A new policy may need the bodies of very many open requests. Those that this turn cannot read are
@@ -701,8 +704,8 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
         struct exchange *x = GS_LIST_ENTRY(n, struct exchange, attempt.admitted);
         const struct service *s = snapshot_service(w->root, x->service_id);
         bool has_keys_now = new_keys && x->user && x->user->is_undecided;
-        const struct endpoint *of_pod =
-            new_rulesets || has_keys_now ? current_pod_endpoint(x) : NULL;
+        struct pod_target of_pod =
+            new_rulesets || has_keys_now ? current_pod_target(x) : (struct pod_target){ NULL };
         const char *details = NULL;
         enum reason r = new_rulesets || new_leases ? egress_check(x, &details) : REASON_NONE;
 
@@ -711,8 +714,10 @@ enforce_on_snapshot(struct worker *w, const struct snapshot *previous)
             exchange_cut(x, r, details);
         else if (new_egress && egress_is_revoked(x))
             exchange_cut(x, REASON_EGRESS, "no ServiceEntry allows this open call");
-        else if (of_pod)
-            decide_again(x, of_pod);
+        else if (of_pod.is_closed)
+            exchange_cut(x, REASON_DENIED, HIDDEN_WHY);
+        else if (of_pod.endpoint)
+            decide_again(x, of_pod.endpoint);
         else if (has_keys_now || w->root->unlisted != previous->unlisted ||
                  needs_review(s, previous, x->service_id))
             decide_again(x, enforce_current_endpoint(x));

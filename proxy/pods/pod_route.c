@@ -18,6 +18,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/log.h>
+#include <gossamer/hidden.h>
 #include <gossamer/limits/requests.h>
 
 #include "proxy/accept/admit.h"
@@ -152,6 +153,8 @@ pod_route_inbound(struct http_handler *handler, struct side *downstream, struct 
 
     if (!t.endpoint && p->removed)
         return begin_unexamined(handler, downstream, h, GS_SLICE_NONE);
+    if (t.is_closed)
+        return exchange_refuse(p->in.worker, downstream, h, &route, REASON_DENIED, HIDDEN_WHY);
     if (!t.endpoint || !proxy_is_ready(p->in.worker->proxy))
         return exchange_refuse(p->in.worker, downstream, h, &route, REASON_NO_POLICY, NULL);
     return begin_at_pod(p->in.worker, downstream, h, &route, t);
@@ -192,6 +195,8 @@ plan_inbound(struct pod_port *p, const struct gs_netns_ends *ends, bool is_probe
     }
     if (own_target(p, ends->original.port).endpoint)
         accepts = route_accepts_at_pod(own_target(p, ends->original.port).endpoint);
+    else /* a client of HTTP gets the reason if the port is closed */
+        accepts.http = own_target(p, ends->original.port).is_closed;
     o->begin = begin_inbound_tcp;
     o->connects_at_once = connects_at_once(own_target(p, ends->original.port).endpoint);
     o->detects_http = accepts.http;
@@ -326,6 +331,8 @@ begin_outbound(struct http_handler *handler, struct side *downstream, struct hea
     if (q.host.len > 0)
         return outbound_route(&p->out, downstream, h, &q, &route);
     t = other_target(w, &c->captured.original);
+    if (t.is_closed)
+        return exchange_refuse(w, downstream, h, &route, REASON_DENIED, HIDDEN_WHY);
     if (t.endpoint && !cluster_pod_excludes(t.endpoint, c->captured.port))
         return call_pod(w, downstream, h, &route, t);
     if (t.endpoint || cluster_contains(w->root->cluster, &c->captured.original))
@@ -367,6 +374,8 @@ plan_outbound(struct pod_port *p, const struct conn *c, struct tcp_options *o)
             cluster_pod_excludes(t.endpoint, to->port) ? NULL : declaring_endpoint(w, t, to);
         if (t.endpoint)
             accepts = route_accepts_at_pod(t.endpoint);
+    } else if (t.is_closed) {
+        accepts.http = true; /* so that a client of HTTP gets the reason for the refusal */
     } else if (from && !cluster_contains(w->root->cluster, to) && !workload_port_is_tcp(to->port)) {
         accepts.http = accepts.reads_sni = accepts.has_rules = true;
         o->serves_host = serves_host;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/netns.h>
+#include <gossamer/hidden.h>
 #include <gossamer/route.h>
 #include <gossamer/limits/requests.h>
 
@@ -91,18 +92,27 @@ decide_unknown(const struct route_query *q, struct gs_slice host, uint16_t port,
         d->action = ROUTE_PASS_THROUGH;
 }
 
+static bool
+is_protected_at(const struct endpoint *e, const struct gs_addr *addr, bool is_here)
+{
+    return e->local && e->ruleset && e->addr.port == addr->port &&
+           (is_here || gs_addr_eq(addr, &e->addr));
+}
+
 bool
 route_is_protected(const struct snapshot *root, const struct gs_addr *addr, bool is_here)
 {
+    const struct endpoint *hidden;
+
+    for (uint32_t at = 0; (hidden = hidden_next(root, &at));) {
+        if (is_protected_at(hidden, addr, is_here))
+            return true;
+    }
     for (uint32_t i = 0; i < root->service_count; i++) {
         const struct service *s = root->services[i];
 
         for (uint32_t k = 0; s && s->has_rulesets && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (!e->local || !e->ruleset)
-                continue;
-            if (e->addr.port == addr->port && (is_here || gs_addr_eq(addr, &e->addr)))
+            if (is_protected_at(&s->endpoints[k], addr, is_here))
                 return true;
         }
     }

@@ -727,6 +727,19 @@ def test_the_guard_of_an_instance_at_an_anycast_address(mesh, reaches, capture):
     sh("ip address delete 10.9.2.1/32 dev lo")
 
 
+def test_an_instance_that_a_provider_hides_is_guarded(mesh, reaches, capture):
+    with socket.create_server(("0.0.0.0", 8007), backlog=1024):
+        node = mesh.node(
+            [{"name": "llm", "port": 80, "instances": [{"address": f"{HERE}:8007"}]}],
+            capture={"guard": True},
+        )
+        mesh.node(external=[{"name": "llm", "shared": True, "targets": ["http://127.0.0.1:9"]}])
+        wait_for("the holder", lambda: "(holder)" in node.cli("endpoints", "llm")[0])
+        assert reaches(HERE, 8007)
+        capture.start(node.socket)
+        wait_for("the guard", lambda: not reaches(HERE, 8007))
+
+
 def test_sshd_may_move_to_a_guarded_port(mesh, reaches, capture):
     node = mesh.node(
         [tcp(f"s{port}", 1, f"127.0.0.1:{port}") for port in (8008, 8009)], capture={"guard": True}, start=False

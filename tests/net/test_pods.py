@@ -666,6 +666,29 @@ def test_an_invalid_exclusion_is_reported(machine):
     assert "default/web" in machine.findings()["exclusions"]
 
 
+def test_a_pod_that_a_provider_hides_keeps_its_policy(machine):
+    client, llm = Pod(machine, "client").run(), Pod(machine, "llm").run()
+    serve(llm, 9000, lambda *_: b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n")  # the body never comes
+    machine.api.put(kube.kube_service("llm", target=9000))
+    machine.node.config["external"] = [{"name": "llm", "targets": ["http://127.0.0.1:9"]}]
+    machine.node.write()
+    machine.run()
+
+    def call():
+        s = client.inside(socket.create_connection, (llm.ip, 9000), DEADLINE_S)
+        s.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
+        return s
+
+    with call() as s:
+        assert s.recv(4096).startswith(b"HTTP/1.1 200")
+        targets = [{"group": "", "kind": "Service", "name": "llm"}]
+        machine.api.put(manifest("AuthorizationPolicy", "closed", {"targetRefs": targets}))
+        with contextlib.suppress(ConnectionResetError):
+            assert s.recv(4096) == b""
+    with call() as s:
+        assert s.recv(4096).startswith(b"HTTP/1.1 403")
+
+
 def test_a_user_of_the_host_cannot_hide_a_pod(machine):
     with subprocess.Popen(
         ["setpriv", "--reuid", "1000", "unshare", "-Un", "sh", "-c", "echo; read line"],

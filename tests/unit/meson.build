@@ -133,7 +133,7 @@ unit_tests = {
     'turns': mesh_dep,
     'api_size': [mesh_dep, declare_dependency(link_args: '-Wl,--wrap=gs_trim_heap')],
     'note': [config_dep, model_dep],
-    'holders': [config_dep, model_dep],
+    'holders': [config_dep, model_dep, proxy_dep],
     'invited_offers': [config_dep, model_dep],
     'sites': [config_dep, model_dep],
     'offers': [config_dep, model_dep, live_memory_dep],

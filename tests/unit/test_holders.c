@@ -1,5 +1,10 @@
 /* test_holders.c - what a holder publishes, and which holders a node uses. */
+#include <gossamer/authz.h>
+#include <gossamer/cluster.h>
+#include <gossamer/hidden.h>
 #include <gossamer/limits/services.h>
+#include <gossamer/route.h>
+#include <gossamer/workload.h>
 
 #include "tests/unit/owners.h"
 
@@ -177,6 +182,96 @@ a_wildcard_rule_does_not_apply_to_holders(void **state)
     assert_null(all_of(w, "llm")->connections);
 }
 
+/* ---- instances that a provider hides ---- */
+
+#define CLOSE_LLM                                                                                  \
+    "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: { name: a }\n"         \
+    "spec: { targetRefs: [{ group: '', kind: Service, name: llm }] }\n"
+
+/* Returns where a connection to port 9001 of the pod that has the instance of llm goes. */
+static struct pod_target
+target_at_pod(const struct world *w)
+{
+    const struct workload_port ports[] = {
+        { POD_SERVICE, POD_INBOUND_PORT, .address = addr_of("127.0.0.1:9001") },
+        { "llm", 80, .address = addr_of("127.0.0.1:9001") },
+    };
+    struct workload pod = { .ns = "default", .ports = ports, .port_count = 2, .pod.netns = 7 };
+    struct snapshot root = *snapshot_current(w->model->o.hub);
+
+    root.workloads = &(struct workload_table){ .items = &pod, .count = 1 };
+    return cluster_pod_target(&root, 7, 9001);
+}
+
+static bool
+is_protected(const struct world *w)
+{
+    const struct gs_addr addr = addr_of("127.0.0.1:9001");
+
+    return route_is_protected(snapshot_current(w->model->o.hub), &addr, false);
+}
+
+static void
+hide_llm(struct world *w, int way)
+{
+    struct model_target_origin t = target_of_llm();
+
+    t.is_shared = way == 1;
+    if (way < 2)
+        (void)publish(w, &t);
+    else
+        put_holder(w, 1, "http");
+    (void)flush(w, 1000);
+}
+
+/* The provider is this node's own, one that it shares, or that of a holder. */
+static void
+a_hidden_instance_keeps_its_protection(void **state)
+{
+    struct world *w = *state;
+
+    for (int way = 0; way < 3; way++) {
+        world_fini(w);
+        world_init(w);
+        set_service(w, "default", "llm", 80, (const char *[]){ "v1" }, 1);
+        set_service(w, "default", POD_SERVICE, POD_INBOUND_PORT, (const char *[]){ "v1" }, 1);
+        (void)put_text(w, CLOSE_LLM, (struct deed){ 0 });
+        (void)flush(w, 1000);
+        assert_true(is_protected(w) && target_at_pod(w).endpoint->ruleset);
+        hide_llm(w, way);
+        assert_true(is_protected(w));
+        assert_true(!target_at_pod(w).endpoint || target_at_pod(w).endpoint->ruleset);
+
+        /* The protection follows later changes of the policy and of the instances. */
+        (void)put_text(w, CLOSE_LLM, (struct deed){ .generation = 2, .deleted = true });
+        (void)flush(w, 1000);
+        assert_true(!is_protected(w) && target_at_pod(w).endpoint);
+        (void)put_text(w, CLOSE_LLM, (struct deed){ .generation = 3 });
+        (void)flush(w, 1000);
+        assert_true(is_protected(w));
+        model_remove_service(w->model, GS_SLICE("default"), GS_SLICE("llm"), 80);
+        (void)flush(w, 1000);
+        assert_false(is_protected(w));
+        set_service(w, "default", "llm", 80, (const char *[]){ "v1" }, 1);
+        (void)flush(w, 1000);
+        assert_true(is_protected(w));
+    }
+}
+
+static void
+a_hidden_instance_is_served_again_when_the_provider_goes(void **state)
+{
+    struct world *w = *state;
+
+    set_service(w, "default", "llm", 80, (const char *[]){ "v1" }, 1);
+    (void)put_text(w, CLOSE_LLM, (struct deed){ 0 });
+    hide_llm(w, 0);
+    assert_true(target_at_pod(w).is_closed);
+    (void)publish(w, NULL);
+    assert_null(hidden_next(snapshot_current(w->model->o.hub), &(uint32_t){ 0 }));
+    assert_non_null(target_at_pod(w).endpoint->ruleset);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
 
 int
@@ -190,6 +285,8 @@ main(void)
         TEST(a_holder_of_tcp_is_ignored),
         TEST(with_api_policy_only_no_holder_takes_the_calls_of_pods),
         TEST(a_wildcard_rule_does_not_apply_to_holders),
+        TEST(a_hidden_instance_keeps_its_protection),
+        TEST(a_hidden_instance_is_served_again_when_the_provider_goes),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

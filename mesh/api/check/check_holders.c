@@ -144,8 +144,9 @@ put_services(struct check_lines *l, struct service_problems *p)
     if (p->hiding.count > 0)
         check_put(l, GROUP, "holders-hide", CHECK_WARNING,
                   "give the instances or the shared service another name",
-                  "the instances of these services get no calls, because nodes share an external "
-                  "service of the same name: %s",
+                  "the instances of these services get no calls by name, because nodes share an "
+                  "external service of the same name; if a policy protects them, their nodes also "
+                  "refuse calls to their addresses: %s",
                   check_names_text(&p->hiding));
     if (p->open.count > 0)
         check_put(l, "security", "shared-open", CHECK_WARNING,

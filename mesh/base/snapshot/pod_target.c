@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/authz.h>
+#include <gossamer/hidden.h>
 #include <gossamer/workload.h>
 
 static struct pod_target
@@ -20,6 +21,18 @@ target_of(const struct snapshot *root, const struct workload *w, const struct wo
             return (struct pod_target){ s, &s->endpoints[i] };
     }
     return (struct pod_target){ NULL };
+}
+
+static bool
+is_hidden_with_ruleset(const struct snapshot *root, const struct workload_port *p)
+{
+    const struct endpoint *e;
+
+    for (uint32_t at = 0; (e = hidden_next(root, &at));) {
+        if (e->ruleset && gs_addr_eq(&e->addr, &p->address))
+            return true;
+    }
+    return false;
 }
 
 static uint32_t
@@ -52,6 +65,9 @@ cluster_pod_target(const struct snapshot *s, uint64_t netns, uint16_t port)
             uint16_t listens = w->ports[i].address.port;
             struct pod_target found = { NULL };
 
+            /* No other endpoint may take such a call, because it would lack that ruleset. */
+            if (listens == port && is_hidden_with_ruleset(s, &w->ports[i]))
+                return (struct pod_target){ .is_closed = true };
             if (listens == port || listens == POD_INBOUND_PORT)
                 found = target_of(s, w, &w->ports[i]);
             if (rank_of(found) > rank_of(best))
@@ -70,6 +86,8 @@ snapshot_pod_has_ruleset(const struct snapshot *s, uint64_t netns)
         for (uint32_t i = 0; t->items[k].pod.netns == netns && i < t->items[k].port_count; i++) {
             const struct endpoint *e = target_of(s, &t->items[k], &t->items[k].ports[i]).endpoint;
 
+            if (is_hidden_with_ruleset(s, &t->items[k].ports[i]))
+                return true;
             /* If the pod is declared but its endpoint is not in the snapshot, the pod's
              * authorization policy is unknown. To be safe, we then assume that it has one. */
             if (e ? e->ruleset != NULL

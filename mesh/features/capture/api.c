@@ -6,6 +6,7 @@
  *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...} */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/hidden.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/check/check_parts.h"
@@ -14,6 +15,7 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/features/capture/capture.h"
 #include "mesh/features/capture/direct.h"
+#include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 #include "mesh/features/capture/refusals.h"
 
@@ -78,20 +80,33 @@ put_hosts(struct json_out *j, const struct capture *c)
     json_arr_end(j);
 }
 
+static void
+put_instance(struct json_out *j, const struct node *n, struct gs_slice service,
+             const struct endpoint *e)
+{
+    if (!e->local || e->origin || (!e->ruleset && !capture_wants_guard(n, e)))
+        return;
+    json_obj(j);
+    json_kslice(j, "service", service);
+    json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
+    json_kbool(j, "guard", capture_wants_guard(n, e));
+    json_obj_end(j);
+}
+
 /* Lists the instances of this node that have an authorization policy, or whose port capture should
  * guard by refusing connections from other hosts. */
 static void
 put_instances(struct json_out *j, const struct node *n, const struct snapshot *root)
 {
+    const struct endpoint *hidden;
+    struct endpoints_key key;
+
     json_karr(j, "instances");
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (!e->local || e->origin || (!e->ruleset && !capture_wants_guard(n, e)))
-            continue;
-        json_obj(j);
-        json_kslice(j, "service", s->name);
-        json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
-        json_kbool(j, "guard", capture_wants_guard(n, e));
-        json_obj_end(j);
+    SNAPSHOT_EACH_ENDPOINT(s, e, root)
+        put_instance(j, n, s->name, e);
+    for (uint32_t at = 0; (hidden = hidden_next(root, &at));) {
+        if (endpoints_key_parse(hidden->service, &key, NULL) == GS_E_OK)
+            put_instance(j, n, key.name, hidden);
     }
     json_arr_end(j);
 }

@@ -12,6 +12,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
+#include <gossamer/hidden.h>
 
 #include "mesh/features/capture/process/hosts_file.h"
 #include "mesh/config/config.h"
@@ -227,8 +228,13 @@ static void
 plan_guards(struct capture *c, const struct snapshot *root, struct plan *p)
 {
     bool guards_all = c->node->config->capture.guard;
+    const struct endpoint *hidden;
 
     c->without_guard = 0;
+    for (uint32_t at = 0; (hidden = hidden_next(root, &at));) {
+        if (capture_wants_guard(c->node, hidden))
+            add_guard(c, &hidden->addr, p);
+    }
     SNAPSHOT_EACH_SERVICE(s, root) {
         for (uint32_t k = 0; (guards_all || s->has_rulesets) && k < s->endpoint_count; k++) {
             const struct endpoint *e = &s->endpoints[k];

@@ -1,8 +1,12 @@
 /* unlisted.c - keeps the rulesets of endpoints that their service no longer lists, because open
  * connections to them must still obey current policy (struct unlisted). An endpoint stays in the
- * table until its tracker is released, which happens only after its last connection has ended. */
+ * table until its tracker is released, which happens only after its last connection has ended.
+ *
+ * The table also has the hidden instances of this node (hidden.h), for as long as they are
+ * hidden. */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
+#include <gossamer/hidden.h>
 
 #include "mesh/model/compile/build.h"
 
@@ -43,6 +47,39 @@ find_dropped(const struct model *m, const struct snapshot *root, struct dropped 
     }
 }
 
+/* Adds to `out` the instances of this node that are no endpoints in the next snapshot, for whatever
+ * reason. Returns a hash of them, which is 0 if there are none. */
+static uint64_t
+find_hidden(const struct model *m, struct gs_arena *a, struct dropped *out)
+{
+    uint64_t hash = 0;
+
+    GS_LIST_EACH_ENTRY(struct catalog_offer, offer, &m->catalog.self->offers, link) {
+        const struct catalog_service *s = offer->service;
+
+        for (size_t k = 0; k < offer->count; k++) {
+            const struct catalog_instance *i = &offer->instances[k];
+            struct endpoint e;
+
+            if (i->shown && i->tracker != CATALOG_NO_TRACKER)
+                continue;
+            e = (struct endpoint){ .addr = i->addr,
+                                   .tracker = CATALOG_NO_TRACKER,
+                                   .local = true,
+                                   .owner = offer->owner->id,
+                                   .labels = i->labels,
+                                   .label_count = i->label_count };
+            if (!rulesets_apply_to(m, &e))
+                continue;
+            e.service = GS_ARENA_SLICE(a, "%.*s/%.*s:%u", GS_SLICE_FMT(s->ns),
+                                       GS_SLICE_FMT(s->name), s->port);
+            *GS_VEC_PUSH(out) = (struct unlisted_endpoint){ e, NO_ID };
+            hash = gs_hash(e.service.ptr, e.service.len, hash + offer->hash[1] + k) | 1;
+        }
+    }
+    return hash;
+}
+
 static struct endpoint
 copy_with_ruleset(const struct model *m, const struct endpoint *from, struct gs_arena *a)
 {
@@ -58,6 +95,7 @@ copy_with_ruleset(const struct model *m, const struct endpoint *from, struct gs_
                           .excluded = from->excluded,
                           .origin = from->origin ? &origins[from->origin->is_target] : NULL,
                           .service = gs_arena_copy(a, from->service),
+                          .site = gs_arena_strdup(a, gs_slice_str(m->catalog.self->place.site)),
                           .labels = labels,
                           .label_count = from->label_count };
     struct gs_slice rest = e.service;
@@ -86,6 +124,8 @@ model_close_instance(struct model *m, const char *ns, const char *name, uint16_t
     for (uint32_t i = 0; t && i < t->count; i++) {
         const struct endpoint *e = &t->items[i].endpoint;
 
+        if (hidden_is(&t->items[i]))
+            continue;
         if (!e->local || e->excluded == EXCLUDE_ALL || !gs_addr_eq(&e->addr, addr))
             continue;
         if (endpoints_key_parse(e->service, &k, NULL) != GS_E_OK || (port != 0 && port != k.port))
@@ -115,18 +155,22 @@ unlisted_build(const struct model *m)
     struct dropped all = { NULL };
     struct unlisted_endpoint *items;
     struct unlisted *t = NULL;
-    uint64_t policy_hash;
+    uint64_t policy_hash = former->policy_hash, hidden_hash;
+    bool had_hidden = hidden_next(root, &(uint32_t){ 0 }) != NULL;
     size_t added;
+    GS_ARENA_LOCAL(names, 512);
 
     /* Newly dropped endpoints come first, because a worker uses the first entry that matches. */
     find_dropped(m, root, &all);
     added = all.count;
     for (uint32_t i = 0; i < former->count; i++) {
-        if (is_dropped(m, former->items[i].service_id, &former->items[i].endpoint))
+        if (!hidden_is(&former->items[i]) &&
+            is_dropped(m, former->items[i].service_id, &former->items[i].endpoint))
             *GS_VEC_PUSH(&all) = carry_over(m, former->items[i]);
     }
-    policy_hash = all.count > 0 && (added > 0 || m->objects.activity) ? rulesets_policy_hash(m)
-                                                                      : former->policy_hash;
+    hidden_hash = find_hidden(m, &names, &all);
+    if (had_hidden || hidden_hash != 0 || (all.count > 0 && (added > 0 || m->objects.activity)))
+        policy_hash = rulesets_policy_hash(m) + hidden_hash;
     if (added > 0 || m->closing.count > 0 || policy_hash != former->policy_hash) {
         t = gs_zalloc(sizeof(*t));
         gs_arena_init(&t->arena, NULL, 0, 1024);
