@@ -758,7 +758,9 @@ struct manifest {
     size_t count;
     struct manifest_skipped *skipped;
     size_t skipped_count;
-    bool is_too_large; /* it has reached APPLY_MEMORY_MAX, and that was reported */
+    size_t values;       /* of all files so far, for APPLY_VALUES_MAX */
+    size_t regex_states; /* of all objects so far, for APPLY_REGEX_STATES_MAX */
+    bool is_too_large;   /* it has exceeded a limit for one apply, and that was reported */
 };
 
 struct manifest_options {

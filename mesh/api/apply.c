@@ -83,6 +83,8 @@ read_file(struct edit *e, struct gs_slice name, struct gs_slice bytes, struct gs
     struct tree_docs docs;
     GS_ARENA_LOCAL(arena, 65536);
 
+    if (e->manifest.is_too_large)
+        return;
     if (name.len > 0)
         o.file = gs_arena_strdup(&e->arena, name);
     if (manifest_skip_file(&e->manifest, bytes, &o, &e->problems))

@@ -189,10 +189,13 @@ bool
 gs_problem_suggest(struct gs_problems *p, struct gs_slice word, const char *const *names,
                    size_t count, const char *what)
 {
-    const char *near = gs_did_you_mean(word.ptr, word.len, names, count);
+    const char *near;
     char all[512] = "";
     size_t len = 0;
 
+    if (p->dropped > 0) /* the list is full, so nobody would see the result of the search */
+        return count > 0;
+    near = gs_did_you_mean(word.ptr, word.len, names, count);
     for (size_t i = 0; i < count && len < sizeof(all); i++)
         len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "", names[i]);
     if (near)

@@ -20,6 +20,10 @@ gossip_uv_dep = declare_dependency(
     sources: [gossip_uv_sources, files('../../gossip/loop/event_copy.c')],
     dependencies: base_dep)
 
+# The functions whose calls test_work.c counts.
+work_wraps = ['-Wl,--wrap=gs_regex_compile,--wrap=gs_replace_compile,--wrap=gs_map_find',
+              '-Wl,--wrap=objects_subset,--wrap=policy_labels_within']
+
 # How much of the heap is in use, to the byte: live_memory.h.
 live_wraps = []
 foreach name : ['malloc', 'calloc', 'realloc', 'aligned_alloc', 'free']
@@ -210,6 +214,7 @@ unit_tests = {
     'traffic': [config_dep, model_dep],
     'vectors': mesh_dep,
     'wire': gossip_dep,
+    'work': [config_dep, model_dep, declare_dependency(link_args: work_wraps)],
     'workload': base_dep,
     'yaml': config_dep,
 }

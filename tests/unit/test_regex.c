@@ -43,6 +43,8 @@ expressions_match_whole_values(void **state)
         { "(?:a|b)+c{2,3}", "abacc", "abac" },
         { "(?:a|b)+c{2,3}", "bccc", "bcccc" },
         { "(ab){2}", "abab", "ab" },
+        { "a+(^b)?", "aaa", "ab" },
+        { "a+(^b|$)", "aaa", "ab" },
         { "(ab){2,}", "ababab", "ab" },
         { "(ab){0,2}", "", "ababab" },
         { "(ab){0,2}c", "ababc", "abac" },

@@ -19,3 +19,10 @@
 /* Events that limited nodes (grant.h) have caused. They are kept in addition to JOURNAL_MAX. */
 #define JOURNAL_LIMITED_MAX 512
 #define JOURNAL_INVITE_MAX 256 /* How many of those events the nodes of one invite may have. */
+
+/* ---- the work of one apply or preview, during which the control thread does nothing else ---- */
+/* Values in all files of one `gossamer apply`, with their aliases expanded. */
+#define APPLY_VALUES_MAX 1000000
+/* States of all regular expressions of one `gossamer apply`. Each expression counts 16 more, and a
+ * rewrite counts 80. */
+#define APPLY_REGEX_STATES_MAX 500000

@@ -8,6 +8,10 @@
 #define REPEAT_MAX 1000 /* RE2's own limit */
 #define DEPTH_MAX 128   /* of nested groups */
 
+/* In (a{1000}){0} and (){1000}, the parser does much work for no instruction at all. A pattern
+ * could repeat that a hundred times, so the work has a limit of its own. */
+#define WRITTEN_MAX (4 * REGEX_STATES_MAX)
+
 /* ---- sets ---- */
 
 static void
@@ -124,7 +128,9 @@ static gs_err
 make_room(struct parser *p, size_t at, size_t added)
 {
     GS_ASSERT(at <= p->out->count);
-    if (p->out->count + added >= REGEX_STATES_MAX) /* one is reserved for OP_MATCH */
+    p->out->written += GS_MAX(added, (size_t)1);
+    /* One instruction is reserved for OP_MATCH. */
+    if (p->out->count + added >= REGEX_STATES_MAX || p->out->written > WRITTEN_MAX)
         return refuse(p, GS_E_LIMIT, "too complex: use smaller repetition counts");
     memmove(&p->out->insts[at + added], &p->out->insts[at],
             (p->out->count - at) * sizeof(*p->out->insts));

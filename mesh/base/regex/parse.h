@@ -35,6 +35,8 @@ struct regex_program {
     bool captures;   /* set by the caller: emit OP_SAVE for groups */
     unsigned groups; /* the number of capturing groups */
     size_t count, set_count;
+    size_t
+        written; /* all instructions that the parser has made, also those that a{0} has dropped */
     struct regex_inst insts[REGEX_STATES_MAX]; /* the last one is OP_MATCH */
     struct regex_set sets[REGEX_STATES_MAX];
 };

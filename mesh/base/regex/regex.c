@@ -19,6 +19,7 @@
  * bit set of `words` words. */
 struct gs_regex {
     size_t positions, words;
+    size_t states;              /* see link_program() */
     bool empty;                 /* whether an empty value matches */
     const uint64_t *first;      /* the positions that can match the first byte of a value */
     const uint64_t *last;       /* the positions that can match the last byte of a value */
@@ -39,7 +40,11 @@ struct linker {
     uint16_t walk_number;
     uint16_t pending[REGEX_STATES_MAX];
     size_t pending_count;
-    size_t found; /* how many positions the last walk has reached */
+    /* For each instruction, the set of positions that it leads to without matching a byte, in the
+     * middle of a value. */
+    uint64_t *reach;
+    /* For each instruction, whether it leads to the end of the program at the end of a value. */
+    bool can_end[REGEX_STATES_MAX];
 };
 
 static void
@@ -61,7 +66,6 @@ walk(struct linker *l, size_t from, bool begin, bool end, uint64_t *out)
     bool done = false;
 
     l->walk_number++;
-    l->found = 0;
     visit(l, from);
     while (l->pending_count > 0) {
         size_t at = l->pending[--l->pending_count];
@@ -69,7 +73,6 @@ walk(struct linker *l, size_t from, bool begin, bool end, uint64_t *out)
         size_t next = at + (size_t)(ptrdiff_t)s->next;
         bool anchor_holds = (s->op == OP_BEGIN && begin) || (s->op == OP_END && end);
 
-        l->found += s->op == OP_SET;
         if (s->op == OP_SET && out)
             out[l->position_of[at] / 64] |= UINT64_C(1) << (l->position_of[at] % 64);
         if (s->op == OP_SPLIT)
@@ -81,18 +84,67 @@ walk(struct linker *l, size_t from, bool begin, bool end, uint64_t *out)
     return done;
 }
 
+/* Lets the instruction `at` lead to all that its successor at this distance leads to. Returns
+ * whether that has added anything. */
+static bool
+inherit(struct linker *l, size_t at, int16_t distance)
+{
+    size_t from = at + (size_t)(ptrdiff_t)distance, words = l->re->words;
+    uint64_t added = l->can_end[from] && !l->can_end[at];
+
+    l->can_end[at] |= l->can_end[from];
+    for (size_t w = 0; l->p->insts[at].op != OP_END && w < words; w++) {
+        added |= l->reach[from * words + w] & ~l->reach[at * words + w];
+        l->reach[at * words + w] |= l->reach[from * words + w];
+    }
+    return added != 0;
+}
+
+/* Fills `reach` and `can_end`. A walk() from each position would take quadratic time, which is
+ * milliseconds for (a?){500}. So this goes backwards through the program instead, until nothing
+ * changes. That takes at most three passes, because only loops jump backwards, and no path needs
+ * more than one such jump. */
+static void
+find_reach(struct linker *l)
+{
+    l->can_end[l->p->count - 1] = true;
+    for (size_t at = 0; at < l->p->count; at++) {
+        size_t position = l->position_of[at];
+
+        if (l->p->insts[at].op == OP_SET)
+            l->reach[at * l->re->words + position / 64] = UINT64_C(1) << (position % 64);
+    }
+    for (bool has_changed = true; has_changed;) {
+        has_changed = false;
+        for (size_t at = l->p->count; at-- > 0;) {
+            const struct regex_inst *s = &l->p->insts[at];
+
+            if (s->op == OP_SPLIT || s->op == OP_JUMP || s->op == OP_END)
+                has_changed |= inherit(l, at, s->next);
+            if (s->op == OP_SPLIT)
+                has_changed |= inherit(l, at, s->other);
+        }
+    }
+}
+
+static bool
+has_only(const uint64_t *set, size_t words, size_t position)
+{
+    return GS_ALL(w, words, set[w] == (w == position / 64 ? UINT64_C(1) << (position % 64) : 0));
+}
+
 static void
 link_position(struct linker *l, size_t inst, uint64_t *last, uint64_t *sequential, uint64_t *accept,
               uint64_t *follow)
 {
     size_t position = l->position_of[inst], word = position / 64, words = l->re->words;
     uint64_t bit = UINT64_C(1) << (position % 64);
+    const uint64_t *next = &l->reach[(inst + 1) * words];
 
-    (void)walk(l, inst + 1, false, false, &follow[position * words]);
-    if (l->found == 1 &&
-        follow[position * words + (position + 1) / 64] >> ((position + 1) % 64) & 1)
+    memcpy(&follow[position * words], next, words * sizeof(*next));
+    if (has_only(next, words, position + 1))
         sequential[word] |= bit;
-    if (walk(l, inst + 1, false, true, NULL))
+    if (l->can_end[inst + 1])
         last[word] |= bit;
     for (unsigned c = 0; c < 256; c++) {
         if (regex_set_has(&l->p->sets[l->p->insts[inst].set], (unsigned char)c))
@@ -114,6 +166,9 @@ link_program(const struct regex_program *p, struct gs_arena *arena)
             l->position_of[i] = (uint16_t)re->positions++;
     }
     re->words = re->positions / 64 + 1;
+    /* The limits on states also bound the time for compiling. So an expression such as ^{1000},
+     * which has many instructions and few positions, counts by its instructions. */
+    re->states = GS_MAX(re->positions + 1, p->written / 4);
     re->first = first =
         gs_arena_zalloc(arena, (3 + 256 + re->positions) * re->words * sizeof(*first));
     re->last = last = first + re->words;
@@ -122,10 +177,13 @@ link_program(const struct regex_program *p, struct gs_arena *arena)
     re->follow = follow = accept + 256 * re->words;
     (void)walk(l, 0, true, false, first);
     re->empty = walk(l, 0, true, true, NULL);
+    l->reach = gs_calloc(p->count * re->words, sizeof(*l->reach));
+    find_reach(l);
     for (size_t i = 0; i < p->count; i++) {
         if (p->insts[i].op == OP_SET)
             link_position(l, i, last, sequential, accept, follow);
     }
+    gs_free(l->reach);
     gs_free(l);
     return re;
 }
@@ -147,7 +205,7 @@ gs_regex_compile(struct gs_slice pattern, struct gs_arena *arena, const struct g
 size_t
 gs_regex_states(const struct gs_regex *re)
 {
-    return re->positions + 1;
+    return re->states;
 }
 
 /* ---- matching ---- */

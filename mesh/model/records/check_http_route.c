@@ -1,6 +1,8 @@
 /* check_http_route.c - validates an HTTPRoute or GRPCRoute in two passes. The first refuses what
  * the CRD of the Gateway API refuses. The second refuses what the mesh does not support, and is
  * skipped for a route that is only for gateways. */
+#include <stdatomic.h>
+
 #include <gossamer/base/regex.h>
 
 #include "mesh/model/records/checks.h"
@@ -18,13 +20,42 @@ wrong(struct reader *r, const char *field, struct policy_place at, const char *t
 
 /* ---- single fields ---- */
 
-static bool
-matches(const char *pattern, struct gs_slice s)
-{
-    const struct gs_regex *re;
-    GS_ARENA_LOCAL(arena, 4096);
+enum pattern {
+    PATTERN_KIND,
+    PATTERN_DURATION,
+    PATTERN_ORIGIN,
+    PATTERN_PATH,
+    PATTERN_AMBIGUOUS_PATH,
+    PATTERN_GRPC_SERVICE,
+    PATTERN_GRPC_METHOD,
+};
 
-    GS_ASSERT(gs_regex_compile(gs_slice_str(pattern), &arena, &re, NULL) == GS_E_OK);
+static const char *const patterns[] = {
+    [PATTERN_KIND] = "(?i)[a-z](-*[a-z\\d])*",
+    [PATTERN_DURATION] = "(\\d{1,5}(ms|[hms])){1,4}",
+    [PATTERN_ORIGIN] = "\\*|https?://(\\*|[[:alnum:]-]+)(\\.[[:alnum:]-]+)*(:\\d{1,5})?",
+    [PATTERN_PATH] = "/([\\w/.~!$&'()*+,;=:@-]|%[[:xdigit:]]{2})*",
+    [PATTERN_AMBIGUOUS_PATH] = ".*(//|%2[fF]|/\\.\\.?(/|$)).*",
+    [PATTERN_GRPC_SERVICE] = "\\.?[A-Za-z_]\\w*(\\.[A-Za-z_]\\w*)*",
+    [PATTERN_GRPC_METHOD] = "[A-Za-z_]\\w*",
+};
+
+/* With aliases, a small file can have a million values to check. So each pattern is compiled only
+ * once, and is kept for as long as the process runs. */
+static bool
+matches(enum pattern which, struct gs_slice s)
+{
+    static const struct gs_regex *_Atomic compiled[GS_COUNT(patterns)];
+    const struct gs_regex *re = atomic_load(&compiled[which]), *fresh;
+    struct gs_arena arena = { .chunk_bytes = 4096 };
+
+    if (re)
+        return gs_regex_match(re, s, NULL);
+    GS_ASSERT(gs_regex_compile(gs_slice_str(patterns[which]), &arena, &fresh, NULL) == GS_E_OK);
+    if (atomic_compare_exchange_strong(&compiled[which], &re, fresh))
+        re = fresh;
+    else /* another thread was faster */
+        gs_arena_fini(&arena);
     return gs_regex_match(re, s, NULL);
 }
 
@@ -43,7 +74,7 @@ is_group(struct gs_slice s)
 static bool
 is_kind(struct gs_slice s)
 {
-    return matches("(?i)[a-z](-*[a-z\\d])*", s);
+    return matches(PATTERN_KIND, s);
 }
 
 static bool
@@ -55,14 +86,13 @@ is_hostname(struct gs_slice s)
 static bool
 is_duration(struct gs_slice s)
 {
-    return matches("(\\d{1,5}(ms|[hms])){1,4}", s);
+    return matches(PATTERN_DURATION, s);
 }
 
 static bool
 is_origin(struct gs_slice s)
 {
-    return s.len <= 253 &&
-           matches("\\*|https?://(\\*|[[:alnum:]-]+)(\\.[[:alnum:]-]+)*(:\\d{1,5})?", s);
+    return s.len <= 253 && matches(PATTERN_ORIGIN, s);
 }
 
 #define DNS_NAME name_is_subdomain, "a DNS name in lower case"
@@ -219,10 +249,10 @@ check_path(struct reader *r, const struct hr_path *p)
 {
     if (!p->value.place.given || gs_slice_among(p->type.text, "RegularExpression"))
         return;
-    if (!matches("/([\\w/.~!$&'()*+,;=:@-]|%[[:xdigit:]]{2})*", p->value.text))
+    if (!matches(PATTERN_PATH, p->value.text))
         wrong(r, "value", p->value.place,
               "must begin with / and have only the characters of a path");
-    else if (matches(".*(//|%2[fF]|/\\.\\.?(/|$)).*", p->value.text))
+    else if (matches(PATTERN_AMBIGUOUS_PATH, p->value.text))
         wrong(r, "value", p->value.place, "must not contain //, %2F, or the segments . and ..");
 }
 
@@ -233,9 +263,9 @@ check_method(struct reader *r, const struct gr_method *m)
         (void)reader_missing(r, NULL, m->method.place, "service or method is required");
     if (gs_slice_among(m->type.text, "RegularExpression"))
         return;
-    if (m->service.place.given && !matches("\\.?[A-Za-z_]\\w*(\\.[A-Za-z_]\\w*)*", m->service.text))
+    if (m->service.place.given && !matches(PATTERN_GRPC_SERVICE, m->service.text))
         wrong(r, "service", m->service.place, "must be a name such as shop.v1.Cart");
-    if (m->method.place.given && !matches("[A-Za-z_]\\w*", m->method.text))
+    if (m->method.place.given && !matches(PATTERN_GRPC_METHOD, m->method.text))
         wrong(r, "method", m->method.place, "must be a name such as AddItem, without its service");
 }
 

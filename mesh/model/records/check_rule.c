@@ -217,8 +217,12 @@ check_replace(struct reader *r, const struct vs_replace *p)
     const struct gs_replace *compiled;
     GS_ARENA_LOCAL(arena, 4096);
     struct gs_why why;
-    gs_err e = gs_replace_compile(p->regex.text, p->by.text, &arena, &compiled, &why);
+    gs_err e;
 
+    if (!check_may_compile(r))
+        return;
+    e = gs_replace_compile(p->regex.text, p->by.text, &arena, &compiled, &why);
+    check_compiled(r, "match", p->regex.place, CHECK_PARSE_STATES);
     if (p->regex.text.len == 0 || p->by.text.len == 0)
         reader_error(r, NULL, CODE_POLICY_MISSING, p->place, "must have match and rewrite");
     else if (e == GS_E_MALFORMED)

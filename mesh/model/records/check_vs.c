@@ -2,11 +2,14 @@
  * check_*.c, it runs on manifests and on records, so objects from other nodes obey the same
  * rules. */
 #include <gossamer/base/regex.h>
+#include <gossamer/limits/api.h>
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/model/records/retry_on.h"
+
+#define SETUP_STATES 16 /* what compiling any regex costs, as a number of states */
 
 void
 check_host(struct reader *r, const char *field, const struct policy_text *host)
@@ -189,20 +192,43 @@ check_gateways(struct reader *r, const struct virtual_service *vs)
     reader_leave(r, mark);
 }
 
+bool
+check_may_compile(const struct reader *r)
+{
+    return !r->regex_states || *r->regex_states <= APPLY_REGEX_STATES_MAX;
+}
+
+void
+check_compiled(struct reader *r, const char *field, struct policy_place at, size_t states)
+{
+    if (!r->regex_states)
+        return;
+    *r->regex_states += SETUP_STATES + states;
+    if (!check_may_compile(r))
+        reader_error(r, field, CODE_POLICY_LIMIT, at,
+                     "the regexes up to here are too complex in total, so apply fewer objects at "
+                     "once");
+}
+
 /* Compiles a regex to validate it, and adds the states of its automaton to *states. The limit is on
- * the sum for the whole object, because one request may be matched against all its regexes. */
+ * the sum for the whole object, because one request may be matched against all its regexes.
+ * Once a limit is exceeded, the object is refused anyway, so its further regexes are not compiled.
+ * Otherwise a refused object could take far more time than any valid one. */
 void
 check_regex(struct reader *r, const char *field, const struct policy_text *regex, size_t *states)
 {
     const struct gs_regex *compiled = NULL;
     GS_ARENA_LOCAL(arena, 4096);
     struct gs_why why;
+    size_t cost;
     gs_err e;
 
-    if (!regex->place.given)
+    if (!regex->place.given || *states > POLICY_REGEX_STATES_MAX || !check_may_compile(r))
         return;
     e = gs_regex_compile(regex->text, &arena, &compiled, &why);
-    *states += compiled ? gs_regex_states(compiled) : 0;
+    cost = compiled ? gs_regex_states(compiled) : CHECK_PARSE_STATES;
+    *states += cost;
+    check_compiled(r, field, regex->place, cost);
     if (e != GS_E_OK)
         reader_error(r, field, CODE_POLICY_REGEX, regex->place, why.text);
     else if (*states > POLICY_REGEX_STATES_MAX)

@@ -21,6 +21,13 @@ void check_text_match(struct reader *r, const char *field, const struct vs_text_
                       size_t *states);
 void check_regex(struct reader *r, const char *field, const struct policy_text *regex,
                  size_t *states);
+/* Parsing a regex takes at most as long as building this many states. That is the cost of a regex
+ * that is not valid, and of a rewrite, because neither gets an automaton. */
+#define CHECK_PARSE_STATES 64
+/* These keep the regexes of all objects of one apply within APPLY_REGEX_STATES_MAX. Call the first
+ * before compiling a regex, and the second afterwards. The second reports the error. */
+bool check_may_compile(const struct reader *r);
+void check_compiled(struct reader *r, const char *field, struct policy_place at, size_t states);
 void check_match(struct reader *r, const struct vs_match *m, size_t *states);
 /* check_edit() checks a header that a rule sets, adds or removes. check_url() checks a part of a
  * URL that a rule sets. Both are in check_rule.c. */

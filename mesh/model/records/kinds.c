@@ -248,7 +248,13 @@ policy_source(const struct policy_object *o)
 gs_err
 policy_validate(const struct policy_object *o, struct gs_problems *problems)
 {
-    struct reader r = { .file = o->file, .problems = problems };
+    return kind_validate(o, NULL, problems);
+}
+
+gs_err
+kind_validate(const struct policy_object *o, size_t *regex_states, struct gs_problems *problems)
+{
+    struct reader r = { .file = o->file, .problems = problems, .regex_states = regex_states };
     size_t before = problems->errors;
 
     (void)reader_enter(&r, GS_SLICE("spec"));

@@ -44,3 +44,7 @@ const struct policy_text *kind_only_host(const struct policy_object *o);
 #define KIND(id, number, name, api, older, oldest, plural, singular, short, spec, check, ...)      \
     void check(struct reader *r, const struct policy_object *o);
 #include <gossamer/kinds.def>
+
+/* Like policy_validate(), for one of several objects. See reader.regex_states. */
+gs_err kind_validate(const struct policy_object *o, size_t *regex_states,
+                     struct gs_problems *problems) GS_MUST_CHECK;

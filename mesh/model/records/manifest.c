@@ -20,7 +20,8 @@
 #include "mesh/model/records/host.h"
 #include "mesh/model/records/parse.h"
 
-#define MANIFEST_LISTS_MAX 4 /* how deeply Lists may be nested */
+#define TEXT_BYTES_PER_VALUE 128 /* a long text counts as several values, as in the YAML parser */
+#define MANIFEST_LISTS_MAX 4     /* how deeply Lists may be nested */
 #define LAST_APPLIED "kubectl.kubernetes.io/last-applied-configuration"
 #define ISTIO_GROUP "networking.istio.io"
 #define OWN_GROUP "gossamer.dev"
@@ -243,8 +244,9 @@ read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
     mark = reader_enter(&l->r, GS_SLICE("spec"));
     parse_message(&l->r, spec, kind_get(o->kind)->spec, &o->place);
     reader_leave(&l->r, mark);
-    if (policy_validate(o, l->r.problems) != GS_E_OK)
+    if (kind_validate(o, &l->m->regex_states, l->r.problems) != GS_E_OK)
         GS_ASSERT(l->r.problems->errors > 0);
+    l->m->is_too_large |= l->m->regex_states > APPLY_REGEX_STATES_MAX;
 }
 
 static bool
@@ -693,11 +695,12 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
     struct head h;
 
     gs_pulse_beat();
+    if (l->m->is_too_large)
+        return;
     if (l->m->arena.total > APPLY_MEMORY_MAX) {
-        if (!l->m->is_too_large)
-            reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
-                           "the objects up to here need more than %u MiB, so apply fewer at once",
-                           APPLY_MEMORY_MAX >> 20);
+        reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
+                       "the objects up to here need more than %u MiB, so apply fewer at once",
+                       APPLY_MEMORY_MAX >> 20);
         l->m->is_too_large = true;
         return;
     }
@@ -727,6 +730,33 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
         skip(l, doc, &h);
 }
 
+static size_t
+count_values(const struct tree *t)
+{
+    size_t count = 1 + t->text.len / TEXT_BYTES_PER_VALUE;
+
+    for (size_t i = 0; t->kind == TREE_SEQ && i < t->count; i++)
+        count += count_values(t->items[i]);
+    for (size_t i = 0; t->kind == TREE_MAP && i < t->count; i++)
+        count += 1 + t->pairs[i].key.len / TEXT_BYTES_PER_VALUE + count_values(t->pairs[i].value);
+    return count;
+}
+
+/* The parser limits what the aliases of one file expand to. But one request can have thousands of
+ * tiny files, so their sum needs a limit too. */
+static void
+add_values(struct loading *l, const struct tree *doc)
+{
+    l->m->values += count_values(doc);
+    if (l->m->values <= APPLY_VALUES_MAX)
+        return;
+    reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
+                   "the files up to here have more than %d values with aliases expanded, so apply "
+                   "fewer at once",
+                   APPLY_VALUES_MAX);
+    l->m->is_too_large = true;
+}
+
 gs_err
 manifest_read(struct manifest *m, const struct tree_docs *docs, const struct manifest_options *o,
               struct gs_problems *problems)
@@ -738,8 +768,10 @@ manifest_read(struct manifest *m, const struct tree_docs *docs, const struct man
         .r = { .file = o->file, .problems = problems, .arena = &m->arena },
     };
 
-    for (size_t i = 0; i < docs->count; i++)
+    for (size_t i = 0; i < docs->count && !m->is_too_large; i++) {
+        add_values(&l, docs->docs[i]);
         read_document(&l, docs->docs[i], NULL);
+    }
     GS_ASSERT(l.r.path_len == 0);
     GS_ASSERT(l.lists == 0);
     return problems->errors == before ? GS_E_OK : GS_E_INVALID;

@@ -16,6 +16,8 @@ struct reader {
     /* If this is set, an unknown field in an encoded record is an error instead of being
      * skipped. */
     bool strict;
+    /* The running total for APPLY_REGEX_STATES_MAX, or NULL if the object is checked alone. */
+    size_t *regex_states;
 };
 
 /* Both return the mark for reader_leave(). A path that is too long is cut off. */

@@ -1,0 +1,269 @@
+/* test_work.c - a small object of a tenant, or a small preview of a viewer, costs only limited work
+ * and memory. The linker lets these tests count the calls of functions that are in inner loops. */
+#include "tests/unit/models.h"
+
+#include <gossamer/base/map.h>
+#include <gossamer/base/regex.h>
+#include <gossamer/limits/api.h>
+#include <gossamer/limits/policy.h>
+
+#include "mesh/model/admin/reapply.h"
+#include "mesh/model/catalog/catalog.h"
+
+static size_t compiles, lookups, comparisons;
+
+__typeof__(gs_regex_compile) __real_gs_regex_compile, __wrap_gs_regex_compile;
+__typeof__(gs_replace_compile) __real_gs_replace_compile, __wrap_gs_replace_compile;
+__typeof__(gs_map_find) __real_gs_map_find, __wrap_gs_map_find;
+__typeof__(objects_subset) __real_objects_subset, __wrap_objects_subset;
+__typeof__(policy_labels_within) __real_policy_labels_within, __wrap_policy_labels_within;
+
+gs_err
+__wrap_gs_regex_compile(struct gs_slice pattern, struct gs_arena *a, const struct gs_regex **out,
+                        struct gs_why *why)
+{
+    compiles++;
+    return __real_gs_regex_compile(pattern, a, out, why);
+}
+
+gs_err
+__wrap_gs_replace_compile(struct gs_slice pattern, struct gs_slice by, struct gs_arena *a,
+                          const struct gs_replace **out, struct gs_why *why)
+{
+    compiles++;
+    return __real_gs_replace_compile(pattern, by, a, out, why);
+}
+
+void *
+__wrap_gs_map_find(const struct gs_map *m, struct gs_slice key)
+{
+    lookups++;
+    return __real_gs_map_find(m, key);
+}
+
+const struct dr_subset *
+__wrap_objects_subset(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,
+                      struct gs_slice subset)
+{
+    lookups++;
+    return __real_objects_subset(rules, ns, host, subset);
+}
+
+bool
+__wrap_policy_labels_within(const struct policy_pair *part, size_t part_count,
+                            const struct policy_pair *all, size_t all_count)
+{
+    comparisons++;
+    return __real_policy_labels_within(part, part_count, all, all_count);
+}
+
+/* ---- manifests ---- */
+
+#define ISTIO "networking.istio.io/v1"
+#define TO_WEB "route: [{destination: {host: web}}]"
+
+static struct gs_arena texts;
+#define TEXT(...) gs_arena_printf(&texts, __VA_ARGS__)
+
+/* Returns `count` copies of the item, with commas. A '#' in it becomes the number of the copy. */
+static const char *
+many(size_t count, const char *item)
+{
+    GS_BUF_LOCAL(out, TREE_TEXT_MAX);
+
+    for (size_t i = 0; i < count; i++) {
+        for (const char *c = item; *c; c++)
+            (void)(*c == '#' ? gs_buf_printf(&out, "%zu", i) : gs_buf_put(&out, c, 1));
+        (void)gs_buf_put_str(&out, i + 1 < count ? "," : "");
+    }
+    assert_false(out.failed);
+    return gs_arena_strdup(&texts, gs_buf_slice(&out));
+}
+
+/* Adds `count` files to r, each with one object. Its name begins with `name`. */
+static void
+add(struct reading *r, size_t count, const char *api, const char *kind, const char *name,
+    const char *spec)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct manifest_options o = { .file = "f.yaml", .ns = GS_SLICE("default") };
+        GS_ARENA_LOCAL(a, 4096);
+        struct gs_slice text =
+            GS_ARENA_SLICE(&a, "{apiVersion: %s, kind: %s, metadata: {name: %s%zu}, spec: {%s}}",
+                           api, kind, name, i, spec);
+        struct tree_docs docs;
+
+        assert_int_equal(tree_parse_yaml(text, o.file, &a, &docs, &r->problems), GS_E_OK);
+        (void)!manifest_read(&r->m, &docs, &o, &r->problems);
+    }
+}
+
+static void
+add_routes(struct reading *r, size_t count, const char *rules)
+{
+    add(r, count, ISTIO, "VirtualService", "r", TEXT("hosts: [web], http: [%s]", rules));
+}
+
+static const char *
+rules_with(size_t rules, size_t matches, const char *regex)
+{
+    return many(rules, TEXT("{match: [%s], " TO_WEB "}",
+                            many(matches, TEXT("{uri: {regex: '%s'}}", regex))));
+}
+
+static void
+begin(struct reading *r)
+{
+    reading_init(r, "", 0);
+    compiles = lookups = comparisons = 0;
+}
+
+/* The only error must have these words, and a field that begins with `field`. */
+static void
+assert_refused(const struct reading *r, const char *words, const char *field)
+{
+    assert_int_equal(r->problems.errors, 1);
+    GS_VEC_EACH(const struct gs_problem, p, &r->problems) {
+        if (p->severity != GS_SEV_ERROR)
+            continue;
+        assert_non_null(strstr(p->message, words));
+        assert_true(gs_slice_starts(gs_slice_str(p->field ?: ""), gs_slice_str(field)));
+    }
+}
+
+/* ---- regexes ---- */
+
+static void
+a_refused_object_compiles_no_further_regex(void **state GS_UNUSED)
+{
+    const char *headers = many(16, "{name: h#, type: RegularExpression, value: '(a?){500}'}");
+    struct reading r;
+
+    begin(&r);
+    add_routes(&r, 1, rules_with(8, 64, "(a?){500}"));
+    assert_refused(&r, "too complex in total", "spec.http[0].match[8].uri.regex");
+    assert_int_equal(compiles, 9);
+    reading_fini(&r);
+
+    begin(&r);
+    add(&r, 1, "gateway.networking.k8s.io/v1", "HTTPRoute", "r",
+        TEXT("parentRefs: [{group: '', kind: Service, name: web}], rules: [%s]",
+             many(16, TEXT("{matches: [{headers: [%s]}]}", headers))));
+    assert_refused(&r, "too complex in total", "spec.rules[0].matches[0].headers[8].value");
+    assert_in_range(compiles, 9, 10); /* the checks use a regex of their own */
+    reading_fini(&r);
+}
+
+static void
+a_refused_record_compiles_no_further_regex(void **state GS_UNUSED)
+{
+    struct model_record record = { .key = GS_SLICE("VirtualService/default/r0") };
+    GS_BUF_LOCAL(value, OBJECT_BYTES_MAX);
+    struct object_version *v;
+    struct reading r;
+
+    begin(&r);
+    add_routes(&r, 1, rules_with(8, 64, "(a?){500}"));
+    compiles = 0;
+    assert_int_equal(policy_encode(r.m.objects[0], &value), GS_E_OK);
+    record.value = gs_buf_slice(&value);
+    v = object_version_new(&record);
+    assert_non_null(strstr(v->rejected, "too complex in total"));
+    assert_int_equal(compiles, 9);
+    object_version_unref(v);
+    reading_fini(&r);
+}
+
+static void
+regexes_without_many_positions_count_too(void **state GS_UNUSED)
+{
+    static const char *const regexes[] = { "a{999}(", "(^){999}", "(a{999}){0}", "(){999}",
+                                           "(){999}(){999}(){999}(){999}(){999}" };
+
+    for (size_t i = 0; i < GS_COUNT(regexes); i++) {
+        struct reading r;
+
+        begin(&r);
+        add_routes(&r, 1, rules_with(8, 64, regexes[i]));
+        assert_true(r.problems.errors > 0);
+        assert_in_range(compiles, 1, 65);
+        reading_fini(&r);
+    }
+}
+
+static void
+one_apply_has_one_budget_for_regexes(void **state GS_UNUSED)
+{
+    struct reading r;
+
+    begin(&r);
+    add_routes(&r, APPLY_OBJECTS_MAX, rules_with(20, 1, "/api/v[0-9]+/users/[a-z0-9-]{1,36}/.*"));
+    assert_int_equal(r.problems.errors, 0);
+    reading_fini(&r);
+
+    begin(&r);
+    add_routes(&r, APPLY_OBJECTS_MAX, rules_with(1, 8, "(a?){500}"));
+    assert_refused(&r, "apply fewer objects", "spec.http[0].match[");
+    assert_in_range(compiles, 1, APPLY_REGEX_STATES_MAX / 500);
+    reading_fini(&r);
+
+    begin(&r);
+    add_routes(
+        &r, 40,
+        many(256, "{rewrite: {uriRegexRewrite: {match: 'a{999}', rewrite: b}}, " TO_WEB "}"));
+    assert_refused(&r, "apply fewer objects", "spec.http[");
+    assert_in_range(compiles, 1, APPLY_REGEX_STATES_MAX / 64);
+    reading_fini(&r);
+}
+
+static void
+the_checks_compile_their_own_regexes_once(void **state GS_UNUSED)
+{
+    struct reading r;
+
+    begin(&r);
+    add(&r, 4, "gateway.networking.k8s.io/v1", "HTTPRoute", "r",
+        TEXT("parentRefs: [{group: '', kind: Service, name: web}], rules: [{matches: [%s]}]",
+             many(64, "{path: {value: /a#}}")));
+    assert_int_equal(r.problems.errors, 0);
+    assert_in_range(compiles, 0, 3);
+    reading_fini(&r);
+}
+
+/* ---- aliases ---- */
+
+/* Each file has 400 bytes, and expands to 90,000 values that take no memory. */
+static void
+one_apply_has_one_budget_for_aliases(void **state GS_UNUSED)
+{
+    const char *spec =
+        TEXT("a: &a [%s], b: &b [%s], c: [%s]", many(44, "1"), many(44, "*a"), many(44, "*b"));
+    struct reading r;
+
+    begin(&r);
+    add(&r, 100, "v1", "ConfigMap", "c", spec);
+    assert_refused(&r, "with aliases expanded", "");
+    assert_in_range(r.m.skipped_count, 1, APPLY_VALUES_MAX / 80000);
+    reading_fini(&r);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
+
+int
+main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(a_refused_object_compiles_no_further_regex),
+        TEST(a_refused_record_compiles_no_further_regex),
+        TEST(regexes_without_many_positions_count_too),
+        TEST(one_apply_has_one_budget_for_regexes),
+        TEST(the_checks_compile_their_own_regexes_once),
+        TEST(one_apply_has_one_budget_for_aliases),
+    };
+    int failed;
+
+    gs_arena_init(&texts, NULL, 0, 4096);
+    failed = cmocka_run_group_tests(tests, NULL, NULL);
+    gs_arena_fini(&texts);
+    return failed;
+}
