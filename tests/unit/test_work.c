@@ -104,6 +104,13 @@ add_routes(struct reading *r, size_t count, const char *rules)
     add(r, count, ISTIO, "VirtualService", "r", TEXT("hosts: [web], http: [%s]", rules));
 }
 
+static void
+add_subsets(struct reading *r, size_t count)
+{
+    add(r, count, ISTIO, "DestinationRule", "d",
+        TEXT("host: web, subsets: [%s]", many(127, "{name: s#, labels: {v: s#}}")));
+}
+
 static const char *
 rules_with(size_t rules, size_t matches, const char *regex)
 {
@@ -116,6 +123,15 @@ begin(struct reading *r)
 {
     reading_init(r, "", 0);
     compiles = lookups = comparisons = 0;
+}
+
+/* Returns the change with the objects of r, which must be valid. The counts start again. */
+static struct model_change
+change_of(const struct reading *r)
+{
+    assert_int_equal(r->problems.errors, 0);
+    compiles = lookups = comparisons = 0;
+    return (struct model_change){ (const struct policy_object *const *)r->m.objects, r->m.count };
 }
 
 /* The only error must have these words, and a field that begins with `field`. */
@@ -247,6 +263,141 @@ one_apply_has_one_budget_for_aliases(void **state GS_UNUSED)
     reading_fini(&r);
 }
 
+/* ---- WeightOverrides ---- */
+
+/* Plans a change whose splits all have the key of all its rules, but fit none. Returns the bytes
+ * that the plan has taken. */
+static size_t
+plan_misfits(const struct world *w, struct reading *r, size_t overrides, size_t routes)
+{
+    struct model_change c, in_effect;
+    GS_ARENA_LOCAL(a, 4096);
+
+    begin(r);
+    add(r, overrides, "gossamer.dev/v1", "WeightOverride", "o",
+        TEXT("splits: [%s]",
+             many(64,
+                  "{destinations: [{host: web.default, subset: x, ownWeight: 100, weight: 1}]}")));
+    add_routes(r, routes, many(64, "{route: [{destination: {host: web, subset: v1}}]}"));
+    c = change_of(r);
+    reapply_plan(w->model, &c, &in_effect, &a, &r->problems);
+    return a.total;
+}
+
+static void
+a_split_that_does_not_fit_takes_no_memory(void **state)
+{
+    struct reading r;
+
+    assert_in_range(plan_misfits(*state, &r, 5, 5), 1, 1 << 20);
+    assert_int_equal(r.problems.errors, 0);
+    reading_fini(&r);
+}
+
+static void
+the_search_for_splits_has_a_budget(void **state)
+{
+    struct model_change c, in_effect;
+    struct reading r;
+    GS_ARENA_LOCAL(a, 4096);
+
+    (void)plan_misfits(*state, &r, 16, 64);
+    assert_refused(&r, "too many routes, subsets and splits", "spec.splits");
+    assert_in_range(lookups, 1, 64 * 64 - 1); /* one for each rule that it has reached */
+    reading_fini(&r);
+
+    /* Here it is the search for each destination's subset that takes the time. */
+    begin(&r);
+    add(&r, 1, "gossamer.dev/v1", "WeightOverride", "o",
+        "splits: [{destinations: [{host: a.b, ownWeight: 100, weight: 1}]}]");
+    add_subsets(&r, 100);
+    add_routes(&r, 64, many(128, "{route: [{destination: {host: web, subset: none}}]}"));
+    c = change_of(&r);
+    reapply_plan(((struct world *)*state)->model, &c, &in_effect, &a, &r.problems);
+    assert_refused(&r, "too many routes, subsets and splits", "spec.splits");
+    assert_in_range(lookups, 1, APPLY_OVERRIDE_STEPS_MAX / (100 * 127));
+    reading_fini(&r);
+}
+
+/* ---- the checks of a change ---- */
+
+static void
+the_checks_of_a_change_have_a_budget(void **state)
+{
+    struct world *w = *state;
+    struct model_change c;
+    struct reading r;
+
+    begin(&r);
+    add_subsets(&r, 32);
+    add_routes(&r, 8, many(256, "{route: [{destination: {host: web, subset: none}}]}"));
+    c = change_of(&r);
+    assert_int_equal(model_check_change(w->model, &c, &r.problems), GS_E_INVALID);
+    assert_refused(&r, "too much to compare", "spec");
+    assert_in_range(lookups, 1, APPLY_CHECK_STEPS_MAX / 9);
+    c.force = true;
+    assert_int_equal(model_check_change(w->model, &c, &r.problems), GS_E_OK);
+    reading_fini(&r);
+}
+
+static void
+a_large_ordinary_change_is_within_the_budgets(void **state)
+{
+    struct world *w = *state;
+    struct model_change c, in_effect;
+    struct reading r;
+    GS_ARENA_LOCAL(a, 4096);
+
+    begin(&r);
+    for (size_t i = 0; i < APPLY_OBJECTS_MAX / 3; i++) {
+        const char *name = TEXT("s%zu-", i);
+        const char *to = many(4, TEXT("{destination: {host: s%zu, subset: v#}, weight: 25}", i));
+        const char *split =
+            many(4, TEXT("{host: s%zu.default, subset: v#, ownWeight: 25, weight: #}", i));
+
+        add(&r, 1, ISTIO, "DestinationRule", name,
+            TEXT("host: s%zu, subsets: [%s]", i, many(16, "{name: v#, labels: {version: v#}}")));
+        add(&r, 1, ISTIO, "VirtualService", name,
+            TEXT("hosts: [s%zu], http: [%s]", i,
+                 many(50, TEXT("{match: [{uri: {regex: '/p#/[a-z]+'}}], route: [%s]}", to))));
+        add(&r, 1, "gossamer.dev/v1", "WeightOverride", name,
+            TEXT("splits: [{destinations: [%s]}]", split));
+    }
+    c = change_of(&r);
+    reapply_plan(w->model, &c, &in_effect, &a, &r.problems);
+    assert_int_equal(r.problems.errors, 0);
+    assert_int_equal(model_check_change(w->model, &in_effect, &r.problems), GS_E_OK);
+    reading_fini(&r);
+}
+
+/* The search for rules that are never used compares each match with all earlier ones. */
+static void
+comparing_matches_costs_what_it_takes(void **state GS_UNUSED)
+{
+    const char *exact = many(64, "{uri: {exact: ''}}");
+    const char *headers = many(31, "h#: {}");
+    struct model_change c;
+    struct reading r;
+
+    begin(&r);
+    add_routes(&r, 1,
+               TEXT("%s, %s", rules_with(1, 4, "(a?){499}b"),
+                    many(16, TEXT("{match: [%s], " TO_WEB "}", exact))));
+    c = change_of(&r);
+    model_analyze_files(c.objects, c.object_count, &r.problems);
+    assert_in_range(compiles, 1, ANALYZE_STEPS_MAX / (500 * 100));
+    reading_fini(&r);
+
+    begin(&r);
+    add_routes(
+        &r, 8,
+        many(200, TEXT("{match: [{headers: {%s, z: {exact: 'a#'}}}], " TO_WEB "}", headers)));
+    c = change_of(&r);
+    model_analyze_files(c.objects, c.object_count, &r.problems);
+    assert_in_range(comparisons, 1, ANALYZE_STEPS_MAX / (32 * 32));
+    reading_fini(&r);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
 
 int
@@ -259,6 +410,11 @@ main(void)
         TEST(one_apply_has_one_budget_for_regexes),
         TEST(the_checks_compile_their_own_regexes_once),
         TEST(one_apply_has_one_budget_for_aliases),
+        TEST(a_split_that_does_not_fit_takes_no_memory),
+        TEST(the_search_for_splits_has_a_budget),
+        TEST(the_checks_of_a_change_have_a_budget),
+        TEST(a_large_ordinary_change_is_within_the_budgets),
+        TEST(comparing_matches_costs_what_it_takes),
     };
     int failed;
 

@@ -26,3 +26,9 @@
 /* States of all regular expressions of one `gossamer apply`. Each expression counts 16 more, and a
  * rewrite counts 80. */
 #define APPLY_REGEX_STATES_MAX 500000
+/* The work for finding the WeightOverrides that fit the routes of one `gossamer apply`. A step
+ * stands for a simple comparison, or for a byte of memory. */
+#define APPLY_OVERRIDE_STEPS_MAX 50000000
+/* The work for checking the objects of one change against each other and against the stored ones.
+ * That takes about half a second. A change that needs more is refused, unless it has `--force`. */
+#define APPLY_CHECK_STEPS_MAX 100000000

@@ -15,6 +15,8 @@
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
 
+#define LOOKUP_STEPS 10 /* for a search in a hash table, or for a host's canonical name */
+
 void
 analyze_init(struct analyze_set *s, const struct model *m)
 {
@@ -33,6 +35,75 @@ analyze_fini(struct analyze_set *s)
     gs_arena_fini(&s->arena);
     *s = (struct analyze_set){ 0 };
 }
+
+/* ---- the limit on work ---- */
+
+bool
+analyze_spend(const struct analyze_set *s, uint64_t steps)
+{
+    struct analyze_work *w = s->work;
+
+    if (!w || w->left == 0)
+        return !w;
+    w->left -= GS_MIN(w->left, steps);
+    if (w->left > 0)
+        return true;
+    w->count = w->problems->count;
+    w->errors = w->problems->errors;
+    w->warnings = w->problems->warnings;
+    w->dropped = w->problems->dropped;
+    return false;
+}
+
+bool
+analyze_begin_object(const struct analyze_set *s, const struct analyze_object *a)
+{
+    if (s->work && s->work->left > 0)
+        s->work->current = a->o;
+    return analyze_spend(s, 0);
+}
+
+void
+analyze_work_end(const struct analyze_work *w, enum gs_severity severity)
+{
+    struct reader r = { .problems = w->problems };
+
+    if (w->left > 0)
+        return;
+    w->problems->count = w->count;
+    w->problems->errors = w->errors;
+    w->problems->warnings = w->warnings;
+    w->problems->dropped = w->dropped;
+    if (w->current)
+        analyze_reader(&r, w->current, w->problems);
+    reader_problem(&r, severity, CODE_POLICY_LIMIT,
+                   w->current ? w->current->place : (struct policy_place){ .line = 0 },
+                   "the checks of this change end here, because there is too much to compare");
+    if (severity == GS_SEV_ERROR)
+        gs_problem_hint(w->problems, "apply fewer objects at once, or skip the rest with --force");
+}
+
+static uint64_t
+steps_of(const struct policy_object *o)
+{
+    uint64_t steps = 0;
+
+    if (o->kind == POLICY_DESTINATION_RULE)
+        return o->dr.subsets.count;
+    if (o->kind == POLICY_VIRTUAL_SERVICE)
+        return o->vs.hosts.count + o->vs.rules.count + o->vs.exported.count * o->vs.exported.count;
+    if (!policy_kind_has_parents(o->kind))
+        return 0;
+    GS_VEC_EACH(const struct hr_rule, rule, &o->route.rules) {
+        steps += LOOKUP_STEPS;
+        GS_VEC_EACH(const struct hr_match, m, &rule->matches)
+            steps += LOOKUP_STEPS + m->headers.count * m->headers.count +
+                     m->query.count * m->query.count;
+    }
+    return steps + LOOKUP_STEPS * o->route.parents.count * o->route.parents.count;
+}
+
+/* ---- the set ---- */
 
 /* The positions in the set of the objects for one host, in ascending order. They are in the
  * arena. */
@@ -70,7 +141,14 @@ analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at)
     const struct indexes *of = gs_map_find(&s->by_host, key_of(host));
     size_t found = of ? GS_VEC_LOWER_BOUND(of, i, *i < at) : 0;
 
-    return of && found < of->count ? of->items[found] : s->count;
+    return analyze_spend(s, LOOKUP_STEPS) && of && found < of->count ? of->items[found] : s->count;
+}
+
+size_t
+analyze_visit_next(const struct analyze_set *s, struct gs_slice host, size_t at)
+{
+    at = analyze_next_of(s, host, at);
+    return at < s->count && analyze_spend(s, s->items[at].steps) ? at : s->count;
 }
 
 /* `v` is the stored version whose object is o, and which has its hosts already. It may be NULL. */
@@ -89,6 +167,7 @@ add(struct analyze_set *s, const struct policy_object *o, const struct object_ve
      * rule has the lowest precedence, and gets no findings, because no operator maintains it. */
     if (object_is_version_rule(o))
         *at = (struct analyze_object){ .o = o, .born_hlc = UINT64_MAX };
+    at->steps = steps_of(o);
     at->host_count = v ? v->host_count : 0;
     at->hosts = v ? v->hosts : object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
@@ -154,18 +233,19 @@ analyze_is_rule_of(const struct analyze_object *a, struct gs_slice host)
 const struct dr_subset *
 analyze_next_subset(const struct analyze_set *s, struct gs_slice host, struct analyze_cursor *at)
 {
-    bool exact = false; /* a rule names the host itself, so wildcards do not apply */
+    bool is_first_call = at->object == 0 && at->subset == 0;
     struct gs_slice key;
 
-    ANALYZE_EACH_OF(i, s, host)
-        exact = exact || analyze_is_rule_of(&s->items[i], host);
-    key = exact ? host : GS_SLICE("*");
+    for (size_t i = 0;
+         is_first_call && !at->is_exact && (i = analyze_next_of(s, host, i)) < s->count; i++)
+        at->is_exact = analyze_is_rule_of(&s->items[i], host);
+    key = at->is_exact ? host : GS_SLICE("*");
     for (; (at->object = analyze_next_of(s, key, at->object)) < s->count;
          at->object++, at->subset = 0) {
         const struct analyze_object *a = &s->items[at->object];
-        bool applies =
-            exact ? analyze_is_rule_of(a, host)
-                  : a->o->kind == POLICY_DESTINATION_RULE && host_includes(a->hosts[0], host);
+        bool applies = at->is_exact ? analyze_is_rule_of(a, host)
+                                    : a->o->kind == POLICY_DESTINATION_RULE &&
+                                          host_includes(a->hosts[0], host);
 
         if (applies && at->subset < a->o->dr.subsets.count)
             return &a->o->dr.subsets.items[at->subset++];
@@ -217,10 +297,11 @@ has_entry(const struct analyze_set *s, struct gs_slice canonical)
 {
     char text[HOST_TEXT];
 
-    for (size_t i = 0; i < s->count; i++) {
+    for (size_t i = 0; i < s->count && analyze_spend(s, 1); i++) {
         const struct policy_object *o = s->items[i].o;
 
         for (size_t h = 0; o->kind == POLICY_SERVICE_ENTRY && h < o->entry.hosts.count; h++) {
+            (void)analyze_spend(s, LOOKUP_STEPS);
             if (gs_slice_eq(host_canonical(o->entry.hosts.items[h].text, o->ns, text), canonical))
                 return true;
         }
@@ -243,7 +324,8 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     const struct catalog_service *near;
 
     gs_pulse_beat();
-    if (analyze_is_known(s, canonical, o->ns))
+    if (analyze_is_known(s, canonical, o->ns) ||
+        !analyze_spend(s, LOOKUP_STEPS * s->m->catalog.count))
         return;
     near = nearest_service(&s->m->catalog, canonical);
     if (!near && !needed)
@@ -493,6 +575,8 @@ check_port(const struct analyze_set *s, struct reader *r, const struct analyze_o
     for (size_t h = 0; d->to.port.number.n == 0 && h < a->o->vs.hosts.count; h++) {
         struct service_range from = catalog_host(&s->m->catalog, a->hosts[h], a->o->ns);
 
+        if (!analyze_spend(s, LOOKUP_STEPS + from.count * range.count))
+            return;
         for (size_t i = 0; i < from.count; i++) {
             if (catalog_port(range, 0, from.items[i]->port))
                 continue;
@@ -555,6 +639,8 @@ check_match_ports(const struct analyze_set *s, struct reader *r, const struct an
     GS_VEC_EACH(const struct vs_match, m, &rule->matches) {
         bool is_possible = m->port.n == 0 || m->gateways.count + a->o->vs.gateways.count > 0;
 
+        if (!is_possible && !analyze_spend(s, LOOKUP_STEPS * a->o->vs.hosts.count))
+            return;
         for (size_t h = 0; !is_possible && h < a->o->vs.hosts.count; h++) {
             struct service_range range = catalog_host(&s->m->catalog, a->hosts[h], a->o->ns);
 
@@ -656,6 +742,8 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
         gs_pulse_beat();
         if (!a->report || a->o->kind == POLICY_MAINTENANCE)
             continue;
+        if (!analyze_begin_object(s, a))
+            return;
         analyze_reader(&r, a->o, problems);
         analyze_claim_headers(s, &r, a);
         if (a->o->kind == POLICY_VIRTUAL_SERVICE)

@@ -19,7 +19,20 @@ struct analyze_object {
     /* In the set after a change: 1 plus the index of the object's version in the set before it, or
      * 0 if it has none there. */
     size_t former;
-    bool report; /* report findings about it */
+    uint64_t steps; /* roughly the work for comparing another object with this one */
+    bool report;    /* report findings about it */
+};
+
+/* Limits the work of checking one change. Many checks compare each part of one object with all
+ * other objects, so a small file with aliases could keep them busy for minutes.
+ *
+ * When the steps are used up, searches find nothing any more, and the checks soon end. What they
+ * report after that may be wrong, so analyze_work_end() takes it back. */
+struct analyze_work {
+    uint64_t left; /* of APPLY_CHECK_STEPS_MAX */
+    struct gs_problems *problems;
+    const struct policy_object *current;     /* the object that is being checked, or NULL */
+    size_t count, errors, warnings, dropped; /* of `problems`, when the steps ran out */
 };
 
 struct analyze_set {
@@ -30,9 +43,17 @@ struct analyze_set {
     const struct model *m; /* has the services and namespaces; NULL: there is no node */
     /* The set is the node's stored policy, with no proposed change applied to it. */
     bool is_stored;
-    bool is_forced;         /* the proposed change has --force */
-    uint64_t *match_budget; /* what is left of ANALYZE_STEPS_MAX; in the arena */
+    bool is_forced;            /* the proposed change has --force */
+    uint64_t *match_budget;    /* what is left of ANALYZE_STEPS_MAX; in the arena */
+    struct analyze_work *work; /* NULL: there is no limit */
 };
+
+/* Takes `steps` from s->work. Returns false if they are used up. */
+bool analyze_spend(const struct analyze_set *s, uint64_t steps);
+/* Call it before checking an object. Returns false if the steps are used up. */
+bool analyze_begin_object(const struct analyze_set *s, const struct analyze_object *a);
+/* If the steps have run out, this replaces all later findings with one that reports the limit. */
+void analyze_work_end(const struct analyze_work *w, enum gs_severity severity);
 
 void analyze_init(struct analyze_set *s, const struct model *m);
 void analyze_fini(struct analyze_set *s);
@@ -51,15 +72,18 @@ void analyze_add_stored(struct analyze_set *s);
  * if there is none. The destinations of a route do not count. All wildcard hosts are indexed
  * together, so any wildcard finds the objects of all of them. */
 size_t analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at);
+/* The same, for a caller that goes on to read much of that object, which costs more steps. */
+size_t analyze_visit_next(const struct analyze_set *s, struct gs_slice host, size_t at);
 #define ANALYZE_EACH_OF(i, s, host)                                                                \
-    for (size_t i = analyze_next_of(s, host, 0); i < (s)->count;                                   \
-         i = analyze_next_of(s, host, i + 1))
+    for (size_t i = analyze_visit_next(s, host, 0); i < (s)->count;                                \
+         i = analyze_visit_next(s, host, i + 1))
 
 /* Is it a DestinationRule for this canonical host? */
 bool analyze_is_rule_of(const struct analyze_object *a, struct gs_slice host);
 
 struct analyze_cursor { /* zeroed to start */
     size_t object, subset;
+    bool is_exact; /* a rule names the host itself, so wildcards do not apply */
 };
 /* Returns the subsets that DestinationRules of the set define for a canonical host, then NULL. */
 const struct dr_subset *analyze_next_subset(const struct analyze_set *s, struct gs_slice host,

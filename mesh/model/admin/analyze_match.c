@@ -15,6 +15,8 @@
 /* The cost of other work, in steps of a regex. */
 #define COMPARE_STEPS 40
 #define COMPILE_STEPS 1000
+#define STATE_STEPS 100 /* for compiling one state */
+#define SUBNET_STEPS 20 /* for comparing two subnets, which are parsed each time */
 
 struct literal {
     struct gs_slice text; /* every matching value begins with it; may be empty */
@@ -64,7 +66,8 @@ regex_matches(uint64_t *budget, struct gs_slice pattern, struct gs_slice value)
 
     gs_pulse_beat();
     return spend(budget, COMPILE_STEPS) && gs_regex_compile(pattern, &a, &re, NULL) == GS_E_OK &&
-           spend(budget, gs_regex_states(re) * (value.len + 1)) && gs_regex_match(re, value, NULL);
+           spend(budget, gs_regex_states(re) * (STATE_STEPS + value.len)) &&
+           gs_regex_match(re, value, NULL);
 }
 
 static bool
@@ -186,6 +189,19 @@ covers(uint64_t *budget, const struct vs_match *a, const struct vs_match *b)
     return GS_ALL(i, a_count, has_condition_like(budget, of_b, b_count, &of_a[i]));
 }
 
+/* Returns the cost of covers(), which compares each item in a list of a with each one of b. */
+static uint64_t
+cost_of(const struct vs_match *a, const struct vs_match *b)
+{
+    size_t of_a = a->headers.count + a->without.count + a->query.count;
+    size_t of_b = b->headers.count + b->without.count + b->query.count;
+
+    return COMPARE_STEPS + 4 * (of_a + of_b) + of_a * of_b +
+           a->source_labels.count * b->source_labels.count +
+           a->sni_hosts.count * b->sni_hosts.count +
+           SUBNET_STEPS * (a->subnets.count + 1) * b->subnets.count;
+}
+
 static const struct vs_match everything;
 
 /* Returns the first rule before `end` that matches everything that m matches, or SIZE_MAX. Rules
@@ -199,7 +215,7 @@ covered_by(uint64_t *budget, const struct virtual_service *vs, size_t end, const
         if (r->matches.count == 0 && covers(budget, &everything, m))
             return i;
         for (size_t k = 0; k < r->matches.count; k++) {
-            if (!spend(budget, COMPARE_STEPS))
+            if (!spend(budget, cost_of(&r->matches.items[k], m)))
                 return SIZE_MAX;
             if (covers(budget, &r->matches.items[k], m))
                 return i;

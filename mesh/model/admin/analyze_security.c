@@ -13,6 +13,8 @@
 #include "mesh/model/records/kinds.h"
 #include "mesh/model/records/security.h"
 
+#define VISIT_STEPS 40 /* for analyze_spend(): the cost of one message in field_visit() */
+
 struct selected {                        /* the instances that an object applies to */
     uint8_t ports[(UINT16_MAX + 1) / 8]; /* a bitmap of their ports */
     uint16_t example;                    /* one of these ports; 0: there is no instance */
@@ -380,8 +382,11 @@ has_slash_in_subject(const struct analyze_set *s, const struct authz_value *v)
 
     gs_pulse_beat();
     for (const struct analyze_object *b = s->items; last > 0 && b < s->items + s->count; b++) {
-        for (size_t i = 0;
-             b->o->kind == POLICY_REQUEST_AUTHENTICATION && i < b->o->authn.rules.count; i++) {
+        bool has_issuers = b->o->kind == POLICY_REQUEST_AUTHENTICATION;
+
+        if (!analyze_spend(s, 1 + (has_issuers ? 4 * b->o->authn.rules.count : 0)))
+            break;
+        for (size_t i = 0; has_issuers && i < b->o->authn.rules.count; i++) {
             struct gs_slice issuer = b->o->authn.rules.items[i].issuer.text;
             struct gs_slice meant = gs_slice_head(v->text, (size_t)last);
 
@@ -483,6 +488,9 @@ check_partner(const struct analyze_set *s, struct reader *r, const struct policy
     if (!verifies && !reads_tokens(r, o))
         return;
     for (const struct analyze_object *b = s->items; b < s->items + s->count; b++) {
+        if (verifies && b->o->kind == POLICY_AUTHORIZATION &&
+            !analyze_spend(s, 4 * VISIT_STEPS * b->o->authz.rules.count))
+            return;
         if ((verifies ? requires_token(r, b->o) : b->o->kind == POLICY_REQUEST_AUTHENTICATION) &&
             share_instance(s->m, o, b->o))
             return;
@@ -582,6 +590,7 @@ check_layers(const struct analyze_set *s, struct reader *r, const struct analyze
 struct header_use {
     struct gs_slice name;
     const struct policy_place *at; /* where a match or a key reads the header; NULL: nowhere */
+    size_t visited;                /* how many messages of the object were searched */
 };
 
 static void
@@ -598,6 +607,7 @@ find_use(struct reader *r GS_UNUSED, enum field_type type, const void *message, 
     const struct vs_match *vs = message;
     const struct hr_match *hr = message;
 
+    ((struct header_use *)use)->visited++;
     if (type == TYPE_rl_per)
         key = &((const struct rl_per *)message)->header;
     else if (type == TYPE_dr_hash)
@@ -648,6 +658,8 @@ analyze_claim_headers(const struct analyze_set *s, struct reader *r, const struc
             gs_pulse_beat();
             field_visit(&(struct reader){ 0 }, kind_get(user->o->kind)->spec, &user->o->vs,
                         find_use, &use);
+            if (!analyze_spend(s, VISIT_STEPS * use.visited))
+                return;
             if (!use.at || !selects_host(s->m, maker->o, user))
                 continue;
             reader_problem(

@@ -38,7 +38,8 @@ analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
     for (struct analyze_cursor at = { 0 }; (subset = analyze_next_subset(s, host, &at));) {
         if (!gs_slice_eq(subset->name.text, d->to.subset.text))
             continue;
-        if (selects_any(range, subset, &endpoints) || endpoints == 0)
+        if (selects_any(range, subset, &endpoints) || endpoints == 0 ||
+            !analyze_spend(s, endpoints))
             return false;
         defined = true;
     }
@@ -74,6 +75,8 @@ static bool
 gets_requests(const struct analyze_set *s, struct gs_slice host, struct gs_slice subset)
 {
     for (const struct analyze_object *a = s->items; a < s->items + s->count; a++) {
+        if (!analyze_spend(s, 1 + a->host_count + a->steps))
+            break;
         if (a->o->kind == POLICY_VIRTUAL_SERVICE && routes_to(a, host, subset))
             return true;
     }
@@ -110,7 +113,7 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
     bool is_idle;
 
     GS_ASSERT(a->o->kind == POLICY_DESTINATION_RULE);
-    if (selects_any(range, subset, &endpoints) || endpoints == 0)
+    if (selects_any(range, subset, &endpoints) || endpoints == 0 || !analyze_spend(s, endpoints))
         return;
     is_idle = (s->is_stored || is_stored_subset(s->m, a->o, subset)) &&
               !gets_requests(s, a->hosts[0], subset->name.text);

@@ -4,6 +4,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
+#include <gossamer/limits/api.h>
 
 #include "mesh/model/admin/analyze.h"
 #include "mesh/model/admin/rollout.h"
@@ -96,8 +97,10 @@ check_deletes(const struct model *m, const struct model_change *c, struct gs_pro
 static const struct policy_object *
 changed_rule(const struct analyze_set *after, struct gs_slice host)
 {
-    GS_VEC_EACH(const struct analyze_object, a, after) {
-        if (a->report && a->o->kind == POLICY_DESTINATION_RULE && gs_slice_eq(a->hosts[0], host))
+    for (size_t i = 0; (i = analyze_next_of(after, host, i)) < after->count; i++) {
+        const struct analyze_object *a = &after->items[i];
+
+        if (a->report && analyze_is_rule_of(a, host))
             return a->o;
     }
     return NULL;
@@ -144,6 +147,8 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
         gs_pulse_beat();
         if (a->report || a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
+        if (!analyze_begin_object(after, a))
+            return;
         at = a->o->vs.hosts.count;
         for (size_t r = 0; vs_rule_at(&a->o->vs, r); r++) {
             const struct vs_rule *rule = vs_rule_at(&a->o->vs, r);
@@ -295,6 +300,8 @@ next_empty_share(const struct analyze_set *s, const struct analyze_object *a, si
 {
     size_t n = a->o->vs.hosts.count;
 
+    if (!analyze_spend(s, a->host_count))
+        return NULL;
     for (size_t i = 0; vs_rule_at(&a->o->vs, i); i++) {
         const struct vs_rule *rule = vs_rule_at(&a->o->vs, i);
 
@@ -379,6 +386,8 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
 
         if (!a->report && !affects_all)
             continue;
+        if (!analyze_begin_object(after, a))
+            return;
         gs_pulse_beat();
         if (a->report && policy_kind_has_parents(a->o->kind))
             shares_check_health(c, before, after, a, problems);
@@ -494,6 +503,7 @@ model_check_change(const struct model *m, const struct model_change *c,
                    struct gs_problems *problems)
 {
     size_t errors = problems->errors;
+    struct analyze_work work = { APPLY_CHECK_STEPS_MAX, problems };
     struct analyze_set before, after;
     size_t missing = check_deletes(m, c, problems);
 
@@ -503,12 +513,14 @@ model_check_change(const struct model *m, const struct model_change *c,
     analyze_init(&before, m);
     analyze_init(&after, m);
     after.is_forced = c->force;
+    before.work = after.work = &work;
     fill_sets(m, c, &before, &after);
     if (may_change_subsets(c))
         check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
     analyze_run(&after, problems);
+    analyze_work_end(&work, c->force ? GS_SEV_WARNING : GS_SEV_ERROR);
     analyze_fini(&before);
     analyze_fini(&after);
     GS_ASSERT(problems->errors >= errors + missing);

@@ -33,6 +33,9 @@ struct moves {
     struct version before, after;
     struct gs_arena *arena;
     uint64_t steps; /* what is left of STEPS_MAX */
+    /* For moves_take_steps(): the value of `steps` at its last call, and the work since then that
+     * STEPS_MAX does not cover. */
+    uint64_t steps_before, other_steps;
     /* In the latest call of may_move(), a search has reached a limit, so the result may be a false
      * positive. */
     bool is_unsure;
@@ -251,6 +254,7 @@ regex_of(struct moves *m, struct text_match *t)
      * attempt is repeated for each pair of matches. */
     if (gs_regex_compile(gs_buf_slice(&pattern), m->arena, &t->regex, NULL) != GS_E_OK)
         m->steps /= 2;
+    m->other_steps += t->regex ? 100 * gs_regex_states(t->regex) : 0;
     return t->regex;
 }
 
@@ -320,6 +324,7 @@ may_move(struct moves *m, size_t from, size_t to)
     struct question paths;
 
     m->is_unsure = false;
+    m->other_steps += (both[0]->count + both[1]->count) * (both[0]->count + both[1]->count);
     if (both[0]->twin < to || both[1]->twin < from || are_disjoint(m, both))
         return false;
     /* The allowed work is used up, so assume a move. Without this limit, the search below would
@@ -372,11 +377,12 @@ moves_new(const struct policy_object *before, const struct policy_object *after,
 {
     struct moves *m = gs_arena_alloc(a, sizeof(*m));
 
-    *m = (struct moves){ .arena = a, .steps = STEPS_MAX };
+    *m = (struct moves){ .arena = a, .steps = STEPS_MAX, .steps_before = STEPS_MAX };
     read_version(&m->before, before, a);
     read_version(&m->after, after, a);
     find_twins(&m->before, &m->after);
     find_twins(&m->after, &m->before);
+    m->other_steps = 2 * m->before.count * m->after.count;
     return m;
 }
 
@@ -385,6 +391,7 @@ moves_between(struct moves *m, size_t from, size_t to)
 {
     gs_pulse_beat();
     for (size_t k = 0; k < m->after.count; k++) {
+        m->other_steps += m->after.matches[k].rule == to ? m->before.count : 1;
         for (size_t i = 0; m->after.matches[k].rule == to && i < m->before.count; i++) {
             if (m->before.matches[i].rule == from && may_move(m, i, k))
                 return true;
@@ -397,4 +404,14 @@ bool
 moves_is_unsure(const struct moves *m)
 {
     return m->is_unsure || m->steps == 0;
+}
+
+uint64_t
+moves_take_steps(struct moves *m)
+{
+    uint64_t steps = m->steps_before - m->steps + m->other_steps;
+
+    m->steps_before = m->steps;
+    m->other_steps = 0;
+    return steps;
 }

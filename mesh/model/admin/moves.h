@@ -19,3 +19,6 @@ bool moves_between(struct moves *m, size_t from, size_t to);
 /* Call this after moves_between() has returned true. Returns whether that result may only be due to
  * a limit of the search. */
 bool moves_is_unsure(const struct moves *m);
+/* Returns the work that m has done since the last call, so that the caller can limit the sum for
+ * all routes of a change. */
+uint64_t moves_take_steps(struct moves *m);

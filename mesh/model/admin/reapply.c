@@ -5,6 +5,7 @@
 #include <limits.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/limits/api.h>
 
 #include "mesh/model/admin/sets.h"
 #include "mesh/model/admin/shares.h"
@@ -91,14 +92,16 @@ find_namesake(const struct planning *p, struct gs_slice ns, struct gs_slice name
                                      : overrides_namesake(&p->m->objects, ns, name);
 }
 
+/* `steps` limits the work, as in struct override_table. */
 static void
 planning_init(struct planning *p, const struct model *m, const struct model_change *c,
-              struct gs_arena *a)
+              uint64_t *steps, struct gs_arena *a)
 {
     const struct override_table *stored = &m->objects.overrides.table;
 
     *p = (struct planning){ .m = m, .arena = a, .given = c };
-    p->table = (struct override_table){ &p->subsets, stored->catalog, stored->keeps_destinations };
+    p->table = (struct override_table){ &p->subsets, stored->catalog, stored->keeps_destinations,
+                                        .steps = steps };
     GS_VEC_EACH(const struct object_host, h, &m->objects.destination_rules) {
         if (!is_named(c, key_of(h->o)))
             *GS_VEC_PUSH(&p->subsets) = *h;
@@ -141,6 +144,7 @@ note_edited(struct planning *p, struct model_key k)
 static void
 remove_entry(struct planning *p, const struct override_entry *e)
 {
+    (void)overrides_spend(&p->table, p->table.count);
     note_edited(p, override_key(e));
     GS_VEC_REMOVE(&p->table, (size_t)(e - p->table.items));
 }
@@ -148,7 +152,8 @@ remove_entry(struct planning *p, const struct override_entry *e)
 static const struct override_entry *
 first_applied(const struct planning *p, const struct policy_object *route)
 {
-    struct override_matches all = overrides_match(&p->table, route, p->arena);
+    GS_ARENA_LOCAL(a, 4096);
+    struct override_matches all = overrides_match(&p->table, route, &a);
 
     GS_VEC_EACH(const struct override_match, m, &all) {
         if (m->entry)
@@ -176,6 +181,7 @@ replace_splits(struct planning *p, const struct policy_object *former,
         remove_entry(p, e);
     GS_VEC_EACH(const struct override_split, s, &w.splits)
         (void)overrides_add(&p->table, key.ns, key.name, s, UINT64_MAX);
+    (void)overrides_spend(&p->table, 16 * p->table.count);
     overrides_sort(&p->table);
 }
 
@@ -249,7 +255,7 @@ reapply_override(const struct model *m, const struct policy_object *own,
     const struct model_change before = *c;
     struct planning p;
 
-    planning_init(&p, m, &before, a);
+    planning_init(&p, m, &before, NULL, a);
     replace_splits(&p, own, own, wanted);
     add_edited(&p, c);
     planning_fini(&p);
@@ -262,7 +268,7 @@ reapply_tidy(const struct model *m, const struct override_entry *due, uint64_t u
     const struct model_change none = { .force = true };
     struct planning p;
 
-    planning_init(&p, m, &none, a);
+    planning_init(&p, m, &none, NULL, a);
     for (size_t i = p.table.count; i-- > 0;) {
         const struct override_entry *e = &p.table.items[i];
 
@@ -319,14 +325,26 @@ has_overrides(const struct planning *p, struct gs_slice ns)
            overrides_has_namespace(&p->m->objects.overrides.table, ns);
 }
 
+/* A stored route in a namespace into which the change writes nothing does not count against the
+ * limit on work. Otherwise a tenant with large routes could have everybody's changes refused. */
+static struct override_matches
+match_planned(const struct planning *p, const struct policy_object *route)
+{
+    struct override_table t = p->table;
+
+    if (!GS_ANY(i, p->given->object_count, gs_slice_eq(p->given->objects[i]->ns, route->ns)))
+        t.steps = NULL;
+    return overrides_match(&t, route, p->arena);
+}
+
 static void
 add_route(const struct planning *p, const struct policy_object *own, struct routes *out)
 {
     size_t count;
     const struct gs_slice *hosts = object_hosts(own, p->arena, &count);
 
-    *GS_VEC_PUSH(out) = (struct planned_route){ own, count > 0 ? hosts[0] : GS_SLICE_NONE,
-                                                overrides_match(&p->table, own, p->arena) };
+    *GS_VEC_PUSH(out) =
+        (struct planned_route){ own, count > 0 ? hosts[0] : GS_SLICE_NONE, match_planned(p, own) };
 }
 
 static int
@@ -510,10 +528,10 @@ warn_of_edited_routes(const struct planning *p, struct gs_problems *problems)
               policy_annotation(own, SPLIT_APPLIED_WEIGHTS)))
             continue;
         was = overrides_match(&p->m->objects.overrides.table, own, p->arena);
-        is = overrides_match(&p->table, own, p->arena);
+        is = match_planned(p, own);
         for (i = 0; i < is.count && was.items[i].subject == is.items[i].subject; i++)
             continue;
-        if (i == is.count)
+        if (i == is.count || !overrides_spend(&p->table, 0))
             continue;
         GS_PROBLEM(
             problems, GS_SEV_WARNING, CODE_POLICY_RETURNS,
@@ -537,7 +555,7 @@ check_restored_split(const struct planning *p, const struct policy_object *route
         gs_slice_eq(noted->value, overrides_fingerprint(&p->table, route, p->arena)))
         return;
     rules = overrides_match(&p->table, route, p->arena);
-    if (rules.count == 0)
+    if (rules.count == 0 || !overrides_spend(&p->table, 0))
         return;
     gs_problems_add(problems, p->given->force ? GS_SEV_WARNING : GS_SEV_ERROR, CODE_POLICY_RETURNS,
                     route->file, route->place.line, route->place.column, NULL,
@@ -565,18 +583,34 @@ affects_weights(enum policy_kind kind)
     return policy_kind_is_route(kind) || has_subsets(kind) || kind == POLICY_WEIGHT_OVERRIDE;
 }
 
+static void
+report_too_much(const struct model_change *c, struct gs_problems *problems)
+{
+    size_t i = 0;
+    const struct policy_object *o;
+
+    while (i + 1 < c->object_count && c->objects[i]->kind != POLICY_WEIGHT_OVERRIDE)
+        i++;
+    o = c->objects[i];
+    gs_problems_add(problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, o->file, o->place.line,
+                    o->place.column, o->kind == POLICY_WEIGHT_OVERRIDE ? "spec.splits" : "spec",
+                    "there are too many routes, subsets and splits of WeightOverrides to compare");
+    gs_problem_hint(problems, "apply fewer objects at once, or delete unused WeightOverrides");
+}
+
 void
 reapply_plan(const struct model *m, struct model_change *c, struct model_change *in_effect,
              struct gs_arena *a, struct gs_problems *problems)
 {
     const struct model_change given = *c;
+    uint64_t steps = APPLY_OVERRIDE_STEPS_MAX;
     struct routes routes = { NULL };
     struct planning p;
 
     *in_effect = *c;
     if (!has_kind(c, affects_weights))
         return;
-    planning_init(&p, m, &given, a);
+    planning_init(&p, m, &given, given.object_count > 0 ? &steps : NULL, a);
     for (size_t i = 0; i < given.object_count; i++) {
         if (!policy_kind_is_route(given.objects[i]->kind))
             continue;
@@ -586,13 +620,17 @@ reapply_plan(const struct model *m, struct model_change *c, struct model_change 
     if (has_kind(c, has_subsets))
         warn_of_edited_routes(&p, problems);
     list_routes(&p, &routes);
-    decide_states(&p, &routes, problems);
-    for (size_t i = p.table.count; i-- > 0;) {
-        if (p.table.items[i].state == OVERRIDE_ENDED)
-            remove_entry(&p, &p.table.items[i]);
+    if (steps == 0) {
+        report_too_much(&given, problems);
+    } else {
+        decide_states(&p, &routes, problems);
+        for (size_t i = p.table.count; i-- > 0;) {
+            if (p.table.items[i].state == OVERRIDE_ENDED)
+                remove_entry(&p, &p.table.items[i]);
+        }
+        add_edited(&p, c);
+        list_in_effect(&p, &routes, c, in_effect);
     }
-    add_edited(&p, c);
-    list_in_effect(&p, &routes, c, in_effect);
     gs_free(routes.items);
     gs_free(routes.subjects.items);
     planning_fini(&p);

@@ -108,6 +108,8 @@ health_of(const struct routing *r, const struct route_share *to)
         range = catalog_host(&r->set->m->catalog, to->host, r->ns);
     for (size_t i = 0; i < range.count; i++) {
         for (struct catalog_cursor at = { 0 }; (e = catalog_next(range.items[i], &at, NULL));) {
+            if (!analyze_spend(r->set, 1 + (subset ? subset->labels.count : 0)))
+                return health;
             if (!catalog_in_subset(subset, e))
                 continue;
             if (e->tier == TIER_HEALTHY)
@@ -133,6 +135,8 @@ find_part(const struct routing *r, const struct route_share *to, double *part)
     bool found = false;
 
     *part = 0;
+    if (!analyze_spend(r->set, r->shares.count))
+        return false;
     for (size_t i = 0; i < r->shares.count; i++) {
         if (shares_same_target(&r->shares.items[i], to)) {
             *part += r->shares.items[i].part;
@@ -219,10 +223,11 @@ has_entry(const struct analyze_set *s, struct gs_slice host)
 {
     char text[HOST_TEXT];
 
-    for (size_t i = 0; i < s->count; i++) {
+    for (size_t i = 0; i < s->count && analyze_spend(s, 1); i++) {
         const struct policy_object *o = s->items[i].o;
 
         for (size_t k = 0; o->kind == POLICY_SERVICE_ENTRY && k < o->entry.hosts.count; k++) {
+            (void)analyze_spend(s, 10);
             if (host_includes(host_canonical(o->entry.hosts.items[k].text, o->ns, text), host))
                 return true;
         }
@@ -274,6 +279,15 @@ failing_parts(const struct routing *was, size_t rule_count, struct gs_arena *a)
     return parts;
 }
 
+static bool
+may_move(const struct analyze_set *s, struct moves *moves, size_t from, size_t to)
+{
+    bool result = analyze_spend(s, 0) && moves_between(moves, from, to);
+
+    (void)analyze_spend(s, moves_take_steps(moves));
+    return result;
+}
+
 /* Returns a destination that has no healthy instance and gets requests because of the change, or
  * NULL. A change is harmful if requests move from an old rule to a new rule in which a larger share
  * of the requests fails. Requests that matched no rule before may have used another route, so there
@@ -289,7 +303,8 @@ find_harmful(const struct routing *was, const struct routing *is, struct moves *
     for (size_t i = 0; i < is->shares.count; i++) {
         const struct route_share *to = &is->shares.items[i];
 
-        if (is_harmful(was, is, to) && (!moves || moves_between(moves, MOVES_NO_RULE, to->rule)))
+        if (is_harmful(was, is, to) &&
+            (!moves || may_move(is->set, moves, MOVES_NO_RULE, to->rule)))
             return to;
         if (i > 0 && to[-1].rule != to->rule)
             failing = 0;
@@ -297,7 +312,7 @@ find_harmful(const struct routing *was, const struct routing *is, struct moves *
             continue;
         failing += to->part;
         for (size_t from = 0; moves && from < rule_count; from++) {
-            if (failing > failed[from] + ROUNDING && moves_between(moves, from, to->rule))
+            if (failing > failed[from] + ROUNDING && may_move(is->set, moves, from, to->rule))
                 return to;
         }
     }
@@ -322,6 +337,7 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
         if (was.o) {
             struct moves *moves = moves_new(was.o, is.o, &a);
 
+            (void)analyze_spend(after, moves_take_steps(moves));
             to = find_harmful(&was, &is, moves, &a);
             is_unsure = to && moves_is_unsure(moves);
         }

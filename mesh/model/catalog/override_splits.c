@@ -18,6 +18,64 @@ is_added(const struct override_destination *d)
     return !d->own_weight.place.given;
 }
 
+/* ---- the limit on work ---- */
+
+bool
+overrides_spend(const struct override_table *t, uint64_t cost)
+{
+    if (!t->steps)
+        return true;
+    *t->steps -= GS_MIN(*t->steps, cost);
+    return *t->steps > 0;
+}
+
+static uint64_t
+count_subsets(struct object_range rules)
+{
+    uint64_t count = rules.count;
+
+    GS_EACH(const struct object_host, h, rules.items, rules.count)
+        count += h->o->active->object->dr.subsets.count;
+    return count;
+}
+
+/* Like objects_subset(), but it pays for the search, and for a copy of the subset's labels. */
+static const struct dr_subset *
+look_up(const struct override_table *t, struct gs_slice ns, struct gs_slice host,
+        struct gs_slice name)
+{
+    struct object_range wildcards = { t->subsets->items, 0 };
+    const struct dr_subset *found;
+
+    if (!t->steps || name.len == 0)
+        return objects_subset(t->subsets, ns, host, name);
+    if (*t->steps == 0)
+        return NULL;
+    while (wildcards.count < t->subsets->count &&
+           wildcards.items[wildcards.count].host.ptr[0] == '*')
+        wildcards.count++;
+    (void)overrides_spend(t, count_subsets(objects_of_host(t->subsets, host)) +
+                                 count_subsets(wildcards));
+    found = objects_subset(t->subsets, ns, host, name);
+    for (size_t i = 0; found && i < found->labels.count; i++) {
+        const struct policy_pair *l = &found->labels.items[i];
+
+        (void)overrides_spend(t, sizeof(*l) + l->name.len + l->value.len);
+    }
+    return found;
+}
+
+/* To compare two splits takes at most the product of their sizes. */
+static uint64_t
+size_of(const struct override_split *s)
+{
+    uint64_t size = 0;
+
+    GS_VEC_EACH(const struct override_destination, d, &s->destinations)
+        size += 4 + d->labels.count;
+    return size;
+}
+
 /* ---- a rule as a split ---- */
 
 struct policy_labels
@@ -73,8 +131,7 @@ describe_destinations(const struct override_table *t, struct gs_slice ns, const 
         *out = destination(host_canonical(d->to.host.text, ns, text), d->to.port.number.n,
                            r->destinations.count == 1 ? 100 : d->weight.n, a);
         out->subset = policy_text(d->to.subset.text);
-        out->labels =
-            overrides_labels(objects_subset(t->subsets, ns, out->host.text, out->subset.text));
+        out->labels = overrides_labels(look_up(t, ns, out->host.text, out->subset.text));
         if (out->subset.text.len == 0)
             out->selector = selector_of(t, out->host.text, ns, a);
     }
@@ -118,7 +175,12 @@ describe_rule(const struct override_table *t, const struct policy_object *route,
               struct gs_arena *a)
 {
     const struct override_split none = { .place.given = false };
+    size_t count = policy_kind_has_parents(route->kind)
+                       ? route->route.rules.items[i].backends.count
+                       : vs_rule_at(&route->vs, i)->destinations.count;
 
+    if (!overrides_spend(t, (count + 1) * sizeof(struct override_destination)))
+        return none;
     if (policy_kind_has_parents(route->kind))
         return describe_backends(t, route->ns, &route->route.rules.items[i], a);
     if (has_match(route, i) && overrides_is_pinned(vs_rule_at(&route->vs, i)))
@@ -304,9 +366,10 @@ find_renamed(const struct override_table *t, struct gs_slice ns, const struct ov
 
     for (size_t i = 0; i < range.count && d->labels.place.given; i++) {
         GS_VEC_EACH(const struct dr_subset, s, &range.items[i].o->active->object->dr.subsets) {
+            if (!overrides_spend(t, 1 + s->labels.count * d->labels.count))
+                return NULL;
             if (policy_labels_equal(&s->labels, &d->labels) &&
-                objects_subset(t->subsets, ns, d->host.text, s->name.text) == s &&
-                !find_subset(rule, s->name.text))
+                look_up(t, ns, d->host.text, s->name.text) == s && !find_subset(rule, s->name.text))
                 return s;
         }
     }
@@ -325,8 +388,7 @@ static bool
 add_destination(const struct override_table *t, struct gs_slice ns, struct override_split *rule,
                 const struct override_destination *stored)
 {
-    const struct dr_subset *subset =
-        objects_subset(t->subsets, ns, stored->host.text, stored->subset.text);
+    const struct dr_subset *subset = look_up(t, ns, stored->host.text, stored->subset.text);
     struct override_destination d = *stored;
 
     if (!subset && (subset = find_renamed(t, ns, rule, stored)))
@@ -358,17 +420,21 @@ changes_destinations(const struct override_split *s)
 }
 
 /* If the split fits, this replaces *rule with a copy that has the split's weights. It adds no
- * backend to an HTTPRoute, because it would have to guess the port. */
+ * backend to an HTTPRoute, because it would have to guess the port.
+ *
+ * Many splits can have the key of a rule without fitting it, and the arena may last for a whole
+ * edit. So the attempt is made on the stack, and only a success allocates. */
 static bool
 fit(const struct override_table *t, const struct policy_object *route,
     const struct override_split *split, struct override_split *rule, struct gs_arena *a)
 {
-    struct override_split result =
-        new_split(rule->destinations.count + split->destinations.count, a);
+    struct override_destination scratch[2 * ROUTE_BACKENDS_MAX];
+    struct override_split result = { .destinations.items = scratch };
 
     if (changes_destinations(split) &&
         (t->keeps_destinations || policy_kind_has_parents(route->kind)))
         return false;
+    GS_ASSERT(rule->destinations.count + split->destinations.count <= GS_COUNT(scratch));
     result.destinations.count = rule->destinations.count;
     memcpy(result.destinations.items, rule->destinations.items,
            rule->destinations.count * sizeof(*rule->destinations.items));
@@ -378,7 +444,9 @@ fit(const struct override_table *t, const struct policy_object *route,
         if (is_added(d) && !add_destination(t, route->ns, &result, d))
             return false;
     }
-    *rule = result;
+    *rule = new_split(result.destinations.count, a);
+    rule->destinations.count = result.destinations.count;
+    memcpy(rule->destinations.items, scratch, result.destinations.count * sizeof(*scratch));
     return true;
 }
 
@@ -393,7 +461,7 @@ static struct override_entry *
 find_entry(const struct override_table *t, const struct policy_object *route, size_t i,
            struct override_split *rule, struct gs_arena *a)
 {
-    uint64_t key = key_of(rule);
+    uint64_t key = key_of(rule), size = size_of(rule);
     bool is_special = has_match(route, i) && !takes_all_paths(vs_rule_at(&route->vs, i));
 
     for (size_t at = overrides_lower_bound(t, route->ns, key);
@@ -401,6 +469,8 @@ find_entry(const struct override_table *t, const struct policy_object *route, si
         const struct override_split *split = t->items[at].split;
 
         gs_pulse_beat();
+        if (!overrides_spend(t, size * size_of(split)))
+            break;
         if (!(split->except_matches.yes && is_special) && fit(t, route, split, rule, a))
             return &t->items[at];
     }
@@ -539,12 +609,6 @@ describe_change(const struct override_split *own, const struct override_split *w
     return s;
 }
 
-static bool
-has_split(const struct weight_override *w, uint64_t subject)
-{
-    return GS_ANY(i, w->splits.count, subject_of(&w->splits.items[i]) == subject);
-}
-
 /* Suppose that a route sends /v1 to v1, /v2 to v2, and all other paths to v1. A split changes only
  * the last rule (../admin/split_rules.c), although the first one has the same subject. So that
  * split is marked as not being for rules with a match. */
@@ -555,12 +619,14 @@ overrides_describe(const struct override_table *t, const struct policy_object *o
 {
     size_t count = GS_MIN(count_rules(own), count_rules(wanted)), left_alone = 0;
     uint64_t *subjects = gs_arena_alloc(a, (count + 1) * sizeof(*subjects));
+    uint64_t *changed = gs_arena_alloc(a, (count + 1) * sizeof(*changed)); /* of out->splits */
 
     out->splits.items = gs_arena_alloc(a, (count + 1) * sizeof(*out->splits.items));
     out->splits.count = 0;
     for (size_t i = 0; i < count; i++) {
         struct override_split was = describe_rule(t, own, i, a);
         struct override_split is = describe_rule(t, wanted, i, a);
+        uint64_t subject = subject_of(&was);
         struct override_split change;
 
         gs_pulse_beat();
@@ -568,11 +634,12 @@ overrides_describe(const struct override_table *t, const struct policy_object *o
             continue;
         change = describe_change(&was, &is, a);
         if (change.destinations.count == 0 && has_match(own, i))
-            subjects[left_alone++] = subject_of(&was);
-        if (change.destinations.count == 0 || has_split(out, subject_of(&was)))
+            subjects[left_alone++] = subject;
+        if (change.destinations.count == 0 || GS_ANY(k, out->splits.count, changed[k] == subject))
             continue;
-        if (!has_match(own, i) && GS_ANY(k, left_alone, subjects[k] == subject_of(&was)))
+        if (!has_match(own, i) && GS_ANY(k, left_alone, subjects[k] == subject))
             change.except_matches = (struct policy_bool){ { .given = true }, true };
+        changed[out->splits.count] = subject_of(&change);
         out->splits.items[out->splits.count++] = change;
     }
 }

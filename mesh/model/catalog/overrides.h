@@ -55,8 +55,13 @@ struct override_table {
     bool keeps_destinations;            /* api_policy_only: a split may only change weights */
     struct override_entry *items;       /* call overrides_sort() after adding some */
     size_t count, cap;
+    /* The work that is still allowed with this table, or NULL if there is no limit. Once it is 0,
+     * no split fits any rule, so the caller must discard its results. */
+    uint64_t *steps;
 };
 
+/* Takes `cost` from t->steps. Returns false if nothing is left. */
+bool overrides_spend(const struct override_table *t, uint64_t cost);
 /* Returns the labels of a subset, which it borrows. They are "given" unless the subset is NULL. */
 struct policy_labels overrides_labels(const struct dr_subset *subset);
 /* Adds an entry that is OVERRIDE_UNUSED. It borrows the split and both names. */
