@@ -111,6 +111,17 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         rule = {"issuer": "me", "jwksUri": "http://127.0.0.1:1/", **more}
         return manifest("RequestAuthentication", name, {"jwtRules": [rule]}, namespace)
 
+    def rate(name, requests):
+        return manifest("RateLimit", name, {"host": "tools", "limits": [{"requests": requests}]})
+
+    def budget(name, host="llm"):
+        limit = {"name": "all", "tokens": 100, "reset": "monthly"}
+        return manifest("RateLimit", name, {"host": host, "scope": "mesh", "limits": [limit]})
+
+    def closed(name, path, **more):
+        refusal = {"match": [{"uri": {"prefix": path}}], "directResponse": {"status": 403}}
+        return manifest("VirtualService", name, {"hosts": ["tools"], "http": [refusal, plain | more]})
+
     def in_dry_run(o):
         return o | {"metadata": o["metadata"] | {"annotations": {"istio.io/dry-run": "true"}}}
 
@@ -131,6 +142,7 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         {"hosts": ["api.test"], "ports": [{"number": 80, "name": "http", "protocol": "HTTP"}], "resolution": "NONE"},
     )
     api, llm, tools = ({"targetRefs": [{"kind": "Service", "name": name}]} for name in ("api.test", "llm", "tools"))
+    plain = {"route": [{"destination": {"host": "tools"}}]}
     seen, unseen = "opens the service tools.default: ", "scaled to zero: "
     for pruned, left, error in (
         (allow, [], seen + "it is the last ALLOW"),
@@ -160,8 +172,17 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         (login, [staff], seen + "its login"),
         (login, [jwt("renamed", presence="REQUIRED")], seen + "its login"),
         (login, [jwt("renamed", presence="REQUIRED", audiences=["b"])], None),
+        (budget("month"), [], "its budget then no longer applies"),
+        (budget("month"), [budget("renamed")], "under a new name it starts at 0"),
+        (rate("rate", 5), [rate("renamed", 50)], "its limits then no longer apply"),
+        (rate("rate", 5), [rate("renamed", 5)], None),
+        (closed("route", "/admin"), [closed("renamed", "/other")], "its directResponse refuses"),
+        (closed("route", "/admin"), [closed("renamed", "/admin", timeout="5s")], None),
+        (routes("tools", plain), [], None),
+        (entry, [budget("host", "api.test")], "opens the service api.test"),
+        (entry, [], None),
     ):
-        tree.put("a.yaml", note("kept", "x"), pruned)
+        tree.put("a.yaml", note("kept", "x"), pruned, *(left if pruned is entry else []))
         tree.sync("--force")
         tree.put("a.yaml", note("kept", "x"), *left)
         out = tree.sync(code=1 if error else 0)
@@ -180,7 +201,7 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
 
 @pytest.mark.parametrize("weights", [{"v1": 100}, {"v1": 90, "v2": 10}])
 def test_an_unchanged_file_undoes_no_promotion(mesh, weights):
-    """The files are applied without a set. With one, `split` is kept too, as the next test shows."""
+    """The files are applied without a set."""
 
     def apply(*options, code=0):
         return n.cli("apply", "-f", str(tree.path), *options, code=code)

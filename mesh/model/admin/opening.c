@@ -9,10 +9,15 @@
  * This node does not see every endpoint: a service may be scaled to zero, and only the node that
  * has a provider's key knows that provider. So we also make up an endpoint that has only what the
  * deleted object asks for, such as the labels of its selector. A policy that protects this endpoint
- * also protects all others that the object could select. */
+ * also protects all others that the object could select.
+ *
+ * RateLimits and routes refuse requests too. They are not in a ruleset, so for them we only look
+ * for the same text under another name. */
 #include <gossamer/authn.h>
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 #include <gossamer/cluster.h>
+#include <gossamer/limits/policy.h>
 
 #include "mesh/model/admin/sets.h"
 #include "mesh/model/compile/build.h"
@@ -247,7 +252,85 @@ find_unseen_loss(const struct pruning *p)
     return loss;
 }
 
+/* ---- RateLimits, and routes that refuse requests ---- */
+
+/* Are the two objects equal, apart from their names and their metadata? */
+static bool
+has_same_spec(struct policy_object a, struct policy_object b)
+{
+    GS_BUF_LOCAL(left, OBJECT_BYTES_MAX);
+    GS_BUF_LOCAL(right, OBJECT_BYTES_MAX);
+
+    gs_pulse_beat();
+    a.name = b.name;
+    a.metadata = b.metadata = (struct policy_metadata){ .place.given = false };
+    return a.kind == b.kind && gs_slice_eq(a.ns, b.ns) && policy_encode(&a, &left) == GS_E_OK &&
+           policy_encode(&b, &right) == GS_E_OK &&
+           gs_slice_eq(gs_buf_slice(&left), gs_buf_slice(&right));
+}
+
+/* A budget's usage belongs to the name of its object. So even a renamed one starts at 0, and admits
+ * the callers that had used it up. */
+static const char *
+find_limit_loss(const struct pruning *p)
+{
+    const struct rate_limits *rate = &p->deleted->rate;
+
+    if (GS_ANY(i, rate->limits.count, rate->limits.items[i].reset.text.len > 0))
+        return "its budget then no longer applies, and under a new name it starts at 0";
+    if (GS_ANY(i, p->change->object_count, has_same_spec(*p->deleted, *p->change->objects[i])))
+        return NULL;
+    return "its limits then no longer apply";
+}
+
+static bool
+refuses(const struct vs_rule *r)
+{
+    return r->response.status.n >= 400 && r->response.status.n < 500;
+}
+
+static struct policy_object
+with_only_rule(const struct policy_object *route, size_t i)
+{
+    struct policy_object o = *route;
+
+    o.vs.rules.items += i;
+    o.vs.rules.count = 1;
+    o.vs.tls.count = o.vs.tcp.count = 0;
+    return o;
+}
+
+static bool
+has_rule(const struct policy_object *o, struct policy_object wanted)
+{
+    return o->kind == POLICY_VIRTUAL_SERVICE &&
+           GS_ANY(i, o->vs.rules.count,
+                  refuses(&o->vs.rules.items[i]) && has_same_spec(with_only_rule(o, i), wanted));
+}
+
+static const char *
+find_route_loss(const struct pruning *p)
+{
+    for (size_t i = 0; i < p->deleted->vs.rules.count; i++) {
+        if (refuses(&p->deleted->vs.rules.items[i]) &&
+            !GS_ANY(k, p->change->object_count,
+                    has_rule(p->change->objects[k], with_only_rule(p->deleted, i))))
+            return "the requests that its directResponse refuses may then be served";
+    }
+    return NULL;
+}
+
 /* ---- ServiceEntries ---- */
+
+static bool
+has_rate_limit(const struct model *m, const struct catalog_service *s)
+{
+    struct object_list found = { 0 };
+
+    resolve_objects(m, &m->objects.rate_limits, s, GS_SLICE_NONE, &found);
+    gs_free(found.items);
+    return found.count > 0;
+}
 
 static bool
 has_host(const struct service_entry *entry, struct gs_slice host)
@@ -290,7 +373,8 @@ find_entry_loss(const struct pruning *p, const struct service **opened)
         g = ruleset_in(p, p->kept, s, s->endpoints, &a);
         allowing = compare_select(&g, AUTHZ_ALLOW, NULL, &a);
         if (g.jwt_rule_count > 0 || !compare_allows_all(&allowing) ||
-            compare_select(&g, AUTHZ_DENY, NULL, &a).policy_count > 0) {
+            compare_select(&g, AUTHZ_DENY, NULL, &a).policy_count > 0 ||
+            has_rate_limit(p->m, known)) {
             *opened = s;
             return "its policy then no longer applies to calls to that host";
         }
@@ -309,6 +393,10 @@ check_deleted(const struct pruning *p, struct gs_problems *problems)
 
     if (p->deleted->kind == POLICY_SERVICE_ENTRY)
         loss = find_entry_loss(p, &opened);
+    else if (p->deleted->kind == POLICY_RATE_LIMIT)
+        loss = find_limit_loss(p);
+    else if (p->deleted->kind == POLICY_VIRTUAL_SERVICE)
+        loss = find_route_loss(p);
     else
         loss = find_seen_loss(p, &opened) ?: find_unseen_loss(p);
     if (!loss)
@@ -317,6 +405,9 @@ check_deleted(const struct pruning *p, struct gs_problems *problems)
         GS_PROBLEM(problems, severity, CODE_POLICY_OPENS,
                    "pruning %s %s opens the service %.*s.%.*s: %s", kind, p->name,
                    GS_SLICE_FMT(opened->name), GS_SLICE_FMT(opened->ns), loss);
+    else if (!policy_kind_is_security(p->deleted->kind))
+        GS_PROBLEM(problems, severity, CODE_POLICY_OPENS, "pruning %s %s opens a service: %s", kind,
+                   p->name, loss);
     else
         GS_PROBLEM(problems, severity, CODE_POLICY_OPENS,
                    "pruning %s %s may open a service that this node cannot see, such as another "
@@ -324,6 +415,13 @@ check_deleted(const struct pruning *p, struct gs_problems *problems)
                    kind, p->name, loss);
     if (!p->change->force)
         gs_problem_hint(problems, "put it back into the files, or use --force");
+}
+
+static bool
+may_refuse(enum policy_kind kind)
+{
+    return policy_kind_is_security(kind) || kind == POLICY_SERVICE_ENTRY ||
+           kind == POLICY_RATE_LIMIT || kind == POLICY_VIRTUAL_SERVICE;
 }
 
 void
@@ -337,8 +435,8 @@ opening_check(const struct model *m, const struct model_change *c, struct gs_pro
     GS_EACH(const struct model_key, k, c->deletes, c->delete_count) {
         struct model_object stored;
 
-        if ((!policy_kind_is_security(k->kind) && k->kind != POLICY_SERVICE_ENTRY) ||
-            !model_find_object(m, k->kind, k->ns, k->name, &stored) || !stored.active)
+        if (!may_refuse(k->kind) || !model_find_object(m, k->kind, k->ns, k->name, &stored) ||
+            !stored.active)
             continue;
         p.deleted = stored.active;
         p.name = gs_arena_printf(&a, "%.*s/%.*s", GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));

@@ -84,6 +84,29 @@ apply_at_any_node(struct mesh *m, const char *path, const char *yaml)
 #define LOGIN(issuer, more) "jwtRules: [{ issuer: " issuer ", " JWKS more " }]"
 #define FILLS_USER ", outputClaimToHeaders: [{ header: x-user, claim: sub }]"
 
+/* Other kinds refuse requests too. These two refuse the path /admin, which no program calls. The
+ * budget does so because the first probe uses it up. */
+static struct file
+draw_refusal(struct mesh *m)
+{
+    if (one_in(m, 2))
+        return (struct file){ month.names, "RateLimit", "default", "host: llm, scope: mesh, ",
+                              "limits: [{ name: a, requests: 1, reset: monthly, "
+                              "match: [{ uri: { prefix: /admin } }] }]" };
+    return (struct file){ month.names, "VirtualService", "default", "hosts: [web], ",
+                          "http: [{ match: [{ uri: { prefix: /admin } }], "
+                          "directResponse: { status: 403 } }, "
+                          "{ route: [{ destination: { host: web } }] }]" };
+}
+
+static const char *
+group_of(const struct file *f)
+{
+    if (strcmp(f->kind, "RateLimit") == 0)
+        return "gossamer.dev";
+    return strcmp(f->kind, "VirtualService") == 0 ? "networking.istio.io" : "security.istio.io";
+}
+
 static struct file
 draw_file(struct mesh *m)
 {
@@ -115,8 +138,10 @@ draw_file(struct mesh *m)
         "targetRefs: [{ kind: Service, name: agent }, { kind: Service, name: web }], ",
     };
     struct file f = { ++month.names, .ns = "default", .scope = PICK(m, selectors) };
-    uint64_t kind = gs_rng_below(&m->rng, 5);
+    uint64_t kind = gs_rng_below(&m->rng, 6);
 
+    if (kind == 5)
+        return draw_refusal(m);
     f.kind = kind < 2   ? "AuthorizationPolicy"
              : kind < 4 ? "RequestAuthentication"
                         : "PeerAuthentication";
@@ -139,9 +164,9 @@ sync_files(struct mesh *m, const char *path)
     GS_EACH(const struct file, f, month.git.all, FILES_MAX) {
         if (f->name != 0)
             gs_buf_printf(&yaml,
-                          "---\n{ apiVersion: security.istio.io/v1, kind: %s, "
+                          "---\n{ apiVersion: %s/v1, kind: %s, "
                           "metadata: { name: p%u, namespace: %s }, spec: { %s%s } }\n",
-                          f->kind, f->name, f->ns, f->scope, f->spec);
+                          group_of(f), f->kind, f->name, f->ns, f->scope, f->spec);
     }
     return apply_at_any_node(m, path, gs_buf_cstr(&yaml));
 }

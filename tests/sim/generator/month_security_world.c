@@ -104,10 +104,10 @@ month_call(struct mesh *m, enum month_caller from, enum month_service to, struct
     line_say(l, text);
     mesh_until(m, l->answers == 1);
     refusal = message_field(&l->answer, "proxy-status");
-    if (l->answer.status >= 404)
+    if (l->answer.status >= 404 && l->answer.status != 429)
         mesh_fail(m, PATH_EXPECTED, "setup: %s got %u from %s: %.*s", month_callers[from],
                   l->answer.status, month_services[to], GS_SLICE_FMT(refusal));
-    if (refusal.len == 0)
+    if (refusal.len == 0 && l->answer.status < 400)
         result = l->answer.status == FORGED_STATUS ? SERVED_AS_FORGED : SERVED;
     line_close(l);
     return result;

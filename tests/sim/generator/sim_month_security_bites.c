@@ -19,6 +19,7 @@ enum fault {
     SOUND,
     ANY_LOGIN_IS_HEIR, /* to a pruned RequestAuthentication */
     UNSEEN_IS_UNUSED,  /* a policy that selects nothing on this node may be pruned */
+    ONLY_SECURITY,     /* a budget or a route may be pruned */
     FORGETS_CARD,
     FORGETS_OLD_CALLERS,
     FORGETS_DEPARTURES,
@@ -32,6 +33,8 @@ static const struct bite {
     { "pruned login", ANY_LOGIN_IS_HEIR, "now reaches" },
     { "pruned header", ANY_LOGIN_IS_HEIR, "now forges" },
     { "pruned provider", UNSEEN_IS_UNUSED, "now reaches llm" },
+    { "pruned budget", ONLY_SECURITY, "now reaches llm" },
+    { "pruned route", ONLY_SECURITY, "now reaches web" },
     { "agent's card", FORGETS_CARD, "may no longer GET /.well-known/agent-card.json" },
     { "old caller", FORGETS_OLD_CALLERS, "may no longer GET /config" },
     { "machine that has left", FORGETS_DEPARTURES, "may no longer" },
@@ -66,6 +69,8 @@ is_overlooked(const struct model *m, const struct model_change *c, const struct 
 {
     struct model_object o;
 
+    if (fault == ONLY_SECURITY)
+        return k->kind == POLICY_RATE_LIMIT || k->kind == POLICY_VIRTUAL_SERVICE;
     if (fault == ANY_LOGIN_IS_HEIR)
         return k->kind == POLICY_REQUEST_AUTHENTICATION && has_any_login(c);
     return fault == UNSEEN_IS_UNUSED && model_find_object(m, k->kind, k->ns, k->name, &o) &&
