@@ -44,7 +44,7 @@ edit_plan_files(struct edit *e)
     }
     e->names_override = GS_ANY(i, c.object_count, c.objects[i]->kind == POLICY_WEIGHT_OVERRIDE) ||
                         GS_ANY(i, c.delete_count, c.deletes[i].kind == POLICY_WEIGHT_OVERRIDE);
-    reapply_plan(m, &c, &e->in_effect, &e->arena, &e->problems);
+    reapply_plan(m, &c, e->conditional, &e->in_effect, &e->arena, &e->problems);
     edit_set_change(e, &c);
 }
 

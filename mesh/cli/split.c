@@ -59,8 +59,8 @@ const struct command cmd_split = {
             "routes the service, name its backends instead; v2 is short for SERVICE-v2.\n"
             "If the route comes from Kubernetes or from apply --applyset, or if it has a\n"
             "WeightOverride already, a WeightOverride applies until the route's own\n"
-            "weights, its destinations or the labels of its subsets change. A split ends\n"
-            "a running rollout.\n\n"
+            "weights, its destinations or the labels of its subsets change. Applying an\n"
+            "unchanged file undoes no split. A split ends a running rollout.\n\n"
             "Other rules that lead to the same versions change too. A rule that pins certain\n"
             "callers to one version stays, and a warning names it.",
     .operands = { "SERVICE[.NS] SUBSET=WEIGHT...", 2, 1 + ROUTE_BACKENDS_MAX },

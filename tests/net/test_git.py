@@ -282,6 +282,26 @@ def test_a_split_lasts_until_the_weights_of_its_rule_change(mesh):
     assert versions() == [b"v2", b"v2"]
 
 
+def test_a_split_outlasts_a_file_that_is_in_no_set(mesh):
+    def apply(**weights):
+        rule = {"backendRefs": [{"name": k, "port": 80, "weight": w} for k, w in weights.items()]}
+        spec = {"parentRefs": [{"group": "", "kind": "Service", "name": "tools"}], "rules": [rule]}
+        tree.put("route.yaml", manifest("HTTPRoute", "r", spec) | {"apiVersion": "gateway.networking.k8s.io/v1"})
+        return "".join(n.cli("apply", "-f", str(tree.path)))
+
+    n = mesh.node([service(name, v1=mesh.app(name)) for name in ("tools", "old", "new")])
+    tree = Tree(mesh, n)
+    apply(old=0, new=1)
+    n.cli("split", "tools", "old=100")
+    n.cli("rollback", "httproute", "r")
+    assert responders(n) == {b"new"}
+    n.cli("split", "tools", "old=100")
+    assert "override r.httproute -n default" in apply(new=1, old=0)
+    assert responders(n) == {b"old"}
+    n.cli("delete", "override", "r.httproute")
+    assert responders(n) == {b"new"}
+
+
 def test_weights_are_not_restored_for_other_labels(mesh):
     """Outside a set, `split` edits the route. So `rollback` would give the next canary all requests."""
 

@@ -81,6 +81,7 @@ shares(const struct world *w)
             if (percent == 0)
                 continue;
             assert_int_not_equal(b->subset, UINT32_MAX);
+            assert_true(b->subset_name.len > 0); /* otherwise all versions get requests */
             e = find_service(w, "web", 80)->subsets[b->subset].endpoints[0];
             len +=
                 (size_t)snprintf(text + len, sizeof(text) - len, "%s%.*s=%u", separator,
@@ -210,6 +211,128 @@ one_of_an_earlier_build_gets_its_labels(void **state)
     world_fini(&w);
 }
 
+/* ---- files that are applied over a split ---- */
+
+#define ANY "route: [{destination: {host: web}}]},"
+#define SLOW "{timeout: 9s, "
+
+static void
+store(struct world *w, const struct model_change *c)
+{
+    GS_ARENA_LOCAL(a, 4096);
+    struct policy_object *copies[8];
+
+    for (size_t i = 0; i < c->object_count; i++) /* c borrows from the model */
+        copies[i] = policy_copy(c->objects[i], &a);
+    for (size_t i = 0; i < c->object_count; i++)
+        put_object(w, copies[i], (struct deed){ .generation = w->hlc });
+    (void)model_flush(w->model, NOW_MS);
+}
+
+static void
+split_all_to(struct world *w, const char *subset)
+{
+    struct model_change c = { .force = true };
+    GS_PROBLEMS_LOCAL(problems);
+    GS_ARENA_LOCAL(a, 4096);
+
+    assert_int_equal(model_split_change(w->model, GS_SLICE("web"), GS_SLICE("default"),
+                                        &(struct split_weight){ gs_slice_str(subset), 100 }, 1, &a,
+                                        &c, &problems),
+                     GS_E_OK);
+    store(w, &c);
+}
+
+/* Does what `gossamer apply` does. Returns whether it warns that a version gets requests again. */
+static bool
+apply_files(struct world *w, const char *text, bool is_deliberate)
+{
+    struct model_change c = { .force = true }, in_effect;
+    struct manifest files;
+    struct tree_docs docs;
+    GS_PROBLEMS_LOCAL(problems);
+    GS_ARENA_LOCAL(a, 4096);
+
+    manifest_init(&files);
+    assert_int_equal(tree_parse_yaml(gs_slice_str(text), NULL, &a, &docs, &problems), GS_E_OK);
+    assert_int_equal(manifest_read(&files, &docs,
+                                   &(struct manifest_options){ .ns = GS_SLICE("default") },
+                                   &problems),
+                     GS_E_OK);
+    c.objects = (const struct policy_object *const *)files.objects;
+    c.object_count = files.count;
+    reapply_plan(w->model, &c, is_deliberate, &in_effect, &a, &problems);
+    store(w, &c);
+    manifest_fini(&files);
+    return GS_ANY(i, problems.count, strstr(problems.items[i].message, "gets requests again"));
+}
+
+/* The route is in no set, so `split` edits it, or makes one up. It takes v2 out, in two steps. */
+static void
+a_split_outlasts_its_file(void **state)
+{
+    static const struct {
+        const char *route, *file, *shares;
+        bool warns, is_deliberate;
+    } rows[] = {
+        { VS(REST MIX("90", "10")), RELEASE("v1", "v2") VS(REST MIX("90", "10")), "v1=100" },
+        { VS(REST MIX("90", "10")), VS(PATH("/a") MIX("90", "10") SLOW MIX("90", "10")),
+          "v1=100 v1=100" },
+        { VS(REST MIX("90", "10")),
+          DR(NAMED("old", "v1") NAMED("new", "v2"))
+              VS(REST "route: [" D("new", "10") D("old", "90") "]}"),
+          "v1=100" },
+        { VS(REST ONLY("canary")), VS(SLOW ONLY("canary")), "v1=100" },
+        { VS(TESTERS ONLY("canary") REST ANY), VS(TESTERS ONLY("canary") SLOW ANY),
+          "v2=100 v1=100" },
+        { "", VS(SLOW ANY), "v1=100" },
+        /* The file wins if it has other weights, destinations or labels. */
+        { VS(REST MIX("90", "10")), VS(REST MIX("80", "20")), "v1=80,v2=20", true },
+        { VS(REST MIX("90", "10")), VS(PATH("/a") MIX("50", "50") REST MIX("90", "10")),
+          "v1=50,v2=50 v1=100", true },
+        { VS(REST MIX("90", "10")), RELEASE("v1", "v3") VS(REST MIX("90", "10")), "v1=90,v3=10" },
+        { "", VS(REST MIX("90", "10")), "v1=90,v2=10", true },
+        /* And so does `rollback`. */
+        { VS(REST MIX("90", "10")), VS(REST MIX("90", "10")), "v1=90,v2=10", false, true },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct world w;
+
+        world_init(&w);
+        set_web(&w);
+        apply(&w, RELEASE("v1", "v2"));
+        apply(&w, rows[i].route);
+        split_all_to(&w, "canary");
+        split_all_to(&w, "stable");
+        if (apply_files(&w, rows[i].file, rows[i].is_deliberate) != rows[i].warns ||
+            strcmp(shares(&w), rows[i].shares) != 0)
+            fail_msg("row %zu: %s", i, shares(&w));
+        assert_false(apply_files(&w, rows[i].file, false));
+        assert_string_equal(shares(&w), rows[i].shares);
+        model_check(w.model);
+        world_fini(&w);
+    }
+}
+
+/* The edited route gives the new canary what was meant for the old one, until its file follows. */
+static void
+a_file_ends_a_split_whose_labels_have_changed(void **state)
+{
+    struct world w;
+
+    (void)state;
+    world_init(&w);
+    set_web(&w);
+    apply(&w, RELEASE("v1", "v2") VS(REST MIX("90", "10")));
+    split_all_to(&w, "canary");
+    (void)apply_files(&w, RELEASE("v2", "v3"), false);
+    (void)apply_files(&w, VS(REST MIX("90", "10")), false);
+    assert_string_equal(shares(&w), "v2=90,v3=10");
+    world_fini(&w);
+}
+
 int
 main(void)
 {
@@ -218,6 +341,8 @@ main(void)
         cmocka_unit_test(its_end_names_the_shares),
         cmocka_unit_test(it_waits_ten_minutes_for_a_renamed_route),
         cmocka_unit_test(one_of_an_earlier_build_gets_its_labels),
+        cmocka_unit_test(a_split_outlasts_its_file),
+        cmocka_unit_test(a_file_ends_a_split_whose_labels_have_changed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -280,7 +280,7 @@ plan_misfits(const struct world *w, struct reading *r, size_t overrides, size_t 
                   "{destinations: [{host: web.default, subset: x, ownWeight: 100, weight: 1}]}")));
     add_routes(r, routes, many(64, "{route: [{destination: {host: web, subset: v1}}]}"));
     c = change_of(r);
-    reapply_plan(w->model, &c, &in_effect, &a, &r->problems);
+    reapply_plan(w->model, &c, false, &in_effect, &a, &r->problems);
     return a.total;
 }
 
@@ -313,7 +313,7 @@ the_search_for_splits_has_a_budget(void **state)
     add_subsets(&r, 100);
     add_routes(&r, 64, many(128, "{route: [{destination: {host: web, subset: none}}]}"));
     c = change_of(&r);
-    reapply_plan(((struct world *)*state)->model, &c, &in_effect, &a, &r.problems);
+    reapply_plan(((struct world *)*state)->model, &c, false, &in_effect, &a, &r.problems);
     assert_refused(&r, "too many routes, subsets and splits", "spec.splits");
     assert_in_range(lookups, 1, APPLY_OVERRIDE_STEPS_MAX / (100 * 127));
     reading_fini(&r);
@@ -364,7 +364,7 @@ a_large_ordinary_change_is_within_the_budgets(void **state)
             TEXT("splits: [{destinations: [%s]}]", split));
     }
     c = change_of(&r);
-    reapply_plan(w->model, &c, &in_effect, &a, &r.problems);
+    reapply_plan(w->model, &c, false, &in_effect, &a, &r.problems);
     assert_int_equal(r.problems.errors, 0);
     assert_int_equal(model_check_change(w->model, &in_effect, &r.problems), GS_E_OK);
     reading_fini(&r);

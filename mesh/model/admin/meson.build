@@ -24,6 +24,7 @@ model_admin_lib = static_library('model_admin', files(
     'sets.c',
     'shares.c',
     'split.c',
+    'split_applied.c',
     'split_rules.c',
     'versions.c',
 ),

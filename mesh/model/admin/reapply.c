@@ -162,23 +162,37 @@ first_applied(const struct planning *p, const struct policy_object *route)
     return NULL;
 }
 
-/* Removes the splits that apply to `former`, and adds those that turn `own` into `wanted`. They go
- * into the WeightOverride with the route's present name, where earlier builds look for them. */
+/* Removes the splits that apply to the route. */
 static void
-replace_splits(struct planning *p, const struct policy_object *former,
-               const struct policy_object *own, const struct policy_object *wanted)
+remove_splits(struct planning *p, const struct policy_object *route)
 {
-    const struct override_entry *e = first_applied(p, former);
-    char *text = gs_arena_bytes(p->arena, POLICY_KEY_TEXT);
-    struct model_key key = { POLICY_WEIGHT_OVERRIDE, own->ns,
-                             http_route_override_name(own->kind, own->name, text) };
+    for (const struct override_entry *e; (e = first_applied(p, route));)
+        remove_entry(p, e);
+}
+
+/* New splits go into the WeightOverride with the route's present name, because earlier builds look
+ * for them there. */
+static struct model_key
+override_key_of_route(const struct policy_object *route, struct gs_arena *a)
+{
+    char *text = gs_arena_bytes(a, POLICY_KEY_TEXT);
+
+    return (struct model_key){ POLICY_WEIGHT_OVERRIDE, route->ns,
+                               http_route_override_name(route->kind, route->name, text) };
+}
+
+/* Removes the splits that apply to `own`, and adds those that turn it into `wanted`. */
+static void
+replace_splits(struct planning *p, const struct policy_object *own,
+               const struct policy_object *wanted)
+{
+    struct model_key key = override_key_of_route(own, p->arena);
     struct weight_override w = { .splits.count = 0 };
 
     overrides_describe(&p->table, own, wanted, p->arena, &w);
     if (w.splits.count > 0)
         note_edited(p, key);
-    for (; e; e = first_applied(p, former))
-        remove_entry(p, e);
+    remove_splits(p, own);
     GS_VEC_EACH(const struct override_split, s, &w.splits)
         (void)overrides_add(&p->table, key.ns, key.name, s, UINT64_MAX);
     (void)overrides_spend(&p->table, 16 * p->table.count);
@@ -256,7 +270,7 @@ reapply_override(const struct model *m, const struct policy_object *own,
     struct planning p;
 
     planning_init(&p, m, &before, NULL, a);
-    replace_splits(&p, own, own, wanted);
+    replace_splits(&p, own, wanted);
     add_edited(&p, c);
     planning_fini(&p);
 }
@@ -298,25 +312,6 @@ struct routes {
     size_t count, cap;
     GS_VEC(uint64_t) subjects; /* of the rules that had their own weights before, sorted */
 };
-
-/* The file's weights are unchanged, but `split` has edited the route before a rollout. So the
- * override refers to the weights of that split, and must now refer to those of the file. */
-static void
-refer_to_file(struct planning *p, const struct policy_object *route)
-{
-    const struct object *stored =
-        objects_named(&p->m->objects, route->kind, route->ns, route->name);
-    const struct policy_object *former = stored ? object_version_own(stored->active) : NULL;
-    const struct policy_pair *applied =
-        former ? policy_annotation(former, SPLIT_APPLIED_WEIGHTS) : NULL;
-    struct override_matches matches;
-
-    if (!applied || !gs_slice_eq(applied->value, overrides_all_bases(route, p->arena)))
-        return;
-    matches = overrides_match(&p->table, former, p->arena);
-    if (matches.overridden > 0)
-        replace_splits(p, former, route, overrides_apply(former, matches, p->arena));
-}
 
 static bool
 has_overrides(const struct planning *p, struct gs_slice ns)
@@ -438,6 +433,127 @@ report_successor(const struct planning *p, const struct routes *all, const struc
     }
     return false;
 }
+
+/* ---- weights that `split` has written into a route ---- */
+
+/* Returns the stored route `former` as it was before a split edited it, or NULL if it has no such
+ * weights to keep. `file` is about to replace it. */
+static const struct policy_object *
+find_unedited(const struct planning *p, const struct policy_object *former,
+              const struct policy_object *file, bool is_overridden)
+{
+    const struct policy_pair *applied = policy_annotation(former, SPLIT_APPLIED_WEIGHTS);
+    const struct policy_pair *subject = policy_annotation(former, SPLIT_SUBJECT);
+    struct gs_slice bases = overrides_all_bases(file, p->arena);
+
+    if (sets_name_of(former).len > 0 || policy_source(former).len > 0 ||
+        gs_slice_eq(bases, overrides_all_bases(former, p->arena)))
+        return NULL;
+    /* The subsets have got other labels since the split; see warn_of_edited_routes(). */
+    if (subject && !is_overridden &&
+        !gs_slice_eq(subject->value,
+                     overrides_fingerprint(&p->m->objects.overrides.table, former, p->arena)))
+        return NULL;
+    if (applied && !policy_annotation(former, SPLIT_APPLIED_RULES)) /* by an earlier build */
+        return gs_slice_eq(applied->value, bases) ? file : NULL;
+    return split_applied_route(former, p->arena);
+}
+
+/* An export of an edited route has the annotations of `split`. Whoever applies it has seen the
+ * split's weights, so the weights in such a file count, even if they are the original ones. */
+static bool
+may_keep_split(const struct planning *p, const struct policy_object *file, struct model_key key)
+{
+    return !policy_annotation(file, SPLIT_APPLIED_WEIGHTS) &&
+           !policy_annotation(file, SET_GENERATED) && !split_why_no_override(file) &&
+           !is_named(p->given, key);
+}
+
+/* Reports the last rule of the file that takes the place of the split e, if there is one. `before`
+ * has the rules of the route that the file replaces. */
+static void
+report_lost_edit(const struct planning *p, const struct planned_route *r,
+                 struct override_matches before, const struct override_entry *e,
+                 struct gs_problems *problems)
+{
+    for (size_t i = r->matches.count; i-- > 0;) {
+        const struct override_match *m = &r->matches.items[i];
+
+        if (overrides_is_successor(m, e->split) &&
+            !GS_ANY(k, before.count, before.items[k].subject == m->subject)) {
+            report_rule(p, r, i, e, e->state != OVERRIDE_IN_EFFECT, problems);
+            return;
+        }
+    }
+}
+
+static void
+report_kept_edit(const struct planning *p, const struct planned_route *r, struct model_key key,
+                 struct gs_problems *problems)
+{
+    size_t i = r->matches.count - 1;
+
+    while (!r->matches.items[i].entry)
+        i--;
+    gs_problems_add(problems, GS_SEV_NOTE, CODE_POLICY_OVERRIDE, r->own->file, r->own->place.line,
+                    r->own->place.column, NULL,
+                    "the weights that a rollout or a split has set stay. In %s, %s",
+                    shares_rule_text(r->own, i, p->arena),
+                    overrides_shares_text(&r->matches.items[i].rule, p->arena));
+    gs_problem_hint(problems, "to use the file's weights: gossamer delete override %.*s -n %.*s",
+                    GS_SLICE_FMT(key.name), GS_SLICE_FMT(key.ns));
+}
+
+/* Suppose that `split` has edited a route to take a bad version out, and that the route's file is
+ * now applied again, for the sake of another object in it. So we describe the edit as splits, with
+ * the labels that the subsets have before the change. Those that fit the file go into an override,
+ * and the others end as an override would. */
+static void
+keep_edited_weights(struct planning *p, const struct policy_object *file,
+                    struct gs_problems *problems)
+{
+    const struct override_table *present = &p->m->objects.overrides.table;
+    const struct object *stored = objects_named(&p->m->objects, file->kind, file->ns, file->name);
+    const struct policy_object *former = stored ? object_version_own(stored->active) : NULL;
+    struct override_table edits = { &p->subsets, present->catalog, present->keeps_destinations,
+                                    .steps = p->table.steps };
+    struct model_key key = override_key_of_route(file, p->arena);
+    struct weight_override w = { .splits.count = 0 };
+    const struct policy_object *unedited;
+    struct planned_route r = { file };
+    struct override_matches before;
+
+    if (!former)
+        return;
+    before = overrides_match(present, former, p->arena);
+    if (!(unedited = find_unedited(p, former, file, before.overridden > 0)))
+        return;
+    overrides_describe(present, unedited, overrides_apply(former, before, p->arena), p->arena, &w);
+    r.matches = overrides_match(&edits, file, p->arena);
+    GS_VEC_EACH(const struct override_split, s, &w.splits)
+        (void)overrides_add(&edits, key.ns, key.name, s, UINT64_MAX);
+    overrides_sort(&edits);
+    if (may_keep_split(p, file, key))
+        r.matches = overrides_match(&edits, file, p->arena);
+    if (r.matches.overridden > 0) {
+        remove_splits(p, former);
+        note_edited(p, key);
+        report_kept_edit(p, &r, key, problems);
+    }
+    GS_VEC_EACH(struct override_entry, e, &edits) {
+        if (GS_ANY(i, r.matches.count, r.matches.items[i].entry == e)) {
+            e->state = OVERRIDE_IN_EFFECT;
+            *GS_VEC_PUSH(&p->table) = *e;
+        }
+        if (before.overridden == 0) /* otherwise decide_states() reports the end */
+            report_lost_edit(p, &r, before, e, problems);
+    }
+    (void)overrides_spend(&p->table, 16 * p->table.count);
+    overrides_sort(&p->table);
+    gs_free(edits.items);
+}
+
+/* ---- the splits that stay, and those that end ---- */
 
 /* Returns the entry of the planned table that is a copy of e, or NULL. */
 static struct override_entry *
@@ -599,8 +715,8 @@ report_too_much(const struct model_change *c, struct gs_problems *problems)
 }
 
 void
-reapply_plan(const struct model *m, struct model_change *c, struct model_change *in_effect,
-             struct gs_arena *a, struct gs_problems *problems)
+reapply_plan(const struct model *m, struct model_change *c, bool is_deliberate,
+             struct model_change *in_effect, struct gs_arena *a, struct gs_problems *problems)
 {
     const struct model_change given = *c;
     uint64_t steps = APPLY_OVERRIDE_STEPS_MAX;
@@ -614,7 +730,8 @@ reapply_plan(const struct model *m, struct model_change *c, struct model_change 
     for (size_t i = 0; i < given.object_count; i++) {
         if (!policy_kind_is_route(given.objects[i]->kind))
             continue;
-        refer_to_file(&p, given.objects[i]);
+        if (!is_deliberate)
+            keep_edited_weights(&p, given.objects[i], problems);
         check_restored_split(&p, given.objects[i], problems);
     }
     if (has_kind(c, has_subsets))

@@ -14,11 +14,15 @@
  * rewrites those that it ends in part. New objects and keys follow those that c had. If an override
  * ends, a finding names the share that each version then gets.
  *
+ * If c replaces a route that `split` has edited, it also writes an override with the weights of
+ * that split, as far as they fit the new route. It does not if `is_deliberate`, which means that
+ * the operator has named the version to replace, as `rollback` does.
+ *
  * *in_effect gets the same change as it will route requests, which is what should be checked. It
  * has the objects of c in their order, with overridden weights. Other routes whose weights c
  * changes follow them. */
-void reapply_plan(const struct model *m, struct model_change *c, struct model_change *in_effect,
-                  struct gs_arena *a, struct gs_problems *problems);
+void reapply_plan(const struct model *m, struct model_change *c, bool is_deliberate,
+                  struct model_change *in_effect, struct gs_arena *a, struct gs_problems *problems);
 
 /* For `split`. Appends to c what gives the stored route `own` the weights of `wanted`, which has
  * the same rules. The first WeightOverride that it writes has those weights. If

@@ -681,20 +681,29 @@ own_version(const struct model *m, const struct policy_object *route)
     return object_version_own(o->latest && o->latest->object ? o->latest : o->active);
 }
 
-/* Keeps SPLIT_APPLIED_WEIGHTS on a route that is about to be edited, for as long as its weights
- * differ from those that were applied. */
+/* Keeps the applied weights in the annotations of a route that is about to be edited, for as long
+ * as its weights differ from them. */
 static void
 note_applied_weights(const struct splitting *s, struct policy_object *route)
 {
     const struct policy_pair *noted = policy_annotation(route, SPLIT_APPLIED_WEIGHTS);
+    const struct policy_object *own, *file;
     struct gs_slice applied;
 
     if (policy_annotation(route, SET_GENERATED))
         return;
-    applied = noted ? noted->value : overrides_all_bases(own_version(s->m, route), s->arena);
+    own = own_version(s->m, route);
+    file = split_applied_route(own, s->arena);
+    /* After an earlier build's split, only the hash of the applied weights is known. */
+    if (!file && (!noted || policy_annotation(own, SPLIT_APPLIED_RULES)))
+        file = own;
+    applied = file == own || !noted ? overrides_all_bases(file, s->arena) : noted->value;
     if (gs_slice_eq(applied, overrides_all_bases(route, s->arena)))
         applied = GS_SLICE_NONE;
     annotate(route, SPLIT_APPLIED_WEIGHTS, applied, s->arena);
+    annotate(route, SPLIT_APPLIED_RULES,
+             applied.len > 0 && file ? split_applied_text(file, route, s->arena) : GS_SLICE_NONE,
+             s->arena);
     annotate(route, SPLIT_SUBJECT,
              applied.len > 0 && !s->versions
                  ? overrides_fingerprint(&s->m->objects.overrides.table, route, s->arena)
@@ -702,11 +711,11 @@ note_applied_weights(const struct splitting *s, struct policy_object *route)
              s->arena);
 }
 
-/* Returns true if the new weights must go into a WeightOverride, because the next `apply` would
- * undo an edit of the route. We know that of a route from Kubernetes or in a set. Other routes from
- * files get an override only from a rollout: its result must last although no operator was there,
- * whereas `split` is an operator's own edit, which `rollback` can undo. But once a route has an
- * override, an edit would lose the file's weights, which the override needs. */
+/* Returns true if the new weights must go into a WeightOverride, because a sync is sure to
+ * overwrite the route. We know that of a route from Kubernetes or in a set. Other routes from files
+ * get an override only from a rollout. `split` edits them, so that `rollback` can undo it, and
+ * reapply.c turns that edit into an override when the file is applied again. But once a route has
+ * an override, an edit would lose the file's weights, which the override needs. */
 static bool
 needs_override(const struct splitting *s, const struct policy_object *route)
 {
@@ -719,9 +728,8 @@ needs_override(const struct splitting *s, const struct policy_object *route)
     return s->plan->stable.len > 0 && !policy_annotation(route, SET_GENERATED);
 }
 
-/* Returns why the route cannot have a WeightOverride, or NULL if it can. */
-static const char *
-why_no_override(const struct policy_object *route)
+const char *
+split_why_no_override(const struct policy_object *route)
 {
     if (route->kind == POLICY_VIRTUAL_SERVICE)
         return vs_rule_at(&route->vs, OVERRIDE_RULES_MAX)
@@ -814,8 +822,8 @@ plan_route(struct splitting *s, struct gs_slice ns)
     analyze_init(&s->stored, s->m);
     analyze_add_stored(&s->stored);
     route = split_route(s, ns);
-    if (route && needs_override(s, route) && why_no_override(route)) {
-        refuse_rules(s, route, why_no_override(route));
+    if (route && needs_override(s, route) && split_why_no_override(route)) {
+        refuse_rules(s, route, split_why_no_override(route));
         route = NULL;
     }
     if (route && needs_override(s, route))

@@ -28,6 +28,24 @@ gs_err split_plan(const struct model *m, struct gs_slice host, struct gs_slice n
 /* Such a route also gets its overrides_fingerprint(), which shows for which versions the weights
  * were meant. */
 #define SPLIT_SUBJECT "gossamer.dev/split-subject"
+/* And it gets the weights of each rule as it was applied, so that `apply` can keep the split even
+ * if the file has further rules by then. Earlier builds did not write this one. */
+#define SPLIT_APPLIED_RULES "gossamer.dev/applied-rules"
+
+/* Returns why the route cannot have a WeightOverride, or NULL if it can. */
+const char *split_why_no_override(const struct policy_object *route);
+
+/* ---- split_applied.c ---- */
+
+/* Returns the value of SPLIT_APPLIED_RULES for a route that `split` turns from `applied` into
+ * `edited`. It is empty if it would be too long. */
+struct gs_slice split_applied_text(const struct policy_object *applied,
+                                   const struct policy_object *edited, struct gs_arena *a);
+/* Returns a copy of the route with the destinations and weights that it had before `split` edited
+ * it, or NULL if those are not known. A route that `split` has made up gets rules that name no
+ * version, because that is how its service was routed before. The copy borrows from `edited`. */
+const struct policy_object *split_applied_route(const struct policy_object *edited,
+                                                struct gs_arena *a);
 
 /* ---- split_rules.c ---- */
 

@@ -44,7 +44,7 @@ if cmocka_dep.found()
                 '-Wl,--wrap=objects_subset,--wrap=overrides_match',
                 '-Wl,--wrap=overrides_mark_waiting,--wrap=rollout_why_needless',
                 '-Wl,--wrap=rollouts_apply,--wrap=rollout_why_unsafe',
-                '-Wl,--wrap=catalog_update_selectors',
+                '-Wl,--wrap=catalog_update_selectors,--wrap=reapply_plan',
             ]),
         suite: ['sim', 'oracles'],
         timeout: 600)

@@ -36,6 +36,7 @@ static struct team {
     struct mesh *mesh;
     bool uses_kubectl;
     bool uses_services; /* the route is an HTTPRoute, and each version is a Service's selector */
+    bool has_no_set;    /* the team runs a plain `apply`, so `split` edits its route */
     struct node *vm;    /* does not watch the API, although the others do; may be NULL */
     struct files files, former; /* the last commit, and the one before it */
     struct files judged;        /* the commit with which the last run started */
@@ -317,6 +318,8 @@ sync_with_apply(bool has_rollout)
     /* A Rollout stays in the mesh when it leaves the files, because it is in no set then. */
     if (has_rollout)
         path = "/api/v1/apply";
+    else if (team.has_no_set)
+        path = has_empty_version(&team.files) ? "/api/v1/apply?force=true" : "/api/v1/apply";
     else if (has_empty_version(&team.files))
         path = "/api/v1/apply?applyset=git&prune=true&force=true";
     if (post(path, gs_buf_cstr(&text)) != 200)
@@ -505,7 +508,7 @@ edit_beside(void)
         next.is_canary_first = !next.is_canary_first;
     if (below(4) == 0)
         next.timeout_s = 1 + below(60);
-    if (below(4) == 0)
+    if (below(4) == 0 && !team.has_no_set) /* nothing would prune the former route */
         next.route_name = !next.route_name;
     else if (below(4) == 0 && !team.is_rolling_out &&
              !team.uses_services) /* a Rollout names its subset */
@@ -822,7 +825,8 @@ month(struct mesh *m)
 
     team = (struct team){ .mesh = m,
                           .uses_kubectl = m->setup.seed % 2 == 0,
-                          .uses_services = m->setup.seed % 4 == 0 };
+                          .uses_services = m->setup.seed % 4 == 0,
+                          .has_no_set = m->setup.seed % 4 == 1 };
     team.files = (struct files){ { 0, 1 }, 90, true, .timeout_s = 30 };
     team.former = team.files;
     m->more_services = services();

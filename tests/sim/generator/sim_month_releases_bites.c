@@ -7,6 +7,7 @@
 
 #include <cmocka.h>
 
+#include "mesh/model/admin/reapply.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/compile/build.h"
@@ -22,7 +23,8 @@ enum fault {
     RUN_STAYS_PENDING,
     NO_STAND_IN,
     ABORTS_BLINDLY,
-    VM_LACKS_SELECTORS
+    VM_LACKS_SELECTORS,
+    OVERWRITES_SPLIT
 };
 
 static const struct bite {
@@ -37,6 +39,7 @@ static const struct bite {
     { "a pending canary has no stand-in", NO_STAND_IN, "served:" },
     { "an abort chooses a version without instances", ABORTS_BLINDLY, "served:" },
     { "a VM sees no selectors", VM_LACKS_SELECTORS, "weight:" },
+    { "a file in no set undoes a split", OVERWRITES_SPLIT, "kept:" },
 };
 
 static enum fault fault;
@@ -49,6 +52,7 @@ __typeof__(rollouts_apply) __real_rollouts_apply, __wrap_rollouts_apply;
 __typeof__(rollout_why_unsafe) __real_rollout_why_unsafe, __wrap_rollout_why_unsafe;
 __typeof__(catalog_update_selectors) __real_catalog_update_selectors,
     __wrap_catalog_update_selectors;
+__typeof__(reapply_plan) __real_reapply_plan, __wrap_reapply_plan;
 
 const struct dr_subset *
 __wrap_objects_subset(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,
@@ -109,6 +113,14 @@ __wrap_catalog_update_selectors(struct model *m)
 {
     if (fault != VM_LACKS_SELECTORS)
         __real_catalog_update_selectors(m);
+}
+
+void
+__wrap_reapply_plan(const struct model *m, struct model_change *c, bool is_deliberate,
+                    struct model_change *in_effect, struct gs_arena *a,
+                    struct gs_problems *problems)
+{
+    __real_reapply_plan(m, c, is_deliberate || fault == OVERWRITES_SPLIT, in_effect, a, problems);
 }
 
 static void
