@@ -592,6 +592,43 @@ requests_without_an_instance_count_for_their_version(void **state)
     gs_arena_fini(&arena);
 }
 
+#define RELEASE(subset, label, failed)                                                             \
+    "{\"version\":\"" subset "\",\"label\":\"" label "\",\"requests\":10,\"failed\":" #failed "}"
+#define CALLS(label) "{\"caller_version\":\"" label "\",\"model_responses\":10,\"input_tokens\":90}"
+
+/* v2 was a bad canary, and v3 a good one, which has then become stable. */
+static void
+each_release_of_a_subset_is_a_version(void **state)
+{
+    GS_ARENA_LOCAL(arena, 4096);
+    struct comparison c = { &arena };
+    /* clang-format off */
+    const struct tree *rows = rows_of(&arena, "[" RELEASE("canary", "v2", 5) ","
+        RELEASE("canary", "v3", 0) "," RELEASE("canary", "v2", 5) ","
+        RELEASE("stable", "v3", 0) "]");
+    /* clang-format on */
+    const struct tree *calls = rows_of(&arena, "[" CALLS("v2") "," CALLS("v3") "]");
+
+    (void)state;
+    compare_add_service(&c, rows, NULL);
+    compare_add_calls(&c, calls->items[0], NULL);
+    compare_add_calls(&c, calls->items[1], NULL);
+    assert_int_equal(c.versions.count, 3);
+    assert_string_equal(c.versions.items[1].name, "canary (v3)");
+    assert_string_equal(c.versions.items[2].name, "stable");
+    assert_true(compare_value(&c, 0, METRIC_SUCCESS) == 0.5);
+    assert_true(compare_value(&c, 1, METRIC_SUCCESS) == 1);
+    assert_true(compare_value(&c, 0, METRIC_INPUT) == 4.5);
+    assert_true(isnan(compare_value(&c, 1, METRIC_INPUT))); /* the calls may be those of stable */
+    compare_fini(&c);
+    c = (struct comparison){ &arena };
+    compare_add_service(&c, rows, "web-canary");
+    compare_add_calls(&c, calls->items[1], "web-canary");
+    assert_int_equal(c.versions.count, 2);
+    assert_true(compare_value(&c, 1, METRIC_INPUT) == 4.5);
+    compare_fini(&c);
+}
+
 static void
 refused_calls_count_for_no_version(void **state)
 {
@@ -635,6 +672,7 @@ main(void)
         cmocka_unit_test(lower_scores_are_rolled_back_and_equal_ones_are_not),
         cmocka_unit_test(scores_are_shown_and_missed),
         cmocka_unit_test(a_slow_rollout_gets_an_estimate),
+        cmocka_unit_test(each_release_of_a_subset_is_a_version),
         cmocka_unit_test(refused_calls_count_for_no_version),
         cmocka_unit_test(the_busiest_version_is_the_baseline),
         cmocka_unit_test(each_kind_of_harm_rolls_back),

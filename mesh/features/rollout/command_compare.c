@@ -118,10 +118,11 @@ ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const c
             code = ask_calls(s, ns, name, as);
     }
     GS_VEC_EACH(struct version_figures, v, &s->c.versions) {
-        bool has_label = v->label && v->label[0];
+        bool is_of_service = !as || strcmp(v->part_of ?: v->name, as) == 0;
+        bool has_lost_label = has_pods && v->label[0] && (!as || v->part_of) &&
+                              find_labelled(all, "version", v->label) == all->count;
 
-        if (as ? strcmp(v->name, as) == 0 && all->count == 0
-               : has_pods && has_label && find_labelled(all, "version", v->label) == all->count)
+        if (is_of_service && (has_lost_label || (as && all->count == 0)))
             v->has_lost_calls = v->calls.responses == 0;
     }
     return code;
@@ -150,8 +151,8 @@ ask_service(struct asking *s, const char *typed, const char *as)
         if (!tree_is(rows->items[i], "namespace", ns))
             return cli_fail(CLI_REFUSED, "add -n NAMESPACE", "several namespaces have a service %s",
                             name);
-        compare_add_requests(&s->c, rows->items[i], as);
     }
+    compare_add_service(&s->c, rows, as);
     if (!as && (code = ask_changes(s, name, ns)) != CLI_GO_ON)
         return code;
     code = ask_calls(s, ns, name, as);
@@ -222,12 +223,20 @@ find_notes(struct asking *s)
                          "may come from the time, such as an outage while one version had few "
                          "requests. Choose a period with steady shares, with --since %s.",
                          steady_s >= 30 ? gs_arena_printf(a, "%.0fs", steady_s) : "and --until"));
+    note(s, GS_ANY(i, c->versions.count, c->versions.items[i].part_of),
+         "A subset or a service has had several versions during this period, so each has its own "
+         "column. If they ran at different times, a difference may come from the time. To compare "
+         "only the present release, use --since.");
     note(s, unknown > 0,
          gs_arena_printf(a,
                          "%.0f calls to models count for no version, because the node cannot tell "
-                         "which one made them. Give each version its own label `version`, and run "
-                         "it as its own user, systemd unit or pod.",
-                         unknown));
+                         "which one made them. %s",
+                         unknown,
+                         GS_ANY(i, c->versions.count, c->versions.items[i].shares_calls)
+                             ? "Several columns have the same label `version`. Give each its own, "
+                               "or choose a period within one release, with --since."
+                             : "Give each version its own label `version`, and run it as its own "
+                               "user, systemd unit or pod."));
     note(s, has_lost,
          "A version has no instance any more, so its calls to models cannot be found. Compare the "
          "versions before you remove one.");

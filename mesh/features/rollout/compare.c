@@ -5,6 +5,8 @@
 #include <math.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
+#include <gossamer/base/map.h>
 
 #include "mesh/model/catalog/catalog.h"
 
@@ -92,7 +94,7 @@ version_named(struct comparison *c, struct gs_slice name, struct gs_slice label,
     for (size_t i = 0; !is_service && i < c->versions.count; i++) {
         const struct version_figures *v = &c->versions.items[i];
 
-        if (v->label && !v->label[0] && is_subset_of(c, v->name, text)) {
+        if (!v->label[0] && is_subset_of(c, v->name, text)) {
             new = *v;
             new.name = text;
             GS_VEC_REMOVE(&c->versions, i);
@@ -104,8 +106,9 @@ version_named(struct comparison *c, struct gs_slice name, struct gs_slice label,
     return &c->versions.items[at];
 }
 
-void
-compare_add_requests(struct comparison *c, const struct tree *row, const char *as)
+/* Returns the version for which the row counts, or NULL if it names none. */
+static struct version_figures *
+add_row(struct comparison *c, const struct tree *row, const char *as)
 {
     struct gs_slice name = as ? gs_slice_str(as) : gs_slice_str(tree_text_or(row, "version", ""));
     struct gs_slice label = gs_slice_str(tree_text_or(row, "label", ""));
@@ -113,15 +116,13 @@ compare_add_requests(struct comparison *c, const struct tree *row, const char *a
 
     if (name.len == 0) {
         c->unversioned += number_of(row, "requests");
-        return;
+        return NULL;
     }
     v = version_named(c, name, label, as != NULL);
     /* The version has no label so far. Its earlier rows may have been requests that found no
      * instance, and these have no label. */
-    if (v->label && !v->label[0])
+    if (!v->label[0])
         v->label = gs_arena_strdup(c->arena, label);
-    else if (v->label && label.len > 0 && !gs_slice_eq(label, gs_slice_str(v->label)))
-        v->label = NULL;
     /* A call that the mesh has refused never reached the version, so it says nothing about that. */
     v->requests += fmax(
         number_of(row, "requests") - number_of(row, "refused") - number_of(row, "challenged"), 0);
@@ -133,25 +134,68 @@ compare_add_requests(struct comparison *c, const struct tree *row, const char *a
     v->scores_invalid += number_of(row, "scores_invalid");
     add_histogram(&v->latency, gs_slice_str(tree_text_or(row, "latency", "")));
     add_usage(&v->own, row);
+    return v;
+}
+
+void
+compare_add_requests(struct comparison *c, const struct tree *row, const char *as)
+{
+    (void)add_row(c, row, as);
+}
+
+/* The subset `canary` stands for another version in each release, and so does the Service behind an
+ * HTTPRoute's backend. Their sum would blame one release for the failures of the one before. */
+void
+compare_add_service(struct comparison *c, const struct tree *rows, const char *as)
+{
+    static const char several[] = "";
+    GS_MAP_LOCAL(labels, gs_clock_ns()); /* for each name, its only label, or `several` */
+
+    GS_VEC_EACH_POINTER(const struct tree, row, rows) {
+        struct gs_slice name = gs_slice_str(as ?: tree_text_or(row, "version", ""));
+        const char *label = tree_text_or(row, "label", ""), *known = gs_map_find(&labels, name);
+
+        if (name.len > 0 && label[0] && (!known || strcmp(known, label) != 0))
+            (void)gs_map_put(&labels, name, (void *)(uintptr_t)(known ? several : label));
+    }
+    GS_VEC_EACH_POINTER(const struct tree, row, rows) {
+        const char *name = as ?: tree_text_or(row, "version", "");
+        const char *label = tree_text_or(row, "label", "");
+
+        if (label[0] && gs_map_find(&labels, gs_slice_str(name)) == several)
+            add_row(c, row, gs_arena_printf(c->arena, "%s (%s)", name, label))->part_of = name;
+        else
+            compare_add_requests(c, row, as);
+    }
+}
+
+/* If a service has a column for each label, the column with its plain name has only the requests
+ * that found no instance. */
+static bool
+has_made_calls(const struct comparison *c, const struct version_figures *v, const char *label,
+               const char *as)
+{
+    if (as && !v->part_of)
+        return strcmp(v->name, as) == 0 &&
+               !GS_ANY(i, c->versions.count, strcmp(c->versions.items[i].part_of ?: "", as) == 0);
+    return label[0] && strcmp(v->label, label) == 0 && (!as || strcmp(v->part_of, as) == 0);
 }
 
 void
 compare_add_calls(struct comparison *c, const struct tree *row, const char *as)
 {
-    struct gs_slice label = gs_slice_str(tree_text_or(row, "caller_version", ""));
-    struct version_figures *found = NULL;
+    const char *label = tree_text_or(row, "caller_version", "");
     size_t count = 0;
 
+    GS_VEC_EACH(const struct version_figures, v, &c->versions)
+        count += has_made_calls(c, v, label, as);
     GS_VEC_EACH(struct version_figures, v, &c->versions) {
-        if (as ? strcmp(v->name, as) == 0
-               : label.len > 0 && v->label && gs_slice_eq(label, gs_slice_str(v->label))) {
-            found = v;
-            count++;
-        }
+        if (count == 1 && has_made_calls(c, v, label, as))
+            add_usage(&v->calls, row);
+        else if (has_made_calls(c, v, label, as))
+            v->shares_calls |= number_of(row, "model_responses") > 0;
     }
-    if (count == 1)
-        add_usage(&found->calls, row);
-    else
+    if (count != 1)
         c->unattributed += number_of(row, "model_responses");
 }
 
@@ -343,7 +387,8 @@ compare_value(const struct comparison *c, size_t version, enum metric m)
         return (double)gs_hist_quantile_us(h, m == METRIC_P95 ? 0.95 : 0.5) / 1000;
     if (m == METRIC_SCORE)
         return v->scores > 0 ? score_of(v).value : NAN;
-    if (m != METRIC_SUCCESS && v->has_lost_calls && compare_usage(c, version) == &v->calls)
+    if (m != METRIC_SUCCESS && (v->has_lost_calls || v->shares_calls) &&
+        compare_usage(c, version) == &v->calls)
         return NAN;
     if (v->requests == 0 || (m != METRIC_SUCCESS && !has_amounts(c, m)))
         return NAN;

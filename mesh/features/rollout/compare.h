@@ -37,7 +37,10 @@ struct usage {
 
 struct version_figures {
     const char *name;
-    const char *label; /* the label `version` of its instances; "": none; NULL: they differ */
+    const char *label; /* the label `version` of its instances; "": none */
+    /* If a subset or a service has had several labels, each one is a version of its own, with a
+     * name such as "canary (v1.2.0)". This is "canary" then, and otherwise NULL. */
+    const char *part_of;
     double requests, unsuccessful, random;
     double scores, score_sum, score_squares, scores_invalid;
     struct gs_hist_sum latency;
@@ -48,6 +51,8 @@ struct version_figures {
     /* The version's calls to models cannot be found. They are recorded under its name as a caller,
      * and that name is unknown now that its pods are gone. */
     bool has_lost_calls;
+    /* Calls to models are recorded by the caller's label, and another version has the same one. */
+    bool shares_calls;
 };
 
 struct comparison {                          /* initially zero, except for the arena */
@@ -61,6 +66,9 @@ void compare_fini(struct comparison *c);
 /* Adds a row of requests to the service. They count for the version named `as`, or if that is NULL,
  * for the version that the row names. */
 void compare_add_requests(struct comparison *c, const struct tree *row, const char *as);
+/* Adds all rows of requests to one service, and keeps apart those that have the same name but
+ * different labels. The comparison borrows from the rows and from `as`. */
+void compare_add_service(struct comparison *c, const struct tree *rows, const char *as);
 /* Adds a row of the calls that the service itself has made, grouped by caller_version. Add these
  * rows after all requests. */
 void compare_add_calls(struct comparison *c, const struct tree *row, const char *as);
