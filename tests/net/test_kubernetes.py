@@ -138,7 +138,8 @@ def test_only_unmeshed_pods_get_plaintext(mesh, api):
     assert not meshed.requests
     assert "default/a" in findings(owner)["limits"]["message"]
     # `authz suggest` needs to know when the oldest pod of an account has started.
-    assert {"account": "default/default", "started": 1577836800000} in owner.api("GET", "seen?workloads=true")["seen"]
+    account = {"account": "default/default", "started": 1577836800000, "needs_listener": False}
+    assert account in owner.api("GET", "seen?workloads=true")["seen"]
     owner.take_over()
     mesh.node([service("db", v1=vm_app)])
     assert caller.ask(target="/", host="db").body == b"vm"

@@ -4,9 +4,9 @@
  *         {"seen": [{"key", "allowed", "refused", "open"}, ..., {"since": MS, "left_out": N}]}
  *
  * With workloads=true, the list also has items {"provider": "NS/NAME"} and {"account": "NS/NAME",
- * "started": MS}, and the last item has "workloads": true. With departed=true, the calls of
- * each node that has handed them over follow an item {"departed": ID, "boot", "since", "limited"}.
- * Older builds ignore both parameters. */
+ * "started": MS, "needs_listener"}, and the last item has "workloads": true. With departed=true,
+ * the calls of each node that has handed them over follow an item {"departed": ID, "boot", "since",
+ * "limited"}. Older builds ignore both parameters. */
 #include "mesh/api/preview/seen_calls.h"
 
 #include <inttypes.h>
@@ -129,17 +129,29 @@ add_provider(struct seen_calls *s, struct gs_slice text, const struct survey_ans
 }
 
 static void
-add_account(struct seen_calls *s, struct gs_slice name, uint64_t started_ms)
+add_account(struct seen_calls *s, struct gs_slice name, uint64_t started_ms, bool needs_listener)
 {
     struct seen_account *a = gs_map_find(&s->by_account, name);
 
     if (a) {
         a->started_ms = GS_MIN(a->started_ms, started_ms);
+        a->needs_listener |= needs_listener;
     } else if (!is_full(s)) {
         *GS_VEC_PUSH(&s->accounts) = a = gs_arena_alloc(&s->arena, sizeof(*a));
-        *a = (struct seen_account){ gs_arena_copy(&s->arena, name), started_ms };
+        *a = (struct seen_account){ gs_arena_copy(&s->arena, name), started_ms, needs_listener };
         (void)gs_map_put(&s->by_account, a->name, a);
     }
+}
+
+/* Without a declared identity, a workload's processes are those of the user or the cgroup that
+ * listens on its port. */
+static bool
+needs_listener(const struct workload *w)
+{
+    return w->state == WORKLOAD_DECLARED && w->uid == GS_UID_NONE && !w->cgroup && !w->host &&
+           w->outbound.family == 0 && w->lease == 0 && w->pod.netns == 0 &&
+           GS_ANY(i, w->port_count,
+                  w->ports[i].address.family != 0 && !w->ports[i].check.is_reported);
 }
 
 static void
@@ -156,7 +168,8 @@ read_own_workloads(struct seen_calls *s)
     }
     GS_VEC_EACH(const struct workload, w, n->workloads->table) {
         if (w->account)
-            add_account(s, GS_ARENA_SLICE(&a, "%s/%s", w->ns, w->account), w->started_ms);
+            add_account(s, GS_ARENA_SLICE(&a, "%s/%s", w->ns, w->account), w->started_ms,
+                        needs_listener(w));
     }
 }
 
@@ -317,6 +330,7 @@ put_workloads(struct response *r)
             continue;
         json_kslice(r->j, "account", a->name);
         json_ku64(r->j, "started", a->started_ms);
+        json_kbool(r->j, "needs_listener", a->needs_listener);
         json_obj_end(r->j);
     }
 }
@@ -458,7 +472,8 @@ read_item(void *arg, const struct survey_answer *from, size_t *at, size_t *cost)
     if ((text = tree_text(item, "provider")))
         add_provider(s, gs_slice_str(text), from);
     else if ((text = tree_text(item, "account")))
-        add_account(s, gs_slice_str(text), number_of(item, "started", UINT64_MAX));
+        add_account(s, gs_slice_str(text), number_of(item, "started", UINT64_MAX),
+                    tree_is(item, "needs_listener", "true"));
     else
         read_summary(s, from, item);
     return SURVEY_PIECE;

@@ -35,6 +35,8 @@ struct seen_provider { /* a service that a node's configuration lists under `ext
 struct seen_account {     /* a service account that has a running workload */
     struct gs_slice name; /* "NS/NAME" */
     uint64_t started_ms;  /* of its oldest workload, since 1970; 0: not known */
+    /* A node recognizes one of its workloads only by the port on which that listens. */
+    bool needs_listener;
 };
 
 struct seen_calls {                 /* the results are valid once done() is called */

@@ -103,6 +103,8 @@ struct suggestion {
     struct names unfinished;             /* the services that have missed a deadline */
     struct gs_map callers;               /* those in the next two lists, by their names */
     struct names old_callers, undated_callers;
+    struct gs_map listeners; /* those in the next list, by their names */
+    struct names listening_callers;
     GS_VEC(struct permit) permits; /* of the current service */
     /* One of its endpoints for each set of ALLOW rules that apply to some of them. */
     GS_VEC(struct restricted {
@@ -347,6 +349,18 @@ check_age(struct suggestion *s, struct gs_slice name)
     *GS_VEC_PUSH(started_ms > 0 ? &s->old_callers : &s->undated_callers) = name.ptr;
 }
 
+/* A program that is known by its port has no identity before it listens, so the policy denies the
+ * calls that it makes until then. A restart during the dry run does not show that, because the node
+ * remembers the port's owner for some seconds. Only a reboot or a longer pause does. */
+static void
+check_identity(struct suggestion *s, struct gs_slice name)
+{
+    const struct seen_account *account = gs_map_find(&s->seen->by_account, name);
+
+    if (account && account->needs_listener && !gs_map_put(&s->listeners, account->name, s))
+        *GS_VEC_PUSH(&s->listening_callers) = account->name.ptr;
+}
+
 static void
 add_call(struct suggestion *s, const struct callee *to, const struct seen_call *c)
 {
@@ -379,8 +393,11 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
         note_call(s, "Allowed by its address, because it has no principal: the calls of", c, "");
     else if (gs_slice_contains(caller, "/node/") && !gs_slice_contains(caller, "/sa/"))
         note_call(s, "Allowed for every unnamed process on that node: the calls of", c, "");
-    if (s->permits.count > permits)
-        check_age(s, gs_slice_str(seen_calls_caller(s->seen, c, &a)));
+    if (s->permits.count == permits)
+        return;
+    caller = gs_slice_str(seen_calls_caller(s->seen, c, &a));
+    check_age(s, caller);
+    check_identity(s, caller);
 }
 
 /* ---- rules ---- */
@@ -849,6 +866,10 @@ finish(struct suggestion *s)
                "These callers may have started before the records begin, so restart them "
                "during the dry run",
                &s->undated_callers);
+    note_names(s,
+               "These callers have no identity until they listen, so their earlier calls would be "
+               "denied after a reboot. Declare identity.uid or identity.cgroup for them",
+               &s->listening_callers);
     if (s->yaml.failed) {
         admin_error(s->call, 422, "GS0400", "ask for one namespace, or for one service",
                     "the suggested policy would be larger than %u MiB", YAML_BYTES_MAX >> 20);
@@ -864,6 +885,7 @@ finish(struct suggestion *s)
     gs_free(s->callees.items);
     gs_map_fini(&s->by_name);
     gs_map_fini(&s->callers);
+    gs_map_fini(&s->listeners);
     gs_free(s->permits.items);
     gs_free(s->restricted.items);
     gs_free(s->notes.items);
@@ -930,6 +952,7 @@ api_authz_suggest(struct node *n, struct admin_call *c, const struct admin_reque
     s->call = c;
     gs_map_init(&s->by_name, gs_rng_next(&n->loop->rng));
     gs_map_init(&s->callers, gs_rng_next(&n->loop->rng));
+    gs_map_init(&s->listeners, gs_rng_next(&n->loop->rng));
     gs_buf_init(&s->yaml, YAML_BYTES_MAX);
     gs_arena_init(&s->arena, NULL, 0, 4096);
     s->seen = seen_calls_start(n, &q);

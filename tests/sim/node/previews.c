@@ -570,6 +570,25 @@ a_suggestion_names_old_callers(struct mesh *m)
     process_respond_with(m->nodes[1].process, NULL);
 }
 
+/* The instances of tools have no declared identity, unlike ann. Node 1 reports that bob is like
+ * them, and that all three have called. */
+static void
+a_suggestion_names_callers_that_are_known_by_their_port(struct mesh *m)
+{
+    set_up(m, 0);
+    (void)suggestion(m, false);
+    expect(m, !says("until they listen")); /* tools has made no call */
+    expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/seen?workloads=true"),
+                     "\"default/tools\",\"started\":0,\"needs_listener\":true"));
+    process_respond_with(
+        m->nodes[1].process,
+        "{\"seen\":[" GET_BY("ann") GET_BY("bob") GET_BY(
+            "tools") "{\"account\":\"default/bob\",\"needs_listener\":true},{\"since\":0}]}");
+    expect(m,
+           suggestion(m, false) && says("identity.cgroup for them: default/bob, default/tools."));
+    process_respond_with(m->nodes[1].process, NULL);
+}
+
 /* Only node 1 has the provider. If that node is limited, it could have made up the name. */
 static void
 a_suggestion_covers_uncalled_providers(struct mesh *m)
@@ -700,6 +719,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_suggestion_names_the_policy_of_an_absent_version, .instances = 2),
     SCENARIO(a_suggestion_lets_a_client_read_the_card, .instances = 2),
     SCENARIO(a_suggestion_names_old_callers, .instances = 2),
+    SCENARIO(a_suggestion_names_callers_that_are_known_by_their_port, .instances = 2),
     SCENARIO(a_suggestion_covers_uncalled_providers, .instances = 2),
     { "preview.a_limited_nodes_provider_is_only_named", a_suggestion_covers_uncalled_providers,
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 1, .limited = 1 } },
