@@ -204,9 +204,32 @@ with_period(struct gs_arena *arena, struct tree *row, const char *period)
     return row;
 }
 
+/* Adds the missing nodes of a longer period to those of the response `to`, unless it has them. */
+static void
+add_missing(struct gs_arena *arena, const struct tree *to, const struct tree *longer)
+{
+    const struct tree *more = tree_list(longer, "missing");
+    struct tree *all = tree_find(to, "missing"), **items;
+    GS_MAP_LOCAL(known, gs_clock_ns());
+
+    if (!all || all->kind != TREE_SEQ || more->count == 0)
+        return;
+    items = gs_arena_alloc(arena, (all->count + more->count) * sizeof(*items));
+    for (size_t i = 0; i < all->count; i++) {
+        items[i] = all->items[i];
+        (void)gs_map_put(&known, gs_slice_str(tree_text_or(items[i], "node", "")), items[i]);
+    }
+    GS_VEC_EACH_POINTER(struct tree, m, more) {
+        if (!gs_map_find(&known, gs_slice_str(tree_text_or(m, "node", ""))))
+            items[all->count++] = m;
+    }
+    all->items = items;
+}
+
 /* A table without a period covers the last minute. But an agent may call a service once an hour,
  * and that must not look as if nobody called it. So whatever has no row in the last minute gets its
- * rows from the last hour, or else from the last day. They follow the others. */
+ * rows from the last hour, or else from the last day. They follow the others. A node that has left
+ * in that day has taken such rows with it, so it counts as missing. */
 static int
 fetch_latest(struct ask *a, const char *view, const char *service, struct tree *out)
 {
@@ -219,6 +242,8 @@ fetch_latest(struct ask *a, const char *view, const char *service, struct tree *
     for (const char *const *p = periods; p < periods + GS_COUNT(periods); p++) {
         if ((code = fetch_period(a, view, service, &(struct list_period){ *p })) != CLI_GO_ON)
             break;
+        if (minute)
+            add_missing(&a->arena, minute, a->root);
         minute = minute ?: a->root;
         GS_VEC_EACH_POINTER(struct tree, row, tree_list(a->root, view)) {
             struct gs_slice subject = subject_of(&a->arena, row);

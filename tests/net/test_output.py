@@ -112,6 +112,13 @@ def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     assert len(stub.paths) == 1 and "since=20m" in stub.paths[0]
 
 
+@pytest.mark.parametrize("command", ["stat", "edges"])
+def test_a_node_that_has_left_during_the_day_is_named(stub, command):
+    slow, left = {"node": "b", "why": "did not respond"}, {"node": "c", "why": "has left"}
+    periods = ({command: [], "missing": missing} for missing in ([slow], [left], [left]))
+    assert cli(command, *stub(*periods))[1].startswith("node b did not respond\nnode c has left\nthere were no")
+
+
 def record(caller, name, status, *tries, direction="outbound", flag="-", **more):
     """tries: (endpoint, status, flag, reason)"""
     return {
