@@ -654,7 +654,8 @@ ledger_job_copy(struct ledger_job *j)
 
 /* ---- reports ---- */
 
-/* The first call of a block is reported at once, so that a crash leaves an open block behind. */
+/* The first call of a block is reported and stored at once, so that a crash leaves an open block
+ * behind, also in a mesh of one node. */
 static void
 on_first_call(void *ledger)
 {
@@ -663,6 +664,7 @@ on_first_call(void *ledger)
     mesh_clock_check(l->clock);
     l->clock_until_ms = l->node->loop->now_ms + QUESTION_WAIT_MS;
     l->report_ms = 0;
+    l->has_new_block = true;
     keepers_hurry(&l->keepers);
 }
 
@@ -677,6 +679,9 @@ prepare_reports(struct keepers *k)
     if (l->node->loop->now_ms >= l->report_ms) {
         l->report_ms = l->node->loop->now_ms + TICK_MS / 2;
         report_own(l);
+        if (l->has_new_block && !l->is_stopped)
+            ledger_job_start(ledger_job_new(l, NULL, NULL));
+        l->has_new_block = false;
     }
     return l->recent.blocks.count > 0 ? KEEPERS_SLOW : KEEPERS_OFF;
 }

@@ -51,6 +51,7 @@ struct ledger {
     struct block_id current;  /* the open block of this process; its nonce is 0 if there is none */
     struct mesh_clock *clock; /* that of the budgets */
     struct gs_wake *first_call;
+    bool has_new_block; /* its first call is not on the disk yet */
     struct recent recent;
     struct keepers keepers;
     struct succession succession;

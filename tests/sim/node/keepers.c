@@ -160,6 +160,19 @@ a_crash_names_a_gap(struct mesh *m)
     end(m);
 }
 
+/* No other node can keep the open block, and the history is not saved so soon. */
+static void
+a_crash_of_the_only_node_names_a_gap(struct mesh *m)
+{
+    begin_with(m, EACH_USER(100000));
+    expect(m, is_admitted(m, 0));
+    node_kill(&m->nodes[0]);
+    node_start(&m->nodes[0]);
+    run_for(m, 12 * SECOND);
+    expect(m, spent(m, 0, "") <= 1 && strstr(operator_response(), GAP));
+    end(m);
+}
+
 static void
 a_day_that_has_ended_is_no_gap(struct mesh *m)
 {
@@ -680,6 +693,7 @@ const struct scenario_of_path keeper_scenarios[] = {
     { "keepers.a_restored_disk_hides_no_calls", a_restored_disk_hides_no_calls, ON(5) },
     { "keepers.a_wrong_clock_books_today", a_wrong_clock_books_today, ON(5) },
     { "keepers.a_crash_names_a_gap", a_crash_names_a_gap, ON(5) },
+    { "keepers.a_crash_of_the_only_node_names_a_gap", a_crash_of_the_only_node_names_a_gap, ON(1) },
     { "keepers.a_day_that_has_ended_is_no_gap", a_day_that_has_ended_is_no_gap, ON(5) },
     { "keepers.a_take_over_counts_once", a_take_over_counts_once, ON(5) },
     { "keepers.a_partition_adds_up", a_partition_adds_up, ON(6) },
