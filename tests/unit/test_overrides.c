@@ -286,6 +286,7 @@ a_split_outlasts_its_file(void **state)
         { VS(TESTERS ONLY("canary") REST ANY), VS(TESTERS ONLY("canary") SLOW ANY),
           "v2=100 v1=100" },
         { "", VS(SLOW ANY), "v1=100" },
+        { VS(REST ANY), VS(TESTERS ANY REST ANY), "v1=100 v1=100" },
         /* The file wins if it has other weights, destinations or labels. */
         { VS(REST MIX("90", "10")), VS(REST MIX("80", "20")), "v1=80,v2=20", true },
         { VS(REST MIX("90", "10")), VS(PATH("/a") MIX("50", "50") REST MIX("90", "10")),
@@ -316,6 +317,18 @@ a_split_outlasts_its_file(void **state)
     }
 }
 
+/* The new rule has a header, but it pins nobody to a version. */
+static void
+a_new_rule_for_all_versions_gets_a_warning(void **state)
+{
+    struct world w;
+
+    (void)state;
+    start_promoted(&w, VS(REST MIX("90", "10")), false);
+    assert_true(apply_files(&w, VS(TESTERS ANY REST MIX("90", "10")), false));
+    world_fini(&w);
+}
+
 /* The edited route gives the new canary what was meant for the old one, until its file follows. */
 static void
 a_file_ends_a_split_whose_labels_have_changed(void **state)
@@ -342,6 +355,7 @@ main(void)
         cmocka_unit_test(it_waits_ten_minutes_for_a_renamed_route),
         cmocka_unit_test(one_of_an_earlier_build_gets_its_labels),
         cmocka_unit_test(a_split_outlasts_its_file),
+        cmocka_unit_test(a_new_rule_for_all_versions_gets_a_warning),
         cmocka_unit_test(a_file_ends_a_split_whose_labels_have_changed),
     };
 

@@ -42,8 +42,10 @@ overrides_selects_callers(const struct vs_rule *r)
 bool
 overrides_is_pinned(const struct vs_rule *r)
 {
-    return r->destinations.count == 1 &&
-           (overrides_selects_callers(r) || r->destinations.items[0].headers.place.given);
+    const struct vs_destination *only = r->destinations.count == 1 ? r->destinations.items : NULL;
+
+    return only && (only->headers.place.given ||
+                    (only->to.subset.text.len > 0 && overrides_selects_callers(r)));
 }
 
 static uint64_t
@@ -58,7 +60,7 @@ hash_destinations(const struct virtual_service *vs, size_t i)
     uint64_t seed = 0, hash;
 
     if (is_special)
-        seed = overrides_is_pinned(r) ? 1 : 2;
+        seed = overrides_is_pinned(r) || overrides_selects_callers(r) ? 1 : 2;
     hash = gs_hash(section, strlen(section), seed);
     GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
         hash = gs_hash(d->to.host.text.ptr, d->to.host.text.len, hash + d->weight.n);

@@ -671,13 +671,26 @@ overrides_is_successor(const struct override_match *m, const struct override_spl
     return false;
 }
 
+static const struct override_destination *
+find_subset_without_requests(const struct override_split *split, struct gs_slice host)
+{
+    GS_VEC_EACH(const struct override_destination, d, &split->destinations) {
+        if (d->subset.text.len > 0 && d->weight.n == 0 && gs_slice_eq(d->host.text, host))
+            return d;
+    }
+    return NULL;
+}
+
 const struct override_destination *
 overrides_find_returned(const struct override_split *rule, const struct override_split *split)
 {
     GS_VEC_EACH(const struct override_destination, d, &rule->destinations) {
         uint64_t weight = 0;
+        const struct override_destination *out = find_subset_without_requests(split, d->host.text);
         bool is_listed = false;
 
+        if (out && d->subset.text.len == 0 && d->weight.n > 0)
+            return out;
         GS_VEC_EACH(const struct override_destination, stored, &split->destinations) {
             struct override_destination on_same_port = *d;
 

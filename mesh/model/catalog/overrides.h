@@ -111,7 +111,8 @@ struct gs_slice overrides_fingerprint(const struct override_table *t,
 /* Does the rule have its own weights, and lead to a service of the split? It has then taken the
  * split's place. */
 bool overrides_is_successor(const struct override_match *m, const struct override_split *split);
-/* Returns a version that gets requests from the rule, but none from the split, or NULL. */
+/* Returns a version that gets requests from the rule, but none from the split, or NULL. A
+ * destination without a subset leads to all versions of its service. */
 const struct override_destination *overrides_find_returned(const struct override_split *rule,
                                                            const struct override_split *split);
 /* "stable (version=v2) gets 90 % and canary (version=v3) 10 %", in the arena. */
@@ -121,8 +122,8 @@ const char *overrides_shares_text(const struct override_split *rule, struct gs_a
 
 /* Does the rule match on headers, the query or the caller? */
 bool overrides_selects_callers(const struct vs_rule *r);
-/* Returns true if the rule is *pinned*: it has a single destination, and it either matches only
- * certain callers or edits headers for that destination. */
+/* Returns true if the rule is *pinned*: it has a single destination, and it either sends
+ * certain callers to a subset or edits headers for that destination. */
 bool overrides_is_pinned(const struct vs_rule *r);
 /* Would overrides_set_weights() neither add nor remove a destination? */
 bool overrides_keeps_destinations(const struct vs_rule *r, const struct split_weight *weights,
