@@ -165,6 +165,15 @@ versions_come_from_labels_without_a_rule(void **state)
     assert_split(w, "web", "v1=90 v22=10", "no instance has version \"v22\"",
                  "did you mean \"v2\"");
     assert_split(w, "web", "v1=90 v9=10", "no instance has version", "with the label version=v9");
+    /* Once that rule is in a set, the next sync would undo a change of it. */
+    put_text(w,
+             "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
+             "metadata: { name: web-versions, labels: { gossamer.dev/applyset: git },\n"
+             "  annotations: { gossamer.dev/versions: 'true' } }\n"
+             "spec: { host: web, subsets: [{ name: v1, labels: { version: v1 } }] }\n",
+             once);
+    (void)model_flush(w->model, 1000);
+    assert_split(w, "web", "v2=100", "no DestinationRule defines subset \"v2\"", NULL);
 }
 
 /* "v2=10" must never send all requests to v2. */
