@@ -190,6 +190,7 @@ subsets_that_are_not_named_share_the_rest(void **state)
              once);
     (void)model_flush(w->model, 1000);
     assert_split(w, "web", "v2=10", "10 % go to v2; name the subset that gets the rest", "v2=100");
+    assert_split(w, "web", "v2=5 v3=5", "less than 100; name the subset that gets the rest", NULL);
     put_text(w,
              VS_HEAD("web") "  hosts: [web]\n  http:\n  - route:\n"
                             "    - { destination: { host: web, subset: v1 }, weight: 30 }\n"

@@ -215,6 +215,18 @@ only_other_subset(const struct splitting *s)
     return found;
 }
 
+static bool
+has_other_subset(const struct splitting *s)
+{
+    const struct dr_subset *d;
+
+    for (struct analyze_cursor at = { 0 }; (d = analyze_next_subset(&s->stored, s->host, &at));) {
+        if (!weight_of(s, d->name.text))
+            return true;
+    }
+    return false;
+}
+
 /* Returns the current weight of destination i, or 0 if the command names it or it has no subset. */
 static uint32_t
 present_weight(const struct splitting *s, const struct vs_rule *r, size_t i)
@@ -227,8 +239,8 @@ present_weight(const struct splitting *s, const struct vs_rule *r, size_t i)
 }
 
 /* If the weights in the command add up to less than 100, gives the rest to the subsets that it does
- * not name, in their current proportions. r is the current rule, or NULL. Returns false if only one
- * subset is named, and no other can get the rest. */
+ * not name, in their current proportions. r is the current rule, or NULL. Returns false if it is
+ * not clear which subset should get the rest. */
 static bool
 leave_rest(struct splitting *s, const struct vs_rule *r)
 {
@@ -256,10 +268,10 @@ leave_rest(struct splitting *s, const struct vs_rule *r)
         left -= share;
         present -= weight;
     }
+    /* Several subsets are named. If no other one gets requests now, the weights count only relative
+     * to each other. But before the first split, all subsets get requests. */
     if (count == s->count && s->count > 1)
-        /* Several subsets are named, and no other can get the rest. So the weights count only
-         * relative to each other. */
-        return true;
+        return (r && r->destinations.items[0].to.subset.text.len > 0) || !has_other_subset(s);
     /* The command names one subset, and the rule has two destinations. The one that is not named
      * has weight 0 so far, and gets the rest. */
     if (count == s->count && others == 2) {
@@ -287,6 +299,12 @@ refuse_alone(struct splitting *s)
 {
     const struct split_weight *w = &s->weights[0];
 
+    if (s->count > 1) {
+        GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_WEIGHT,
+                   "the weights add up to less than 100; name the subset that gets the rest");
+        gs_problem_hint(s->problems, "if they add up to 100, the other subsets get no requests");
+        return;
+    }
     GS_PROBLEM(s->problems, GS_SEV_ERROR, CODE_POLICY_WEIGHT,
                "%" PRIu32 " %% go to %.*s; name the subset that gets the rest", w->weight,
                GS_SLICE_FMT(w->subset));
