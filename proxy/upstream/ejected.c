@@ -4,8 +4,8 @@
  * It picks the first of these that exists:
  *
  *   1. The better one of two usable endpoints. Sometimes that one fails too, and only the limit on
- *      ejections keeps it in use. Then a first attempt may instead test an ejected endpoint before
- *      its time is over, once per OUTLIER_RETRY_MS.
+ *      ejections keeps it in use, or it is full. Then a first attempt may instead test an ejected
+ *      endpoint before its time is over, once per OUTLIER_RETRY_MS.
  *   2. For a retry, an endpoint that the request has already tried, if that usually works. One 503
  *      or 429 there is no reason to prefer an endpoint that has failed five times in a row.
  *   3. An endpoint in a cool-down, the pause that it has asked for with Retry-After (cooling.h).
@@ -15,6 +15,9 @@
 
 #include "proxy/state/local.h"
 #include "proxy/upstream/balance.h"
+#include "proxy/upstream/judgement.h"
+
+#define CALLS_PER_TRIAL 10 /* see may_spare_refusing() */
 
 /* The result of a random draw of two endpoints from all those passed to add_candidate(). An
  * endpoint's chance is proportional to its weight times its score, which falls with recent errors.
@@ -145,15 +148,29 @@ better(struct worker *w, const struct subset *s, const struct best_two *t)
     return t->count == 1 ? t->endpoints[0] : balance_better(w, s, t->endpoints[0], t->endpoints[1]);
 }
 
+/* Each call that a full instance refuses with 429 is lost, although it is no fault. So it pays to
+ * find out soon that an ejected one is back. But that one may still be broken, so only a few calls
+ * may try. */
+static bool
+may_spare_refusing(struct worker *w, const struct endpoint *e)
+{
+    const struct judgement_record *r = &worker_endpoint(w, e)->evidence->judgement;
+
+    return judgement_shares(r, w->loop->now_ms).refused >= JUDGEMENT_OFTEN &&
+           !w->root->settings.is_unprotected && gs_rng_below(&w->loop->rng, CALLS_PER_TRIAL) == 0;
+}
+
 /* May `ejected` get a trial request before its ejection time is over? That is allowed, at most once
- * per OUTLIER_RETRY_MS, if the endpoint `usable` has enough faults for an ejection too. */
+ * per OUTLIER_RETRY_MS, if the endpoint `usable` has enough faults for an ejection too, or often
+ * refuses calls. */
 static bool
 may_try_early(struct worker *w, const struct outlier_policy *policy, const struct endpoint *usable,
               const struct endpoint *ejected)
 {
     struct endpoint_state *at;
 
-    if (!outlier_over_threshold(policy, worker_tracker(w, usable)))
+    if (!outlier_over_threshold(policy, worker_tracker(w, usable)) &&
+        !may_spare_refusing(w, usable))
         return false;
     at = worker_endpoint(w, ejected);
     if (w->loop->now_ms - at->early_trial_ms < OUTLIER_RETRY_MS)
