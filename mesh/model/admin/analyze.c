@@ -39,23 +39,6 @@ analyze_fini(struct analyze_set *s)
 /* ---- the limit on work ---- */
 
 bool
-analyze_spend(const struct analyze_set *s, uint64_t steps)
-{
-    struct analyze_work *w = s->work;
-
-    if (!w || w->left == 0)
-        return !w;
-    w->left -= GS_MIN(w->left, steps);
-    if (w->left > 0)
-        return true;
-    w->count = w->problems->count;
-    w->errors = w->problems->errors;
-    w->warnings = w->problems->warnings;
-    w->dropped = w->problems->dropped;
-    return false;
-}
-
-bool
 analyze_begin_object(const struct analyze_set *s, const struct analyze_object *a)
 {
     if (s->work && s->work->left > 0)

@@ -49,7 +49,23 @@ struct analyze_set {
 };
 
 /* Takes `steps` from s->work. Returns false if they are used up. */
-bool analyze_spend(const struct analyze_set *s, uint64_t steps);
+static inline bool
+analyze_spend(const struct analyze_set *s, uint64_t steps)
+{
+    struct analyze_work *w = s->work;
+
+    if (!w || w->left == 0)
+        return !w;
+    w->left -= GS_MIN(w->left, steps);
+    if (w->left > 0)
+        return true;
+    w->count = w->problems->count;
+    w->errors = w->problems->errors;
+    w->warnings = w->problems->warnings;
+    w->dropped = w->problems->dropped;
+    return false;
+}
+
 /* Call it before checking an object. Returns false if the steps are used up. */
 bool analyze_begin_object(const struct analyze_set *s, const struct analyze_object *a);
 /* If the steps have run out, this replaces all later findings with one that reports the limit. */
