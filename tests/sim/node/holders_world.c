@@ -449,3 +449,10 @@ node_post(struct mesh *m, uint32_t node, const char *path, const char *body)
     mesh_until(m, a.over);
     return a.status;
 }
+
+bool
+avoids_a_holder(struct mesh *m)
+{
+    return node_shows(m, 2, "/api/v1/endpoints?service=llm", "\"state\":\"ejected\"") ||
+           strstr(operator_response(), "cooling_s");
+}

@@ -103,6 +103,7 @@ uint64_t billed_calls(struct mesh *m, const char *caller); /* NULL: of all calle
 uint64_t budget_used(struct mesh *m, const char *host, const char *limit);
 #define USED_BY(caller) "each\",\"caller\":\"default/" caller
 bool node_shows(struct mesh *m, uint32_t node, const char *path, const char *text);
+bool avoids_a_holder(struct mesh *m); /* does n2 eject one, or keep a cool-down for one? */
 unsigned node_post(struct mesh *m, uint32_t node, const char *path, const char *body);
 
 #define HOLDERS(run, ...)                                                                          \

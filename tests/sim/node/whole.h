@@ -58,6 +58,6 @@ extern const struct scenario_of_path basic_scenarios[], external_scenarios[], ba
     crowd_scenarios[], keeper_scenarios[], lasting_scenarios[], long_keeper_scenarios[],
     whole_chaos_scenarios[], churn_scenarios[], thief_scenarios[], pace_scenarios[],
     overload_scenarios[], preview_scenarios[], holder_scenarios[], holder_abuse_scenarios[],
-    holder_takeover_scenarios[];
+    holder_bill_scenarios[], holder_takeover_scenarios[];
 extern const struct scenario_of_path *const long_scenarios[];  /* size.c; not among the tests */
 extern const struct scenario_of_path *const whole_scenarios[]; /* ends with NULL */
