@@ -287,6 +287,7 @@ a_renamed_rollout_undoes_no_rollback(struct mesh *m)
 {
     promote_over_a_route(m);
     expect(m, SPLIT(m, "v1") == 200);
+    mesh_run(m, 30 * SECOND); /* an idle decider looks at a new Rollout at once */
     if (m->setup.seed % 2)
         expect(m, post(m, 0, "/api/v1/delete", ROLLOUT("tools", "")) == 200);
     expect(m, apply(&m->nodes[0], ROLLOUT("renamed", "")) == 200);
@@ -491,7 +492,7 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_removed_annotation_starts_no_run", a_removed_annotation_starts_no_run, FIVE,
       .seeds = 2 },
     { "rollout.a_renamed_rollout_undoes_no_rollback", a_renamed_rollout_undoes_no_rollback, FIVE,
-      .seeds = 2 },
+      .seeds = 4 },
     { "rollout.the_next_run_begins_with_the_routes_weight",
       the_next_run_begins_with_the_routes_weight, FIVE },
     { "rollout.a_reverted_canary_is_judged_again", a_reverted_canary_is_judged_again, FIVE,
