@@ -299,6 +299,13 @@ hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waite
     return answered_ms(x, e) <= began_ms && (x->affinity.session == 0 || x->retries.attempts == 1);
 }
 
+bool
+hang_may_be_stall(const struct exchange *x)
+{
+    return x->result.is_event_stream && !x->head.idempotent && !agents_call_provider(x) &&
+           !hang_is_at_shared_target(x);
+}
+
 /* ---- shared targets ---- */
 
 bool

@@ -48,6 +48,11 @@ enum hang_verdict hang_on_timeout(struct exchange *x, const struct subset *s,
  * because it is then only busy. The retries of a session stay at `e`, so only its first attempt
  * counts. */
 bool hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waited_ns);
+/* A server may send "started", and then hang. If such a stream counted as a success when its caller
+ * gives up, that server would get the calls of a peer that refuses some. Returns true if giving up
+ * on this stream should lower the endpoint's score instead, as a 4xx does. It ejects nothing,
+ * because a caller can leave at will. */
+bool hang_may_be_stall(const struct exchange *x);
 /* Does the call go to a target that this node shares? A hard prompt can keep a provider silent. An
  * ejection or a lower score would affect all callers of the site, even if the prompt is from the
  * holder's own machine. So no silence there counts for anyone but the caller that has met it. That

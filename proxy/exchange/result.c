@@ -847,7 +847,9 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
     if (!exchange_is_balanced(x) || !decide_by_verdict(x, at, r))
         return;
     if (x->result.status < 400 && grpc == 0) {
-        balance_count(x->worker, at, BALANCE_SUCCESS);
+        bool has_stalled = r == REASON_CLIENT_LEFT && hang_may_be_stall(x) && has_given_up(x);
+
+        balance_count(x->worker, at, has_stalled ? BALANCE_CLIENT_ERROR : BALANCE_SUCCESS);
         if ((x->llm || x->failover || x->attempt.has_key) &&
             at->evidence->hidden_failure != REASON_NONE)
             at->evidence->hidden_failure = REASON_NONE;
