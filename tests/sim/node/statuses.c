@@ -178,6 +178,30 @@ a_finished_release_stays_ready(struct mesh *m)
 }
 
 static void
+a_refused_release_is_no_success(struct mesh *m)
+{
+    unsigned routes = kind_of(POLICY_VIRTUAL_SERVICE);
+
+    start_rollout(m);
+    request_end(ROLLOUT_PROMOTE);
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    put(POLICY_DESTINATION_RULE, "\"spec\":{\"hots\":\"tools\"}");
+    await_status(m, POLICY_ROLLOUT, "Refused", "Stalled");
+    expect(m, strstr(status_of(POLICY_ROLLOUT), "DestinationRule tools is refused: spec"));
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v2"));
+    apiserver_put(routes, "other", "", "\"spec\":{\"hosts\":[\"other\"],\"htpp\":[]}");
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    apiserver_put(routes, "new", "", "\"spec\":{\"hosts\":[\"tools\"],\"htpp\":[]}");
+    await_status(m, POLICY_ROLLOUT, "Refused", "Stalled");
+    apiserver_delete(routes, "new");
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    put(POLICY_VIRTUAL_SERVICE, "\"spec\":{\"hosts\":[\"tools\"],\"http\":[{\"route\":["
+                                "{\"destination\":{\"host\":\"tools\",\"subset\":\"typo\"}}]}]}");
+    await_status(m, POLICY_ROLLOUT, "Pending", "Reconciling");
+    apiserver_fini();
+}
+
+static void
 a_revert_ends_the_failure(struct mesh *m)
 {
     start_rollout(m);
@@ -696,6 +720,7 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(a_rollout_is_steered_with_kubectl),
     SCENARIO(the_abort_of_a_pending_run_waits),
     SCENARIO(a_finished_release_stays_ready),
+    SCENARIO(a_refused_release_is_no_success),
     SCENARIO(a_revert_ends_the_failure),
     SCENARIO(a_promoted_version_becomes_the_stable_one),
     SCENARIO(an_edit_before_tidying_up_stalls_nothing),

@@ -28,6 +28,7 @@
 #include "mesh/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/records/codec.h"
+#include "mesh/model/records/host.h"
 
 #define REFUSAL_BYTES_MAX 1000 /* the message of an Event may have 1 KiB */
 
@@ -76,6 +77,7 @@ policy_free(struct kube_policy *p)
     gs_buf_fini(&p->value);
     gs_buf_fini(&p->copy);
     gs_free(p->refusal);
+    gs_free(p->refused_hosts.items);
     gs_free(p->inactive);
     gs_free(p);
 }
@@ -155,6 +157,33 @@ adopt_copy(const struct kube *k, struct kube_policy *p)
 }
 
 static void
+add_refused_host(struct kube_policy *p, struct gs_slice written)
+{
+    char text[HOST_TEXT];
+    struct gs_slice host = host_canonical(written, p->ns, text);
+
+    *GS_VEC_PUSH(&p->refused_hosts) = gs_hash(host.ptr, host.len, 0);
+}
+
+static void
+read_refused_hosts(struct kube_policy *p, const struct tree *t)
+{
+    enum policy_kind kind = kube_resources[p->kind].policy;
+
+    p->refused_hosts.count = 0;
+    if (p->refusal && kind == POLICY_DESTINATION_RULE)
+        add_refused_host(p, gs_slice_str(kube_text(t, "spec.host")));
+    if (!p->refusal || !policy_kind_is_route(kind))
+        return;
+    KUBE_EACH(host, t, "spec.hosts") {
+        if ((*host)->kind == TREE_SCALAR)
+            add_refused_host(p, (*host)->text);
+    }
+    KUBE_EACH(parent, t, "spec.parentRefs")
+        add_refused_host(p, gs_slice_str(kube_text(*parent, "name")));
+}
+
+static void
 update(struct kube *k, struct kube_policy *p, const struct tree *t, struct gs_slice value,
        struct gs_slice refusal)
 {
@@ -170,6 +199,7 @@ update(struct kube *k, struct kube_policy *p, const struct tree *t, struct gs_sl
     }
     gs_free(p->refusal);
     p->refusal = refusal.len > 0 ? gs_slice_dup(refusal) : NULL;
+    read_refused_hosts(p, t);
     p->exists = true;
     p->only_audits = kube_resources[p->kind].policy == POLICY_AUTHORIZATION &&
                      kube_is(t, "spec.action", "AUDIT");

@@ -61,6 +61,9 @@ struct kube_policy {
     bool value_closes, copy_closes;
     uint64_t copy_cluster; /* the cluster that wrote the record in gossip; 0: unknown */
     char *refusal;         /* why the newest version was refused; NULL: `value` is that version */
+    /* If the refused version is a route or a DestinationRule, the hashes of its canonical hosts.
+     * The model has only the hosts of a good version, and a new object has none. */
+    GS_VEC(uint64_t) refused_hosts;
     /* If reading the newest version crashes the node, the id of that version in base/quarantine.h;
      * otherwise 0. */
     uint64_t quarantined;

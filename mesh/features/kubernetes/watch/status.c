@@ -14,6 +14,7 @@
 #include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/admin/rollout.h"
+#include "mesh/model/catalog/catalog.h"
 
 #define MESSAGE_MAX 1000 /* the schema of the CRDs allows 1,024 characters */
 #define EXAMINED_MAX 64  /* objects in one call, so that tenants cannot make it slow */
@@ -141,6 +142,66 @@ rollout_status(const struct model *m, const struct rollout *r, struct gs_arena *
     return s;
 }
 
+/* Finds a route or a DestinationRule for the Rollout's host whose newest version is not in effect.
+ * A refused one comes first. Only the Rollout's namespace counts, so that no other tenant can fail
+ * a release. */
+static bool
+find_unapplied(const struct kube *k, const struct rollout *r, struct model_object *out)
+{
+    const struct model *m = k->node->model;
+    const struct object_index *indexes[] = { &m->objects.destination_rules,
+                                             &m->objects.virtual_services,
+                                             &m->objects.connection_routes, &m->objects.http_routes,
+                                             &m->objects.grpc_routes };
+    struct gs_slice ns = r->object->ns, host = r->stored->active->hosts[0];
+    uint64_t hash = gs_hash(host.ptr, host.len, 0);
+    bool found = false;
+
+    GS_VEC_EACH_POINTER(const struct kube_policy, p, &k->policies) {
+        if (p->refusal && gs_slice_eq(p->ns, ns) &&
+            GS_ANY(i, p->refused_hosts.count, p->refused_hosts.items[i] == hash) &&
+            model_find_object(m, kube_resources[p->kind].policy, ns, p->name, out))
+            return true;
+    }
+    for (size_t i = 0; i < GS_COUNT(indexes); i++) {
+        struct object_range all = objects_of_host(indexes[i], host);
+
+        for (size_t n = 0; n < all.count; n++) {
+            struct model_object o;
+
+            object_view(all.items[n].o, &o);
+            if (o.state == MODEL_ACTIVE || !gs_slice_eq(o.ns, ns))
+                continue;
+            if (!found || o.state == MODEL_REJECTED)
+                *out = o;
+            found = true;
+        }
+    }
+    return found;
+}
+
+/* The next release often changes only the subsets or the route. While that change is not in effect,
+ * a pipeline must not take the result of the former release for its own. */
+static struct status
+release_status(const struct kube *k, const struct rollout *r, struct gs_arena *a)
+{
+    struct status s = rollout_status(k->node->model, r, a);
+    struct model_object o;
+    bool is_refused;
+
+    if (!find_unapplied(k, r, &o))
+        return s;
+    is_refused = o.state == MODEL_REJECTED;
+    if (!is_refused && s.holds == KUBE_RECONCILING)
+        return s;
+    s.phase = is_refused ? "Refused" : "Pending";
+    s.holds = is_refused ? KUBE_STALLED : KUBE_RECONCILING;
+    s.message = gs_arena_printf(
+        a, "the newest version of %s %.*s is %s: %s", policy_kind_name(o.kind),
+        GS_SLICE_FMT(o.name), is_refused ? "refused" : "pending", o.why ?: "it is about to apply");
+    return s;
+}
+
 /* `r` is room for the state of a Rollout. */
 static struct status
 status_of(const struct kube *k, const struct kube_policy *p, struct rollout *r, struct gs_arena *a)
@@ -159,7 +220,7 @@ status_of(const struct kube *k, const struct kube_policy *p, struct rollout *r, 
     if (!model_find_object(m, kind, p->ns, p->name, &o) || o.state != MODEL_ACTIVE)
         return (struct status){ "Pending", KUBE_RECONCILING, o.why ?: "it is about to apply" };
     if (has_run)
-        return rollout_status(m, r, a);
+        return release_status(k, r, a);
     e = effect_of(m, &o);
     if (!effect_is_inactive(&e) && unpriced)
         return (
