@@ -29,6 +29,7 @@ mesh_sources = files(
     'api/edit_files.c',
     'api/events.c',
     'api/explain.c',
+    'api/explain_caller.c',
     'api/gather.c',
     'api/keys.c',
     'api/limited.c',

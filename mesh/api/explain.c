@@ -6,8 +6,8 @@
  *     GET /api/v1/explain?method=CONNECT&url=tcp://db:5432&sni=db.example.com
  *
  *     {"request": {...},
- *      "explain": [{"step": "host" | "egress" | "rule" | "mcp" | "limit" | "token" | "authz" |
- *                           "problem" | "try", "text": ...}, ...],
+ *      "explain": [{"step": "caller" | "host" | "egress" | "rule" | "mcp" | "limit" | "token" |
+ *                           "authz" | "problem" | "try", "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
  *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
@@ -24,7 +24,7 @@
 #include <gossamer/limits/agents.h>
 
 #include "mesh/api/check/check_parts.h"
-#include "mesh/api/server.h"
+#include "mesh/api/explain_caller.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
 
@@ -41,6 +41,14 @@ struct asked {
     struct mcp_call call;
     bool is_bytes; /* the URL begins with tcp:// */
     struct gs_arena *arena;
+};
+
+struct question { /* in the arena of its call */
+    struct node *node;
+    struct asked asked;
+    bool has_sni;
+    struct gs_slice sni;
+    struct explain_caller from;
 };
 
 struct report { /* the response, and what is needed to write it */
@@ -198,25 +206,6 @@ step(struct report *t, const char *what, const char *text)
     json_kstr(&t->j, "step", what);
     json_kstr(&t->j, "text", text);
     json_obj_end(&t->j);
-}
-
-/* ---- the caller ---- */
-
-/* Returns the caller that ?from=[NS/]SERVICE names, or this node by default. If the caller is a
- * service, it gets the labels that all of the service's instances on this node have in common. */
-static const struct caller *
-read_caller(const struct report *t, const struct admin_request *r)
-{
-    struct caller *c = gs_arena_zalloc(r->arena, sizeof(*c));
-    struct gs_slice name;
-
-    if (!admin_query(r, "from", &name) || gs_slice_eq(name, gs_slice_str(t->from->name)))
-        return t->from; /* the node */
-    c->ns = t->from->ns;
-    if (gs_slice_find(name, '/') >= 0)
-        (void)gs_slice_cut(&name, '/', &c->ns);
-    *c = workload_table_named(t->root->workloads, c->ns, name, r->arena);
-    return c;
 }
 
 /* ---- the host ---- */
@@ -798,40 +787,41 @@ decide(struct report *t, struct head *h)
     return found;
 }
 
-void
-api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
+/* Writes the members of the response into the open object of j. */
+static void
+write_report(void *arg, struct json_out *j)
 {
-    struct asked a;
-    struct report t = { .root = snapshot_current(n->hub),
+    struct question *q = GS_CONTAINER((struct explain_caller *)arg, struct question, from);
+    struct node *n = q->node;
+    struct asked *a = &q->asked;
+    struct report t = { .j = *j,
+                        .root = snapshot_current(n->hub),
                         .from = &snapshot_current(n->hub)->workloads->listeners[0].caller,
                         .node = n,
-                        .a = &a };
+                        .a = a };
     struct model_runtime runtime = node_runtime(n);
     const struct route_decision *d = &t.decision;
-    struct gs_buf out = { .max = 16u << 20 };
     bool has_claims;
 
-    if (!read_asked(c, r, &a))
-        return;
-    assume_call(&a);
-    runtime.from = t.from = read_caller(&t, r);
+    runtime.from = t.from = q->from.caller.name ? &q->from.caller : t.from;
     runtime.subset_for = route_subset_for;
     t.query =
         (struct route_query){ .root = t.root,
-                              .head = &a.head,
+                              .head = &a->head,
                               .from = t.from,
                               .listener_port = n->proxy ? proxy_outbound_addr(n->proxy, 0).port : 0,
                               .is_ready = !n->proxy || proxy_is_ready(n->proxy) };
-    t.query.is_bytes = admin_query(r, "sni", &t.query.sni) || a.is_bytes;
-    t.query.session = route_take_session(&a.head);
-    has_claims = decide(&t, &a.head);
-    t.routes = a.head.is_connect && d->action == ROUTE_FORWARD
+    t.query.sni = q->sni;
+    t.query.is_bytes = q->has_sni || a->is_bytes;
+    t.query.session = route_take_session(&a->head);
+    has_claims = decide(&t, &a->head);
+    t.routes = a->head.is_connect && d->action == ROUTE_FORWARD
                    ? snapshot_connection_routes(d->to.vhost, t.from->ns)
                    : d->to.routes;
-    json_init(&t.j, &out);
-    json_obj(&t.j);
     asked_json(&t);
     json_karr(&t.j, "explain");
+    if (q->from.is_elsewhere)
+        step(&t, "caller", explain_caller_text(&q->from));
     explain_host(&t);
     if (has_claims)
         step(&t, "token",
@@ -855,6 +845,18 @@ api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
                      &t.j);
     }
     answers_json(&t);
-    json_obj_end(&t.j);
-    admin_reply_json(c, 200, &out);
+    *j = t.j;
+}
+
+void
+api_explain(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct question *q = gs_arena_zalloc(r->arena, sizeof(*q));
+
+    if (!read_asked(c, r, &q->asked))
+        return;
+    assume_call(&q->asked);
+    q->node = n;
+    q->has_sni = admin_query(r, "sni", &q->sni);
+    explain_caller_find(&q->from, n, c, r, write_report);
 }

@@ -1,6 +1,7 @@
 /* explain.c - `gossamer explain` shows where a request would go, and why. The node makes the
  * prediction (mesh/api/explain.c), and this file prints its steps, backends and responses. */
 #include "mesh/cli/command.h"
+#include "mesh/cli/list.h"
 
 static void
 print_endpoints(const struct tree *backend)
@@ -97,6 +98,7 @@ print_text(const struct tree *root)
     const struct tree *route = tree_find(root, "route");
     const struct tree *rule = route ? tree_find(route, "rule") : NULL;
 
+    list_print_missing(root);
     for (size_t i = 0; i < steps->count; i++)
         cli_printf("%-8s %s\n", tree_text_or(steps->items[i], "step", ""),
                    tree_text_or(steps->items[i], "text", ""));

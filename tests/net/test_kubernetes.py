@@ -819,6 +819,23 @@ def test_a_split_waits_for_the_labels_that_kubectl_has_written(mesh, api):
     assert {node.ask(host="web").body for _ in range(20)} == {b"v2"}
 
 
+def test_explain_finds_a_caller_on_another_node(mesh, api):
+    def explain(caller):
+        return viewer.cli("explain", "GET", "http://web/", "--from", caller)[0]
+
+    rule = {"from": [{"source": {"principals": ["*/ns/default/sa/robots"]}}]}
+    by_label = {"match": [{"sourceLabels": {"version": "v7"}}], "directResponse": {"status": 418}}
+    bot = {**service("bot", v7=mesh.app("bot")), "identity": {"service_account": "robots"}}
+    api.put(manifest("AuthorizationPolicy", "web", {"rules": [rule]}))
+    viewer = mesh.node([service("web", v1=mesh.app("web"))], kubernetes=api.config())
+    mesh.node([bot])
+    wait_for("the caller", lambda: viewer.states("bot"))
+    assert "allowed by" in explain("bot") and "403" not in explain("bot")
+    assert "assumes the service account default/nobody" in explain("nobody") and "403" in explain("nobody")
+    api.put(routes("web", by_label))
+    wait_for("the rule for its labels", lambda: "100.0 %  418" in explain("bot"))
+
+
 def test_a_dry_run_shows_only_what_kubectl_would_change(mesh, api):
     def policy(method, **annotations):
         o = manifest("AuthorizationPolicy", "web", {"rules": [{"to": [{"operation": {"methods": [method]}}]}]})
