@@ -12,6 +12,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/config/config.h"
+#include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/codes.h"
 
 /* The disk space that is reserved for a record besides its value: the key, the version, the
@@ -244,6 +245,8 @@ check_change(struct edit *e)
                                    .force = e->force };
 
     decisions_warn(e);
+    if (e->dry_run && e->node->config->kubernetes.enabled)
+        rollout_warn_unrouted(e->node->model, &change, &e->problems);
     return model_check_change(e->node->model, e->plan ? &change : &e->in_effect, &e->problems);
 }
 

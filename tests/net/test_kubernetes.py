@@ -865,6 +865,32 @@ def test_a_dry_run_of_unchanged_files_passes_during_a_rollout(mesh, api):
     assert text.count("unchanged") == 3 and "would be" not in text, text
 
 
+def test_a_dry_run_accepts_the_next_release_before_its_pods(mesh, api):
+    def labels(stable, canary):
+        both = [{"name": "stable", "labels": {"version": stable}}, {"name": "canary", "labels": {"version": canary}}]
+        return manifest("DestinationRule", "web", {"host": "web", "subsets": both})
+
+    def dry_run(*files, code=0):
+        text = "\n---\n".join(map(json.dumps, files))
+        return " ".join("".join(node.cli("apply", "--dry-run", "-f", "-", stdin=text, code=code)).split())
+
+    rollout, split = manifest("Rollout", "web", {"host": "web", "to": "canary"}), routes("web", stable=90, canary=10)
+    api.put(kube_node("n1"), labels("v1", "v2"))
+    node = mesh.node([service("web", v1=mesh.app("one"), v2=mesh.app("two"))], kubernetes=api.config())
+    assert "stays pending" in dry_run(rollout) and "stays pending" not in dry_run(rollout, split)
+    api.put(split)
+    wait_for("the route", lambda: "VirtualService" in str(node.api("GET", "objects")))
+    assert "stays pending" not in dry_run(rollout)
+    assert "GS0131" in dry_run(labels("v2", "v3"), code=1)  # nothing stands in without a Rollout
+    api.put(rollout)
+    wait_for("the start", lambda: node.logged("rollout.started"))
+    assert "its Rollout waits" in dry_run(labels("v2", "v3"))
+    assert "503" not in dry_run(labels("v2", "v3"), split, rollout)
+    assert "GS0131" in dry_run(labels("v9", "v3"), code=1)
+    assert "GS0131" in dry_run(labels("v9", "v1"), code=1)
+    assert "GS0131" in dry_run(labels("v2", "v3"), routes("web", stable=0, canary=100), code=1)
+
+
 def test_a_rollout_needs_no_permission_at_the_start_and_reports_events(mesh, api):
     def message(reason):
         return wait_for(reason, lambda: [e["message"] for e in api.all("events") if e["reason"] == reason])[-1]

@@ -110,6 +110,10 @@ const struct dr_subset *analyze_find_subset(const struct analyze_set *s, struct 
 /* Does a destination lead to a subset without endpoints, although its service has some? */
 bool analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
                       const struct vs_destination *d, struct gs_slice host);
+/* Will a Rollout of Kubernetes be waiting for the first healthy instance of this subset? In a rule
+ * that divides its requests between two destinations, the other one then stands in for it. */
+bool analyze_awaits_canary(const struct analyze_set *s, struct gs_slice ns, struct gs_slice host,
+                           struct gs_slice subset);
 /* Sets the hint of the latest finding, which is about a subset that is not defined. */
 void analyze_hint_subset(const struct analyze_set *s, struct gs_problems *problems,
                          struct gs_slice host, struct gs_slice subset);

@@ -2,6 +2,7 @@
  * matches no instance, or one that an older rule already defines. */
 #include "mesh/model/admin/analyze.h"
 
+#include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
@@ -44,6 +45,40 @@ analyze_is_empty(const struct analyze_set *s, const struct policy_object *vs,
         defined = true;
     }
     return defined;
+}
+
+static bool
+has_same_labels(const struct dr_subset *a, const struct dr_subset *b)
+{
+    return a->labels.count == b->labels.count &&
+           policy_labels_within(a->labels.items, a->labels.count, b->labels.items, b->labels.count);
+}
+
+/* A release on Kubernetes has the new Deployment and the new labels in one commit, so its canary
+ * cannot have an instance yet. Elsewhere, operators start the instances first. */
+bool
+analyze_awaits_canary(const struct analyze_set *s, struct gs_slice ns, struct gs_slice host,
+                      struct gs_slice subset)
+{
+    const struct dr_subset *now, *before;
+    GS_ARENA_LOCAL(a, 512);
+    struct rollout r;
+
+    if (subset.len == 0 || !rollout_find(s->m, host, ns, &r) || policy_source(r.object).len == 0)
+        return false;
+    now = analyze_find_subset(s, host, subset);
+    before = objects_subset(&s->m->objects.destination_rules, ns, host, subset);
+    if (!now || (r.state != ROLLOUT_PENDING && (!before || has_same_labels(before, now))))
+        return false;
+    /* The change may also edit or delete the Rollout. */
+    ANALYZE_EACH_OF(i, s, host) {
+        const struct policy_object *o = s->items[i].o;
+
+        if (o->kind == POLICY_ROLLOUT && gs_slice_eq(o->ns, r.object->ns) &&
+            gs_slice_eq(o->name, r.object->name))
+            return gs_slice_eq(subsets_name_of(o->rollout.to.text, &a), subset);
+    }
+    return false;
 }
 
 static bool
@@ -94,9 +129,7 @@ is_stored_subset(const struct model *m, const struct policy_object *o,
         return false;
     GS_VEC_EACH(const struct dr_subset, old, &stored.object->dr.subsets) {
         if (gs_slice_eq(old->name.text, subset->name.text))
-            return old->labels.count == subset->labels.count &&
-                   policy_labels_within(old->labels.items, old->labels.count, subset->labels.items,
-                                        subset->labels.count);
+            return has_same_labels(old, subset);
     }
     return false;
 }
@@ -110,6 +143,7 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
 {
     struct service_range range = catalog_host(&s->m->catalog, a->hosts[0], a->o->ns);
     size_t endpoints;
+    const char *effect = ": requests to it get 503";
     bool is_idle;
 
     GS_ASSERT(a->o->kind == POLICY_DESTINATION_RULE);
@@ -117,10 +151,14 @@ check_selection(const struct analyze_set *s, struct reader *r, const struct anal
         return;
     is_idle = (s->is_stored || is_stored_subset(s->m, a->o, subset)) &&
               !gets_requests(s, a->hosts[0], subset->name.text);
+    if (is_idle)
+        effect = ", but no route sends requests to it";
+    else if (analyze_awaits_canary(s, a->o->ns, a->hosts[0], subset->name.text))
+        effect = ": its Rollout waits for one, and only a rule without the stable version fails";
     reader_problem(r, is_idle ? GS_SEV_NOTE : GS_SEV_WARNING, CODE_POLICY_EMPTY, subset->place,
                    "subset \"%.*s\" matches none of the %zu instances of %.*s%s",
                    GS_SLICE_FMT(subset->name.text), endpoints, GS_SLICE_FMT(a->o->dr.host.text),
-                   is_idle ? ", but no route sends requests to it" : ": requests to it get 503");
+                   effect);
     gs_problem_hint(r->problems, "compare its labels with those of the instances");
 }
 

@@ -293,6 +293,19 @@ report_failing(const struct model_change *c, const struct policy_object *vs,
                                     "--force");
 }
 
+/* Does destination k of the rule lack endpoints, and also another destination that stands in for
+ * it? `host` is its canonical host. */
+static bool
+is_unserved(const struct analyze_set *s, const struct policy_object *vs, const struct vs_rule *rule,
+            size_t k, struct gs_slice host)
+{
+    const struct vs_destination *all = rule->destinations.items;
+
+    return analyze_is_empty(s, vs, &all[k], host) &&
+           !(rule->destinations.count == 2 && all[1 - k].weight.n > 0 &&
+             analyze_awaits_canary(s, vs->ns, host, all[k].to.subset.text));
+}
+
 /* Returns the next destination that has a weight but no endpoint, in a rule with several
  * destinations and no match. *at starts at 0, and later calls continue from there. */
 static const struct vs_destination *
@@ -310,7 +323,7 @@ next_empty_share(const struct analyze_set *s, const struct analyze_object *a, si
             bool has_share =
                 rule->matches.count == 0 && rule->destinations.count > 1 && d->weight.n > 0;
 
-            if (n > *at && has_share && analyze_is_empty(s, a->o, d, a->hosts[n])) {
+            if (n > *at && has_share && is_unserved(s, a->o, rule, k, a->hosts[n])) {
                 *at = n;
                 return d;
             }
@@ -354,7 +367,7 @@ report_shares(const struct analyze_set *after, const struct analyze_object *a,
 
             if ((rule->destinations.count == 1 || d->weight.n > 0) &&
                 !changed_rule(after, a->hosts[at]) &&
-                analyze_is_empty(after, a->o, d, a->hosts[at]))
+                is_unserved(after, a->o, rule, k, a->hosts[at]))
                 gs_problems_add(problems, GS_SEV_WARNING, CODE_POLICY_EMPTY, a->o->file,
                                 d->to.subset.place.line, d->to.subset.place.column, NULL,
                                 "subset \"%.*s\" of %.*s has no endpoint: requests to it get "

@@ -10,6 +10,7 @@
 
 #include "mesh/model/compile/build.h"
 #include "mesh/model/admin/rollout_rules.h"
+#include "mesh/model/admin/sets.h"
 #include "mesh/model/admin/split.h"
 #include "mesh/model/admin/versions.h"
 #include "mesh/model/records/codes.h"
@@ -635,6 +636,54 @@ rollout_check_change(const struct model *m, const struct model_change *c,
         } else if (prepare_start(&s)) {
             split_rules_warn(&s.promotion, problems);
         }
+    }
+}
+
+/* Does the change have a route for the service of the Rollout o, which may name its versions? */
+static bool
+brings_route(const struct model_change *c, const struct policy_object *o)
+{
+    char text[HOST_TEXT], other[HOST_TEXT];
+    struct gs_slice host = host_canonical(o->rollout.host.text, o->ns, text);
+
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct policy_object *route = c->objects[i];
+
+        if (policy_kind_has_parents(route->kind))
+            return true;
+        if (route->kind == POLICY_VIRTUAL_SERVICE &&
+            GS_ANY(
+                k, route->vs.hosts.count,
+                gs_slice_eq(host_canonical(route->vs.hosts.items[k].text, route->ns, other), host)))
+            return true;
+    }
+    return false;
+}
+
+void
+rollout_warn_unrouted(const struct model *m, const struct model_change *c,
+                      struct gs_problems *problems)
+{
+    GS_ARENA_LOCAL(a, 4096);
+
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct policy_object *o = c->objects[i];
+        struct start s = { m, o, .arena = &a };
+
+        if (o->kind != POLICY_ROLLOUT || policy_annotation(o, SET_GENERATED) || brings_route(c, o))
+            continue;
+        s.of = services_of(m, o->rollout.host.text, o->ns);
+        s.versions[ROLLOUT_CANARY] = subsets_name_of(o->rollout.to.text, &a);
+        if (s.of.count == 0)
+            continue;
+        (void)find_stable(&s);
+        if (s.names_version)
+            continue;
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_ROLLOUT,
+                   "if kubectl applies Rollout %.*s/%.*s, it stays pending, because no route sends "
+                   "the requests to a version",
+                   GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name));
+        gs_problem_hint(problems, "add a route with the stable subset");
     }
 }
 

@@ -67,6 +67,10 @@ const char *rollout_why_unsafe(const struct model *m, const struct rollout *r,
 /* Adds an error for each new Rollout in the change c that would not be able to start. */
 void rollout_check_change(const struct model *m, const struct model_change *c,
                           struct gs_problems *problems);
+/* For a dry run on Kubernetes. Warns of each Rollout that would wait for a route if kubectl applied
+ * it, although `gossamer apply` would create that route. */
+void rollout_warn_unrouted(const struct model *m, const struct model_change *c,
+                           struct gs_problems *problems);
 
 struct rollout_move { /* a decision to make */
     enum rollout_state state;

@@ -120,6 +120,26 @@ health_of(const struct routing *r, const struct route_share *to)
     return health;
 }
 
+/* While a Rollout waits for its canary, the other destination of the rule gets those requests. */
+static void
+use_stand_ins(struct routing *r)
+{
+    for (size_t i = 0, end; i < r->shares.count; i = end) {
+        struct route_share *pair = &r->shares.items[i];
+
+        for (end = i; end < r->shares.count && r->shares.items[end].rule == pair->rule;)
+            end++;
+        for (size_t k = 0; end - i == 2 && k < 2; k++) {
+            if (pair[1 - k].part > 0 &&
+                analyze_awaits_canary(r->set, r->ns, pair[k].host, pair[k].subset) &&
+                health_of(r, &pair[k]) != HEALTHY) {
+                pair[1 - k].part += pair[k].part;
+                pair[k].part = 0;
+            }
+        }
+    }
+}
+
 static void
 add_up(struct routing *r)
 {
@@ -331,6 +351,7 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     GS_ARENA_LOCAL(a, 1024);
 
     shares_add(&is.shares, route->o, &a);
+    use_stand_ins(&is);
     add_up(&is);
     if (is.parts[UNHEALTHY] + is.parts[NO_INSTANCE] > 0) {
         read_former(&was, route->o, &a);
