@@ -1,6 +1,8 @@
 /* traffic.c - `gossamer stat` and `edges` print the requests of the whole mesh in one period:
  * `stat` by service, and `edges` by caller and service. The node adds up the figures. This file
  * chooses the period, leaves out the rows and columns that add nothing, and prints the tables. */
+#include "mesh/cli/traffic.h"
+
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -8,6 +10,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/map.h>
+#include <gossamer/limits/http.h>
 #include <gossamer/limits/services.h>
 
 #include "mesh/cli/command.h"
@@ -351,6 +354,24 @@ has_other_callers(const struct sides *s)
            excess(in->failed, out->failed + out->retries) > 2 || excess(in->open, out->open) > 2;
 }
 
+bool
+traffic_has_other_callers(const struct ask *like, const char *service, const char *ns)
+{
+    struct ask a = { .socket = like->socket };
+    struct sides sides = { .has_outbound = false };
+    const char *path = "/api/v1/stat?mesh=true&by=service&since=10m";
+    struct gs_why why;
+
+    ask_open(&a);
+    path = ask_param(&a, ask_param(&a, path, "service", service), "namespace", ns);
+    if (ask_try(&a, "GET", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why) == GS_E_OK) {
+        GS_VEC_EACH_POINTER(const struct tree, row, tree_list(a.root, "stat"))
+            add_row(&sides, row);
+    }
+    (void)ask_close(&a, CLI_GOOD);
+    return has_other_callers(&sides);
+}
+
 static void
 remove_field(const struct tree *rows, const char *key)
 {
@@ -546,8 +567,9 @@ show(struct invocation *in, const char *view)
         return code;
     list_print_missing(a->root);
     if (rows->count == 0) {
-        (void)fprintf(stderr, "there were no %s %s\n",
+        (void)fprintf(stderr, "there were no %s%s %s\n",
                       given.by == BY_TOOL ? "calls of MCP tools" : "requests",
+                      strcmp(view, "edges") == 0 ? " from callers in the mesh" : "",
                       given.period.since || given.period.until ? "in this period"
                                                                : "in the last day");
         return code;

@@ -86,6 +86,14 @@ def test_stat_shows_what_callers_outside_the_mesh_get(stub, more):
     assert [r["DIRECTION"] for r in table(cli("stat", *stub({"stat": rows}))[0])] == ["outbound", "inbound"]
 
 
+@pytest.mark.parametrize("outbound", [0, 100, 200])
+def test_rollout_status_notes_calls_that_pass_no_route(stub, outbound):
+    rollout = {"service": "web", "namespace": "default", "state": "rolled back"}
+    rows = [traffic("web", "inbound", 200), traffic("web", "outbound", outbound)]
+    out = cli("rollout", "status", "web", *stub({"rollouts": [rollout]}, {"stat": rows}))[0]
+    assert ("passed no route" in " ".join(out.split())) == (outbound < 200)
+
+
 @pytest.mark.parametrize("client_errors, count", [(0, 1), (40, 2)])
 def test_a_retry_explains_only_one_inbound_error(stub, client_errors, count):
     rows = [

@@ -13,6 +13,7 @@
 #include "mesh/cli/change.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
+#include "mesh/cli/traffic.h"
 #include "mesh/model/catalog/progress.h"
 #include "mesh/model/admin/sets.h"
 #include "mesh/features/rollout/estimate.h"
@@ -179,6 +180,11 @@ print_status(struct ask *a, const struct tree *r)
                      score_text(a, r, "canary_scores", "canary_score"), stable,
                      score_text(a, r, "stable_scores", "stable_score"));
     print_outdated(r);
+    if (traffic_has_other_callers(a, tree_text(r, "service"), tree_text(r, "namespace")))
+        cli_print_wrapped("note      ",
+                          "the instances seem to get calls that passed no route, such as those "
+                          "from outside the mesh. The rollout neither steers nor judges them, so "
+                          "they can reach the new version even after a rollback");
     if (tree_text(r, "waiting"))
         cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
     if (estimate)

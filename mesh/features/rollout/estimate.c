@@ -102,7 +102,8 @@ estimate_text(const struct estimate_input *in, struct gs_arena *a)
         a, "The rollout needs %.0f%s calls, so that the new version gets %d in each step.", n.calls,
         more, JUDGE_REQUESTS_MIN);
     if (in->rate == 0)
-        text = gs_arena_printf(a, "%s No recent calls were found, so the time is unknown.", text);
+        text = gs_arena_printf(
+            a, "%s No recent calls from the mesh were found, so the time is unknown.", text);
     else if (n.stalls > 0)
         text = gs_arena_printf(a,
                                "%s At %s, the step of %u %% never ends, because only the calls of "

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/cluster.h>
 #include <gossamer/limits/api.h>
 
 #include "mesh/model/compile/build.h"
@@ -377,6 +378,15 @@ check_health(struct start *s, enum rollout_role role)
     return false;
 }
 
+static bool
+is_headless(const struct start *s)
+{
+    const struct snapshot *root = snapshot_current(s->m->o.hub);
+    const struct service *compiled = snapshot_service(root, s->of.items[0]->id);
+
+    return compiled && cluster_is_headless(root->cluster, compiled);
+}
+
 /* Finds the versions and weights for the start of a rollout, and checks that it can start. Returns
  * false after adding an error. */
 static bool
@@ -401,6 +411,12 @@ prepare_start(struct start *s)
                "a Rollout must be in the namespace of its service");
         gs_problem_hint(s->problems, "set metadata.namespace to %.*s",
                         GS_SLICE_FMT(s->of.items[0]->ns));
+        return false;
+    }
+    if (is_headless(s)) {
+        refuse(s, "spec.host", spec->host.place,
+               "its Service is headless, so the calls of pods pass no route");
+        gs_problem_hint(s->problems, "use a Service with a ClusterIP");
         return false;
     }
     /* Check that the final promotion, which sends all requests to the new version, can be planned.

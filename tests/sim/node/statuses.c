@@ -657,6 +657,22 @@ some_services_pass_no_limit(struct mesh *m)
     apiserver_fini();
 }
 
+static void
+a_rollout_claims_only_what_callers_get(struct mesh *m)
+{
+    start_rollout(m);
+    request_end(ROLLOUT_ABORT);
+    await_status(m, POLICY_ROLLOUT, "RolledBack", "Stalled");
+    cluster_run(m, 5 * SECOND);
+    expect(m, strstr(status_of(POLICY_ROLLOUT), "only to callers in the mesh"));
+    expect(m, events_with("Other callers still reach all pods") == 1);
+    apiserver_put(KUBE_SERVICE, "tools", "", SERVICE("None", "http"));
+    cluster_run(m, 2 * SECOND);
+    request_run(m, "\"" ROLLOUT_RUN "\":\"2\"", "Pending");
+    expect(m, strstr(status_of(POLICY_ROLLOUT), "its Service is headless"));
+    apiserver_fini();
+}
+
 #define SELECTS(app) "\"spec\":{\"selector\":{\"matchLabels\":{\"app\":\"" app "\"}}}"
 
 static void
@@ -740,6 +756,7 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(a_waiting_request_outlives_its_annotation),
     SCENARIO(each_rollback_gets_an_event),
     SCENARIO(a_budget_in_money_needs_prices),
+    SCENARIO(a_rollout_claims_only_what_callers_get),
     SCENARIO(some_services_pass_no_limit),
     SCENARIO(a_policy_for_a_pod_without_a_service_is_not_inactive),
     SCENARIO(a_used_up_budget_gets_an_event),

@@ -139,6 +139,9 @@ rollout_status(const struct model *m, const struct rollout *r, struct gs_arena *
                                     s.holds == KUBE_READY ? ROLLOUT_ABORT : ROLLOUT_PROMOTE);
     else
         s.message = gs_arena_strdup(a, r->last->reason.text);
+    if (!s.is_superseded && progress_sets_percent(r))
+        s.message =
+            gs_arena_printf(a, "%s; the weights apply only to callers in the mesh", s.message);
     return s;
 }
 
@@ -230,6 +233,8 @@ status_of(const struct kube *k, const struct kube_policy *p, struct rollout *r, 
         const char *why = e.why[0] ? gs_arena_printf(a, "%s", e.why)
                                    : model_why_confined(m, kind, p->ns, p->name, a);
 
+        if (!why && kind == POLICY_RATE_LIMIT)
+            why = "it is in effect for the calls that pass through the mesh";
         return (struct status){ "Active", KUBE_READY, why ?: "it is in effect" };
     }
     /* A RateLimit may only be waiting for its Service, but a tenant's prices never apply. */

@@ -250,6 +250,10 @@ struct event {
     const char *run; /* of a rollout, whose next run may end for the same reason; otherwise NULL */
 };
 
+#define GETS_ALL(version)                                                                          \
+    "The " version " version gets all requests from callers in the mesh. Other callers still "     \
+    "reach all pods of the Service."
+
 static struct event
 rollout_event(const struct model *m, const struct kube_policy *p, struct gs_arena *a)
 {
@@ -258,9 +262,9 @@ rollout_event(const struct model *m, const struct kube_policy *p, struct gs_aren
                               .is_pending = true },
         [ROLLOUT_REFUSED] = { "Refused", NULL, "To try again, delete it and apply it again." },
         [ROLLOUT_ENDED] = { "Ended", NULL, "The rollout no longer changes the weights." },
-        [ROLLOUT_PROMOTED] = { "Promoted", NULL, "The new version gets all requests.", true },
-        [ROLLOUT_ROLLED_BACK] = { "RolledBack", NULL, "The stable version gets all requests." },
-        [ROLLOUT_KEPT] = { "Promoted", NULL, "The new version gets all requests." },
+        [ROLLOUT_PROMOTED] = { "Promoted", NULL, GETS_ALL("new"), true },
+        [ROLLOUT_ROLLED_BACK] = { "RolledBack", NULL, GETS_ALL("stable") },
+        [ROLLOUT_KEPT] = { "Promoted", NULL, GETS_ALL("new") },
     };
     struct event e;
     struct rollout r;
@@ -271,7 +275,7 @@ rollout_event(const struct model *m, const struct kube_policy *p, struct gs_aren
         return (struct event){ "Idle", KUBE_IDLE_WHY, "New labels start the next run.", true };
     e = events[r.state];
     if (r.state == ROLLOUT_ENDED && rollout_canary_has_all(m, &r))
-        e = (struct event){ "Ended", NULL, "The new version gets all requests.", true };
+        e = (struct event){ "Ended", NULL, GETS_ALL("new"), true };
     e.why = e.is_pending ? rollout_obstacle(m, &r, a) : gs_arena_strdup(a, r.last->reason.text);
     e.run = gs_arena_strdup(a, gs_slice_str(r.run));
     return e;
