@@ -14,6 +14,7 @@
 #include <gossamer/authn.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/path.h>
+#include <gossamer/cluster.h>
 #include <gossamer/head.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/mcp_call.h>
@@ -25,6 +26,7 @@
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/explain_caller.h"
+#include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
 
@@ -718,6 +720,20 @@ predict(struct report *t, const struct route_decision *d, double percent)
     }
 }
 
+/* Without an endpoint or a route, the kernel refuses the connection, and the proxy never gets the
+ * request (features/capture/unserved.h). */
+static void
+explain_refusal(struct report *t)
+{
+    const struct service *s = t->decision.to.service;
+
+    if (s && s->kind == SERVICE_MESH && !t->routes && t->percents[REASON_NO_ENDPOINT] > 0 &&
+        t->node->config->kubernetes.enabled && !cluster_is_headless(t->root->cluster, s))
+        step(t, "problem",
+             "a pod gets \"connection refused\" instead of the response below, because the Service "
+             "has no ready endpoint; such calls are not counted");
+}
+
 /* Writes one item of "answers". If `status` is 0, the item gets the usual status of the reason. */
 static void
 answer_json(struct report *t, double percent, enum reason r, unsigned status)
@@ -836,6 +852,7 @@ write_report(void *arg, struct json_out *j)
     else
         t.percents[REASON_BUDGET] = 100;
     authn_cache_free(t.tokens);
+    explain_refusal(&t);
     if (d->to.service || d->to.routes)
         explain_problems(&t, d->rule_index);
     json_arr_end(&t.j);

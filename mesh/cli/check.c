@@ -526,7 +526,7 @@ static bool
 is_shown(const struct check *c, const struct tree *line, const char *group)
 {
     bool has_problems = c->lines.errors + c->lines.warnings > 0;
-    bool is_notable = tree_is(line, "name", "old-process") ||
+    bool is_notable = tree_is(line, "name", "old-process") || tree_is(line, "name", "unserved") ||
                       (tree_is(line, "name", CHECK_CAPTURE_OFF) && has_problems);
 
     return tree_is(line, "group", group) &&

@@ -16,6 +16,8 @@
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
+#define REFUSED_SHOWN_MAX 5
+
 enum by { BY_SERVICE, BY_NODE, BY_CALLER, BY_VERSION, BY_TOOL, BY_ROUTE, BY_DEFAULT };
 
 static struct {
@@ -277,6 +279,59 @@ fetch(struct ask *a, const char *view, const char *service, struct tree *rows)
     code = fetch_period(a, view, service, &given.period);
     *rows = *tree_list(a->root, view);
     return code;
+}
+
+/* ---- calls that no node counts ---- */
+
+static bool
+has_service(const struct tree *list, const struct tree *row)
+{
+    return GS_ANY(i, list->count,
+                  tree_is(list->items[i], "service", tree_text_or(row, "service", "")) &&
+                      tree_is(list->items[i], "namespace", tree_text_or(row, "namespace", "")));
+}
+
+struct tree
+traffic_fetch_refused(struct ask *a, const char *service, const char *ns)
+{
+    struct tree *root = a->root, refused = { .kind = TREE_SEQ };
+    const struct tree *all = &refused;
+    struct gs_slice body = a->body;
+    unsigned status = a->status;
+    struct gs_why why;
+
+    if (ask_try(a, "GET", "/api/v1/refused", GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK)
+        all = tree_list(a->root, "refused");
+    refused.items = gs_arena_alloc(&a->arena, (all->count + 1) * sizeof(*refused.items));
+    GS_VEC_EACH_POINTER(struct tree, row, all) {
+        const char *name = tree_text_or(row, "service", ""),
+                   *in = tree_text_or(row, "namespace", "");
+        /* The operator may have typed "web", "web.shop" or "web.shop.svc.cluster.local". */
+        const char *whole = gs_arena_printf(&a->arena, "%s.%s.svc.cluster.local.", name, in);
+        bool is_named = !service || (strncmp(whole, service, strlen(service)) == 0 &&
+                                     whole[strlen(service)] == '.');
+
+        if (is_named && (!ns || strcmp(ns, in) == 0) && !has_service(&refused, row))
+            refused.items[refused.count++] = row;
+    }
+    a->root = root;
+    a->body = body;
+    a->status = status;
+    return refused;
+}
+
+void
+traffic_print_refused(const struct tree *refused)
+{
+    (void)fflush(stdout);
+    for (size_t i = 0; i < refused->count && i < REFUSED_SHOWN_MAX; i++)
+        (void)fprintf(stderr,
+                      "%s.%s has no ready endpoint: its calls are refused, and not counted\n",
+                      tree_text_or(refused->items[i], "service", "?"),
+                      tree_text_or(refused->items[i], "namespace", "?"));
+    if (refused->count > REFUSED_SHOWN_MAX)
+        (void)fprintf(stderr, "so are the calls to %zu more services\n",
+                      refused->count - REFUSED_SHOWN_MAX);
 }
 
 /* ---- what a default table leaves out ---- */
@@ -559,13 +614,20 @@ static int
 show(struct invocation *in, const char *view)
 {
     struct ask *a = &in->ask;
-    struct tree fetched, *rows = &fetched;
+    struct tree fetched, *rows = &fetched, refused;
     int code = fetch(a, view, in->operands[0], rows);
     bool has_quiet;
 
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list_print_missing(a->root);
+    refused = traffic_fetch_refused(a, in->operands[0], given.ns);
+    traffic_print_refused(&refused);
+    /* A period that reaches to now lacks the refused calls, so its success rate would mislead. */
+    for (size_t i = 0; i < rows->count && !given.period.until; i++) {
+        if (has_service(&refused, rows->items[i]))
+            remove_field(&(struct tree){ .items = &rows->items[i], .count = 1 }, "success_rate");
+    }
     if (rows->count == 0) {
         (void)fprintf(stderr, "there were no %s%s %s\n",
                       given.by == BY_TOOL ? "calls of MCP tools" : "requests",

@@ -3,6 +3,13 @@
 
 #include "mesh/cli/ask.h"
 
+/* Returns the services whose connections the kernel refuses, because they have no ready endpoint.
+ * Each item has "service" and "namespace". The filters may be NULL. The list is in the arena of
+ * `a`, whose latest response stays as it is, and is empty if the request fails. */
+struct tree traffic_fetch_refused(struct ask *a, const char *service, const char *ns);
+/* Prints to standard error that the calls to these services are not counted. */
+void traffic_print_refused(const struct tree *refused);
+
 /* Returns true if the instances of a service have counted clearly more calls in the last 10 minutes
  * than its callers in the mesh. `like` only supplies the socket. This is for a note, which is not
  * worth an error, so a failed request gives false. */

@@ -11,6 +11,7 @@
 #include "mesh/cli/causes.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
+#include "mesh/cli/traffic.h"
 #include "mesh/history/period.h"
 
 #define RECENT "5m"
@@ -586,6 +587,11 @@ run(struct invocation *in)
         return code;
     list = tree_list(a->root, "why");
     list_print_missing(a->root);
+    if (!id && !given.slow && !given.open) {
+        struct tree refused = traffic_fetch_refused(a, given.service, given.ns);
+
+        traffic_print_refused(&refused);
+    }
     if (list->count > 0)
         take_notes(tree_find(a->root, "why"), given.service);
     if (is_recent)

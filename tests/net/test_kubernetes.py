@@ -943,6 +943,29 @@ def test_a_rollout_has_a_status_and_follows_its_annotations(mesh, api):
     answers(node, "web", "two")
 
 
+def test_commands_name_a_service_whose_calls_are_refused(mesh, api):
+    def output(*args):
+        return " ".join("".join(node.cli(*args)).split())
+
+    api.put(kube_service("web"), endpoint_slice("web", (mesh.app("one").host, "elsewhere")))
+    node = mesh.node(kubernetes=api.config())
+    answers(node, "web", "one")
+    wait_for("the count", lambda: "100.00%" in output("stat"))
+    assert "not counted" not in output("stat")
+    api.put(endpoint_slice("web"))
+    wait_for("the outage", lambda: "not counted" in output("stat"))
+    for args in (["stat", "web.default"], ["edges", "web"], ["why"], ["explain", "GET", "http://web/"]):
+        assert "not counted" in output(*args), args
+    assert "100.00%" not in output("stat") + output("edges")
+    assert "not counted" not in output("stat", "-n", "shop")
+    (found,) = (c for c in node.api("GET", "check")["check"] if c["name"] == "unserved")
+    assert found["result"] == "ok" and "not counted: web.default" in node.cli("check", code=1)[0]
+
+    api.put(namespace("default", meshed=True), pod("a", node.name, "10.244.0.9", {"app": "web"}, ready=False))
+    wait_for("the pod", lambda: node.states("web"))
+    assert "no instance is ready" in node.cli("authz", "suggest", code=1)[1]
+
+
 def test_check_names_a_failing_service_once(mesh, api):
     node = mesh.node(
         [service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],

@@ -115,9 +115,9 @@ def test_ports_and_refusals_are_not_hidden(stub, command):
 )
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
-    assert all(path.endswith(end) for path, end in zip(stub.paths[1:], longer, strict=True))
+    assert all(path.endswith(end) for path, end in zip(stub.paths[1:], [*longer, "refused"], strict=True))
     cli(command, "--since", "20m", *stub({command: []}))
-    assert len(stub.paths) == 1 and "since=20m" in stub.paths[0]
+    assert stub.paths[1:] == ["/api/v1/refused"] and "since=20m" in stub.paths[0]
 
 
 @pytest.mark.parametrize("command", ["stat", "edges"])

@@ -154,7 +154,7 @@ def examples(mesh):
     yield from get(
         a,
         "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
-        "members events journal capture services endpoints?service=web unhealthy load stat?service=web edges?service=web "
+        "members events journal capture refused services endpoints?service=web unhealthy load stat?service=web edges?service=web "
         "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
         "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
         f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}",

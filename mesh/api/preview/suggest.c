@@ -714,9 +714,16 @@ find_uncalled(struct suggestion *s)
     bool is_complete = s->seen->missing.count + s->seen->left_out == 0;
     struct names open = { NULL }, idle = { NULL }, *usual = is_complete ? &s->closed : &open;
     const struct snapshot *root = snapshot_current(s->node->hub);
-    struct names standby = { NULL };
+    struct names standby = { NULL }, refusing = { NULL };
 
     find_standbys(s, root, &standby);
+    /* A call to a service without a ready instance reaches no authorization, so it leaves no
+     * record. */
+    SNAPSHOT_EACH_SERVICE(v, root) {
+        if (is_asked_for(s, v) && v->endpoint_count > 0 &&
+            GS_ALL(i, v->endpoint_count, v->endpoints[i].tier == TIER_PENDING))
+            add_uncalled(s, v->ns, v->name, &refusing);
+    }
     SNAPSHOT_EACH_SERVICE(v, root) {
         if (is_asked_for(s, v) && !GS_ALL(i, v->endpoint_count, v->endpoints[i].is_far))
             add_uncalled(s, v->ns, v->name, name_is_subdomain(v->name) ? usual : &open);
@@ -732,6 +739,8 @@ find_uncalled(struct suggestion *s)
     note_names(s, "Left open, because a split or a rollout may send them the calls of a route",
                &standby);
     note_names(s, "Left open, because they have no instance now", &idle);
+    note_names(s, "Left open, because no instance is ready, so calls are refused and not counted",
+               &refusing);
     note_names(s, "Left open, because no call was seen", &open);
     note_names(s, "Closed, because no call was seen", &s->closed);
     if (s->seen->unlisted > 0)

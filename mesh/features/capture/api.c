@@ -3,7 +3,8 @@
  * one for refusals.h, which makes connect() fail for a service without endpoints.
  *
  *     POST /api/v1/capture   the capture process connects; then the messages of plan.h follow
- *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...} */
+ *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...}
+ *     GET /api/v1/refused    {"refused": [{"service", "namespace", "address", "why"}]} */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/hidden.h>
@@ -18,6 +19,8 @@
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 #include "mesh/features/capture/refusals.h"
+
+#define NAMES_SHOWN_MAX 5
 
 void
 api_capture_attach(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
@@ -112,24 +115,55 @@ put_instances(struct json_out *j, const struct node *n, const struct snapshot *r
 }
 
 static void
+put_ports(struct json_out *j, const struct unserved *list)
+{
+    for (size_t i = 0; list && i < list->count; i++) {
+        const struct unserved_port *p = &list->items[i];
+
+        json_obj(j);
+        json_kslice(j, "service", p->name);
+        json_kslice(j, "namespace", p->ns);
+        json_kstr(j, "address", GS_ADDR_TEXT_OF(&p->address));
+        json_kstr(j, "why", p->why);
+        json_obj_end(j);
+    }
+}
+
+static void
 put_refused(struct json_out *j, const struct node *n)
 {
     json_karr(j, "refused");
-    for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
-        const struct refusals *r = refusals_of(n, scope);
-
-        for (size_t i = 0; r->list && i < r->list->count; i++) {
-            const struct unserved_port *p = &r->list->items[i];
-
-            json_obj(j);
-            json_kslice(j, "service", p->name);
-            json_kslice(j, "namespace", p->ns);
-            json_kstr(j, "address", GS_ADDR_TEXT_OF(&p->address));
-            json_kstr(j, "why", p->why);
-            json_obj_end(j);
-        }
-    }
+    for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++)
+        put_ports(j, refusals_of(n, scope)->list);
     json_arr_end(j);
+}
+
+/* Lists the Services of the cluster that refuse pods, also if this node captures no pod itself. The
+ * caller frees the list. */
+static struct unserved *
+find_for_pods(const struct node *n)
+{
+    struct unserved *list = unserved_new();
+
+    if (n->config->kubernetes.enabled)
+        unserved_find(list, snapshot_current(n->hub), UNSERVED_PODS, gs_slice_str(n->config->ns));
+    return list;
+}
+
+/* The kernel refuses these connections, so no node counts them. The commands that show requests
+ * name these services, because they would otherwise look healthy. */
+void
+api_refused(struct node *n, struct admin_call *call, const struct admin_request *r GS_UNUSED)
+{
+    struct unserved *pods = find_for_pods(n);
+    struct json_out *j = admin_json(call);
+
+    json_karr(j, "refused");
+    put_ports(j, pods);
+    put_ports(j, refusals_of(n, UNSERVED_CAPTURE)->list);
+    json_arr_end(j);
+    unserved_free(pods);
+    admin_json_send(call);
 }
 
 void
@@ -163,9 +197,34 @@ api_capture(struct node *n, struct admin_call *call, const struct admin_request 
 
 /* ---- check ---- */
 
+/* This is no warning, because a Service that nobody calls may be scaled to zero on purpose. */
+static void
+put_unserved(struct check_lines *l, const struct node *n)
+{
+    struct unserved *list = find_for_pods(n);
+    const char *names = "";
+    size_t count = 0;
+
+    GS_MAP_LOCAL(named, 0);
+    GS_VEC_EACH(const struct unserved_port, p, list) {
+        struct gs_slice name =
+            GS_ARENA_SLICE(&list->arena, "%.*s.%.*s", GS_SLICE_FMT(p->name), GS_SLICE_FMT(p->ns));
+
+        if (!gs_map_put(&named, name, list) && count++ < NAMES_SHOWN_MAX)
+            names = gs_arena_printf(&list->arena, "%s%s%s", names, count > 1 ? ", " : "", name.ptr);
+    }
+    if (count > NAMES_SHOWN_MAX)
+        names = gs_arena_printf(&list->arena, "%s and %zu more", names, count - NAMES_SHOWN_MAX);
+    if (count > 0)
+        check_put(l, "pods", "unserved", CHECK_OK, NULL,
+                  "without a ready endpoint, so calls are refused and not counted: %s", names);
+    unserved_free(list);
+}
+
 static void
 put_findings(struct check_lines *l, const struct node *n)
 {
+    put_unserved(l, n);
     for (enum unserved_scope scope = 0; scope < UNSERVED_SCOPES; scope++) {
         const struct refusals *r = refusals_of(n, scope);
         bool in_pods = r->scope == UNSERVED_PODS;
@@ -182,7 +241,7 @@ put_findings(struct check_lines *l, const struct node *n)
                       "delete unused services; see gossamer capture show",
                       "too many addresses have no endpoint, so connect() succeeds at %zu of them",
                       r->list->omitted);
-        else if (r->list && r->list->count > 0)
+        else if (r->list && r->list->count > 0 && !in_pods)
             check_put(l, group, "refusals", CHECK_OK, NULL,
                       "addresses that refuse connect() for lack of an endpoint: %zu; see gossamer "
                       "capture show",
