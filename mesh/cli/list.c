@@ -281,6 +281,17 @@ list_print_missing(const struct tree *root)
     }
 }
 
+void
+list_print_filter(const char *ns)
+{
+    (void)fflush(stdout);
+    if (ns)
+        (void)fprintf(stderr,
+                      "This covers only the services in the namespace %s, and not its calls to "
+                      "others.\nFor those, leave out -n, or give kubectl gossamer the option -A.\n",
+                      ns);
+}
+
 static const char *
 time_for_node(struct ask *a, const char *text)
 {

@@ -81,6 +81,9 @@ const char *list_time_text(struct gs_arena *arena, double seconds, enum list_tim
 /* Prints to standard error which nodes have not responded, from the list "missing" of a
  * response. */
 void list_print_missing(const struct tree *root);
+/* Call it after an empty result. If the namespace `ns` is not NULL, it prints to standard error
+ * that other namespaces were left out, because the kubectl plugin adds that filter by itself. */
+void list_print_filter(const char *ns);
 
 /* Sends a GET for this path, filtered by a service and a namespace; either may be NULL. Returns as
  * ask_node() does. */

@@ -634,6 +634,7 @@ show(struct invocation *in, const char *view)
                       strcmp(view, "edges") == 0 ? " from callers in the mesh" : "",
                       given.period.since || given.period.until ? "in this period"
                                                                : "in the last day");
+        list_print_filter(given.ns);
         return code;
     }
     drop_ports(a, rows);

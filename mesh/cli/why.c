@@ -616,6 +616,7 @@ run(struct invocation *in)
         (void)printf(has_period || given.service || given.ns
                          ? "no failed or retried request matches these options\n"
                          : "no request has failed or was retried\n");
+        list_print_filter(given.ns);
     } else if (id) {
         print_one(a, id, list);
     } else if (a->format == CLI_WIDE) {

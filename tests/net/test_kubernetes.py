@@ -966,6 +966,13 @@ def test_commands_name_a_service_whose_calls_are_refused(mesh, api):
     assert "no instance is ready" in node.cli("authz", "suggest", code=1)[1]
 
 
+def test_an_empty_result_names_its_namespace(mesh, api):
+    node = mesh.node(kubernetes=api.config())
+    for command in ("stat", "edges", "why", "budgets"):
+        assert "only the services in the namespace shop" in node.cli(command, "-n", "shop")[1]
+        assert "-A" not in node.cli(command)[1]
+
+
 def test_check_names_a_failing_service_once(mesh, api):
     node = mesh.node(
         [service("web", port=port, v1=mesh.app("web"), health={"http": "/status/500"}) for port in (80, 81)],

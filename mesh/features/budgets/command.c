@@ -40,6 +40,8 @@ show(struct invocation *in)
         (void)fprintf(
             stderr,
             "there are no budgets: apply a RateLimit with scope: mesh; rates are not listed\n");
+    if (rows->count == 0)
+        list_print_filter(only_ns);
     list_print_missing(a->root);
     return code;
 }
