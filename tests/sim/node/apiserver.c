@@ -122,14 +122,20 @@ parameter(const char *url, const char *name)
     return at ? strtoull(at + strlen(name), NULL, 10) : 0;
 }
 
-/* The only labelSelector that this server reads is one for the label `app`. */
+/* The only labelSelector that this server reads is one for the label `app`, which may also leave
+ * out the pods that have opted out of the mesh. */
 static bool
 is_selected(const struct api_version *v, const char *url)
 {
     const char *prefix = "&labelSelector=app%3D", *at = strstr(url, prefix);
     char label[600];
 
-    (void)snprintf(label, sizeof(label), "\"app\":\"%s\"", at ? at + strlen(prefix) : "");
+    if (strstr(url, "%2Cgossamer%2Edev%2Fmesh%21%3Ddisabled") &&
+        strstr(v->labels, "\"" KUBE_MESH_LABEL "\":\"disabled\""))
+        return false;
+    at = at ? at + strlen(prefix) : NULL;
+    (void)snprintf(label, sizeof(label), "\"app\":\"%.*s\"", at ? (int)strcspn(at, "%") : 0,
+                   at ?: "");
     return !at || strstr(v->labels, label);
 }
 

@@ -684,6 +684,8 @@ a_policy_for_a_pod_without_a_service_is_not_inactive(struct mesh *m)
     apiserver_put(kind_of(POLICY_AUTHORIZATION), "typo", "", SELECTS("jbo"));
     cluster_run(m, 10 * SECOND);
     apiserver_put(KUBE_POD, "job", "\"app\":\"job\"", "\"spec\":{}");
+    apiserver_put(KUBE_POD, "outside", "\"app\":\"jbo\",\"" KUBE_MESH_LABEL "\":\"disabled\"",
+                  "\"spec\":{}");
     cluster_run(m, 60 * SECOND);
     expect(m, events_with(INACTIVE) == 1 && events_with("\"name\":\"typo\"") == 1);
     apiserver_delete(KUBE_POD, "job");

@@ -443,6 +443,7 @@ search_pods(struct kube *k, struct kube_policy *p, const struct az_selector *s, 
         (void)gs_buf_put_str(&url, "%3D");
         put_escaped(&url, l->value);
     }
+    put_escaped(&url, GS_SLICE("," KUBE_MESH_LABEL "!=disabled"));
     p->inactive_report.due_ms = kube_now_ms(k) + EVENT_RETRY_MS;
     k->search.of = p;
     k->search.has_found = false;
@@ -470,7 +471,8 @@ on_searched(struct kube_request *r)
 
 /* Only its own Node has the labels of a pod without a Service, so a policy for such a pod seems
  * inactive elsewhere. When the Event for that is due, we first ask the API for a pod with the
- * policy's labels. Returns true until it has responded that there is none. */
+ * policy's labels that has not opted out of the mesh. Returns true until it has responded that
+ * there is none. */
 static bool
 may_select_pods(struct kube *k, struct kube_policy *p)
 {
