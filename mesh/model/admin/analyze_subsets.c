@@ -2,7 +2,7 @@
  * matches no instance, or one that an older rule already defines. */
 #include "mesh/model/admin/analyze.h"
 
-#include "mesh/model/admin/rollout.h"
+#include "mesh/model/catalog/progress.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
@@ -64,19 +64,18 @@ analyze_awaits_canary(const struct analyze_set *s, struct gs_slice ns, struct gs
     GS_ARENA_LOCAL(a, 512);
     struct rollout r;
 
-    if (subset.len == 0 || !rollout_find(s->m, host, ns, &r) || policy_source(r.object).len == 0)
-        return false;
-    now = analyze_find_subset(s, host, subset);
-    before = objects_subset(&s->m->objects.destination_rules, ns, host, subset);
-    if (!now || (r.state != ROLLOUT_PENDING && (!before || has_same_labels(before, now))))
-        return false;
-    /* The change may also edit or delete the Rollout. */
+    /* The change may also edit or delete the Rollout, so its spec is taken from the set. */
     ANALYZE_EACH_OF(i, s, host) {
         const struct policy_object *o = s->items[i].o;
 
-        if (o->kind == POLICY_ROLLOUT && gs_slice_eq(o->ns, r.object->ns) &&
-            gs_slice_eq(o->name, r.object->name))
-            return gs_slice_eq(subsets_name_of(o->rollout.to.text, &a), subset);
+        if (o->kind != POLICY_ROLLOUT || !gs_slice_eq(o->ns, ns) ||
+            !gs_slice_eq(subsets_name_of(o->rollout.to.text, &a), subset) ||
+            !progress_find(s->m, ns, o->name, &r) || policy_source(r.object).len == 0)
+            continue;
+        now = analyze_find_subset(s, host, subset);
+        before = objects_subset(&s->m->objects.destination_rules, ns, host, subset);
+        if (now && (r.state == ROLLOUT_PENDING || (before && !has_same_labels(before, now))))
+            return true;
     }
     return false;
 }
