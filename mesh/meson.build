@@ -47,6 +47,7 @@ mesh_sources = files(
     'api/parts.c',
     'api/preview/command.c',
     'api/preview/edit_preview.c',
+    'api/preview/permits.c',
     'api/preview/predict.c',
     'api/preview/seen_calls.c',
     'api/preview/suggest.c',

@@ -4,8 +4,8 @@
  *     GET /api/v1/authz/suggest[?service=&namespace=&since=]
  *         {"suggestion": YAML, "notes": [TEXT], "objects": N, "since", "missing"}
  *
- * Each kind of call becomes a *permit*, such as "agent may call the tool search". The permits of
- * one caller and one shape become a rule, and callers with the same rule share it.
+ * Each kind of call becomes a *permit*, such as "agent may call the tool search". permits.c
+ * turns those into rules.
  *
  * The work grows with the product of the calls and the policy, and a limited node can choose its
  * calls. So it is spread over turns of the loop, and has deadlines. A service that misses them gets
@@ -23,6 +23,7 @@
 #include <gossamer/stats.h>
 
 #include "mesh/api/params.h"
+#include "mesh/api/preview/permits.h"
 #include "mesh/api/preview/predict.h"
 #include "mesh/api/preview/seen_calls.h"
 #include "mesh/config/config.h"
@@ -32,7 +33,6 @@
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 
-#define YAML_BYTES_MAX (16u << 20)
 #define NOTES_MAX 100
 #define RESTRICTED_MAX 32  /* each call is tested against that many sets of rules */
 #define NAME_BYTES_MAX 240 /* leaves room for a number in the 253 bytes of an object's name */
@@ -42,40 +42,6 @@
 /* This many decisions are made without a look at the clock, so that a busy machine does not void
  * the suggestion for a small service. */
 #define STEPS_MIN 256
-
-enum shape {                /* of a rule */
-             SHAPE_ALL,     /* connections and all requests */
-             SHAPE_METHODS, /* the value is an HTTP method */
-             SHAPE_SESSION, /* the same, but only for messages of MCP that name nothing */
-             SHAPE_NAMED,   /* the value is an MCP method whose names are not recorded */
-             SHAPE_TOOLS,   /* the value is a tool */
-             SHAPE_START,   /* GET of the documents that a client reads when it starts */
-};
-
-/* The comment above a rule, which states what that rule allows beyond the calls that were seen. */
-static const char *const excesses[] = {
-    [SHAPE_ALL] = "any connection or request, because the records do not show what was sent",
-    [SHAPE_METHODS] = "any path and body, such as that of another model or tool",
-    [SHAPE_SESSION] = "all that a session of MCP needs, and other such requests at any path",
-    [SHAPE_NAMED] = "any prompt or resource, because their names are not recorded",
-    [SHAPE_TOOLS] = "these tools with any arguments, at any path",
-    [SHAPE_START] = "an agent's card and how to log in, which clients read only when they start",
-};
-
-struct permit {
-    uint16_t port;
-    bool is_address; /* `caller` is one, and not a principal */
-    struct gs_slice caller;
-    enum shape shape;
-    struct gs_slice value;
-};
-
-struct rule {             /* for one caller */
-    struct gs_slice text; /* the YAML of `to` and `when` */
-    bool is_address;
-    struct gs_slice caller;
-    enum shape shape;
-};
 
 struct names { /* for a note; the texts are in the suggestion's arena */
     const char **items;
@@ -105,7 +71,7 @@ struct suggestion {
     struct names old_callers, undated_callers;
     struct gs_map listeners; /* those in the next list, by their names */
     struct names listening_callers;
-    GS_VEC(struct permit) permits; /* of the current service */
+    struct permits permits; /* of the current service */
     /* One of its endpoints for each set of ALLOW rules that apply to some of them. */
     GS_VEC(struct restricted {
         uint64_t id;
@@ -400,140 +366,6 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
     check_identity(s, caller);
 }
 
-/* ---- rules ---- */
-
-/* In alphabetical order, unlike gs_slice_cmp(). */
-static int
-compare_texts(struct gs_slice a, struct gs_slice b)
-{
-    size_t len = GS_MIN(a.len, b.len);
-    int order = len > 0 ? memcmp(a.ptr, b.ptr, len) : 0;
-
-    return order ?: GS_CMP(a.len, b.len);
-}
-
-static int
-compare_grantees(const struct permit *a, const struct permit *b)
-{
-    return GS_CMP(a->port, b->port) ?: compare_texts(a->caller, b->caller);
-}
-
-static int
-compare_permits(const void *x, const void *y)
-{
-    const struct permit *a = x, *b = y;
-    int order = compare_grantees(a, b) ?: GS_CMP(a->shape, b->shape);
-
-    return order ?: compare_texts(a->value, b->value);
-}
-
-static int
-compare_rules(const void *x, const void *y)
-{
-    const struct rule *a = x, *b = y;
-    int order = compare_texts(a->text, b->text) ?: GS_CMP(a->is_address, b->is_address);
-
-    return order ?: compare_texts(a->caller, b->caller);
-}
-
-static void
-put_values(struct gs_buf *out, const struct permit *p, size_t count, const char *format,
-           const char *between)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (i > 0 && gs_slice_eq(p[i].value, p[i - 1].value))
-            continue;
-        (void)gs_buf_printf(out, "%s%s%.*s%s", i > 0 ? between : "", format,
-                            GS_SLICE_FMT(p[i].value), format);
-    }
-}
-
-/* Writes `to` and `when` for permits that differ only in their values. */
-static void
-put_conditions(struct gs_buf *out, const struct permit *p, size_t count)
-{
-    static const char when[] = "    when:\n    - key: request.headers[mcp-method]\n      ";
-
-    (void)gs_buf_printf(out, "    to:\n    - operation:\n        ports: [\"%u\"]\n", p->port);
-    if (p->shape == SHAPE_METHODS || p->shape == SHAPE_SESSION) {
-        (void)gs_buf_put_str(out, "        methods: [");
-        put_values(out, p, count, "", ", ");
-        (void)gs_buf_put_str(out, "]\n");
-    }
-    if (p->shape == SHAPE_START) {
-        (void)gs_buf_put_str(out, "        methods: [GET]\n        paths:\n");
-        for (const char *const *path = predict_start_paths; *path; path++)
-            (void)gs_buf_printf(out, "        - \"%s\"\n", *path);
-    }
-    if (p->shape == SHAPE_SESSION)
-        (void)gs_buf_printf(out, "%snotValues: [%s, %s, %s]\n", when, SEEN_MCP_TOOL,
-                            SEEN_MCP_PROMPT, SEEN_MCP_RESOURCE);
-    if (p->shape == SHAPE_NAMED) {
-        (void)gs_buf_printf(out, "%svalues: [", when);
-        put_values(out, p, count, "", ", ");
-        (void)gs_buf_put_str(out, "]\n");
-    }
-    if (p->shape == SHAPE_TOOLS) {
-        (void)gs_buf_printf(
-            out, "%svalues: [%s]\n    - key: request.headers[mcp-name]\n      values:\n      - ",
-            when, SEEN_MCP_TOOL);
-        put_values(out, p, count, "\"", "\n      - ");
-        (void)gs_buf_put_str(out, "\n");
-    }
-}
-
-/* Does another permit of the same caller make the one at this index needless? The permits are
- * sorted, so such a one comes first. */
-static bool
-is_covered(const struct permit *all, size_t at)
-{
-    for (size_t i = at; i-- > 0 && compare_grantees(&all[i], &all[at]) == 0;) {
-        bool may_get = all[i].shape <= SHAPE_SESSION && gs_slice_eq(all[i].value, GS_SLICE("GET"));
-
-        if (all[i].shape == SHAPE_ALL || (may_get && all[at].shape == SHAPE_START))
-            return true;
-    }
-    return false;
-}
-
-static void
-put_rules(struct suggestion *s)
-{
-    const struct permit *all = s->permits.items;
-    GS_VEC(struct rule) rules = { NULL };
-    GS_BUF_LOCAL(text, YAML_BYTES_MAX);
-    GS_ARENA_LOCAL(a, 4096);
-
-    GS_VEC_SORT(&s->permits, compare_permits);
-    for (size_t i = 0, end; i < s->permits.count; i = end) {
-        for (end = i; end < s->permits.count && compare_grantees(&all[i], &all[end]) == 0 &&
-                      all[i].shape == all[end].shape;)
-            end++;
-        if (is_covered(all, i))
-            continue;
-        gs_buf_clear(&text);
-        put_conditions(&text, &all[i], end - i);
-        *GS_VEC_PUSH(&rules) = (struct rule){ gs_arena_copy(&a, gs_buf_slice(&text)),
-                                              all[i].is_address, all[i].caller, all[i].shape };
-    }
-    GS_VEC_SORT(&rules, compare_rules);
-    (void)gs_buf_put_str(&s->yaml, rules.count > 0 ? "  rules:\n" : "");
-    GS_VEC_EACH(const struct rule, r, &rules) {
-        bool is_first = r == rules.items || !gs_slice_eq(r->text, r[-1].text);
-
-        if (is_first)
-            (void)gs_buf_printf(&s->yaml, "  # More than was seen: %s.\n  - from:\n",
-                                excesses[r->shape]);
-        if (is_first || r->is_address != r[-1].is_address)
-            (void)gs_buf_printf(&s->yaml, "    - source:\n        %s:\n",
-                                r->is_address ? "ipBlocks" : "principals");
-        (void)gs_buf_printf(&s->yaml, "        - \"%.*s\"\n", GS_SLICE_FMT(r->caller));
-        if (r + 1 == rules.items + rules.count || !gs_slice_eq(r->text, r[1].text))
-            (void)gs_buf_put_slice(&s->yaml, r->text);
-    }
-    gs_free(rules.items);
-}
-
 /* ---- services ---- */
 
 /* If the dry run replaced an enforced policy, such as an earlier suggestion, the service would be
@@ -628,7 +460,7 @@ suggest_for(struct suggestion *s, const struct callee *to)
         "spec:\n  targetRefs:\n  - { group: \"\", kind: Service, name: \"%.*s\" }\n",
         s->permits.count == 0 ? "# This policy has no rules, so it allows no call.\n" : "",
         choose_name(s, to), GS_SLICE_FMT(to->ns), GS_SLICE_FMT(to->name));
-    put_rules(s);
+    permits_put_rules(&s->permits, &s->yaml);
     s->objects++;
 }
 
@@ -809,7 +641,7 @@ compare_callees(const void *x, const void *y)
 {
     const struct callee *a = *(struct callee *const *)x, *b = *(struct callee *const *)y;
 
-    return compare_texts(a->ns, b->ns) ?: compare_texts(a->name, b->name);
+    return permits_compare_texts(a->ns, b->ns) ?: permits_compare_texts(a->name, b->name);
 }
 
 static void
