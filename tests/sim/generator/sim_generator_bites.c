@@ -211,6 +211,16 @@ WRAP(void, proxy_counters, const struct proxy *p, struct proxy_counters *out)
 
 static struct outcome outcome;
 
+/* A holder rarely passes on an error that quotes its key, because many features make the call end
+ * in another way. So that mutation runs with only these. */
+static uint64_t
+features_for_quoted_keys(void)
+{
+    return grammar_feature(GS_SLICE("external")) | grammar_feature(GS_SLICE("holders")) |
+           grammar_feature(GS_SLICE("keys")) | grammar_feature(GS_SLICE("errors")) |
+           grammar_feature(GS_SLICE("chat"));
+}
+
 static bool
 fails(const struct bite *b, uint64_t seed)
 {
@@ -220,6 +230,8 @@ fails(const struct bite *b, uint64_t seed)
         without |= grammar_feature(GS_SLICE("kind_changes"));
     if (b->mutation != SAVES_LATE && b->mutation != LOADS_TWICE && b->mutation != HIDES_GAPS)
         without |= grammar_feature(GS_SLICE("kills"));
+    if (b->mutation == SHOWS_KEYS)
+        without = ~features_for_quoted_keys();
     generator_run(&(struct options){ seed, without }, &outcome);
     return strstr(outcome.failures[b->oracle], b->says) != NULL;
 }
