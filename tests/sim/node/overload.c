@@ -149,7 +149,6 @@ an_outage_gets_few_retries(struct mesh *m)
     expect(m, node_counters(&m->nodes[0]).retries_withheld > 100);
 }
 
-/* By their shares alone, four instances would count as failing only after 24 calls. */
 /* The first waits are worth a try, because the service may be back in a second. */
 static void
 an_outage_with_retry_after_gets_few_retries(struct mesh *m)
@@ -162,6 +161,7 @@ an_outage_with_retry_after_gets_few_retries(struct mesh *m)
     expect(m, !is_ejected(m, 0) && !is_ejected(m, 1));
 }
 
+/* By their shares alone, four instances would count as failing only after 24 calls. */
 static void
 futile_retries_end_soon(struct mesh *m)
 {
