@@ -24,19 +24,10 @@ struct rule {             /* for one caller */
     enum shape shape;
 };
 
-int
-permits_compare_texts(struct gs_slice a, struct gs_slice b)
-{
-    size_t len = GS_MIN(a.len, b.len);
-    int order = len > 0 ? memcmp(a.ptr, b.ptr, len) : 0;
-
-    return order ?: GS_CMP(a.len, b.len);
-}
-
 static int
 compare_grantees(const struct permit *a, const struct permit *b)
 {
-    return GS_CMP(a->port, b->port) ?: permits_compare_texts(a->caller, b->caller);
+    return GS_CMP(a->port, b->port) ?: gs_slice_cmp(a->caller, b->caller);
 }
 
 static int
@@ -45,16 +36,16 @@ compare_permits(const void *x, const void *y)
     const struct permit *a = x, *b = y;
     int order = compare_grantees(a, b) ?: GS_CMP(a->shape, b->shape);
 
-    return order ?: permits_compare_texts(a->value, b->value);
+    return order ?: gs_slice_cmp(a->value, b->value);
 }
 
 static int
 compare_rules(const void *x, const void *y)
 {
     const struct rule *a = x, *b = y;
-    int order = permits_compare_texts(a->text, b->text) ?: GS_CMP(a->is_address, b->is_address);
+    int order = gs_slice_cmp(a->text, b->text) ?: GS_CMP(a->is_address, b->is_address);
 
-    return order ?: permits_compare_texts(a->caller, b->caller);
+    return order ?: gs_slice_cmp(a->caller, b->caller);
 }
 
 static void

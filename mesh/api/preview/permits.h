@@ -31,4 +31,3 @@ struct permits { /* an array of vec.h */
 
 /* Sorts the permits, and appends the field `rules` for them, unless there are none. */
 void permits_put_rules(struct permits *permits, struct gs_buf *yaml);
-int permits_compare_texts(struct gs_slice a, struct gs_slice b); /* in alphabetical order */

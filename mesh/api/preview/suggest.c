@@ -641,7 +641,7 @@ compare_callees(const void *x, const void *y)
 {
     const struct callee *a = *(struct callee *const *)x, *b = *(struct callee *const *)y;
 
-    return permits_compare_texts(a->ns, b->ns) ?: permits_compare_texts(a->name, b->name);
+    return gs_slice_cmp(a->ns, b->ns) ?: gs_slice_cmp(a->name, b->name);
 }
 
 static void
