@@ -34,6 +34,9 @@ add_project_arguments(
     '-fstack-protector-strong',
     language: 'c')
 add_project_arguments(cc.get_supported_arguments('-fstack-clash-protection'), language: 'c')
+# From gcc 15 on, an initializer of a union clears only the member that it names, or the first one.
+# Our code was written for compilers that clear all of it.
+add_project_arguments(cc.get_supported_arguments('-fzero-init-padding-bits=unions'), language: 'c')
 # `-z now` binds all symbols at startup, so calls can skip the PLT. On x86, `rep stos` is slow for
 # small structs.
 add_project_arguments(cc.get_supported_arguments('-fno-plt',

@@ -103,6 +103,28 @@ clearing_locals_corrupts_no_struct(void **state GS_UNUSED)
     assert_first_text(&(struct outer){ make_padded(), nine });
 }
 
+union narrow_first {
+    char narrow;
+    uint64_t wide[4];
+};
+
+static __attribute__((noinline)) void
+reset(union narrow_first *u)
+{
+    *u = (union narrow_first){ 0 };
+}
+
+static void
+an_initializer_clears_a_whole_union(void **state GS_UNUSED)
+{
+    static union narrow_first u;
+
+    u.wide[3] = nine;
+    kept = &u;
+    reset(kept);
+    assert_int_equal(u.wide[3], 0);
+}
+
 int
 main(void)
 {
@@ -110,6 +132,7 @@ main(void)
         cmocka_unit_test(an_index_is_checked),
         cmocka_unit_test(a_copy_into_an_arena_is_checked),
         cmocka_unit_test(clearing_locals_corrupts_no_struct),
+        cmocka_unit_test(an_initializer_clears_a_whole_union),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
