@@ -106,7 +106,7 @@ came(void *arg, const struct gs_addr *from, struct gs_slice bytes)
 }
 
 static void
-unreachable(void *arg, const struct gs_addr *to)
+bounced(void *arg, const struct gs_addr *to)
 {
     struct gossip_loop *l = arg;
 
@@ -265,7 +265,7 @@ gossip_loop_resume(struct gossip_loop *l, const struct gossip_sockets *s)
 {
     l->udp_fd = s->udp;
     l->udp = fd_object(s->udp);
-    udp_read(l->udp, l->loop, &(struct udp_events){ came, unreachable, l });
+    udp_read(l->udp, l->loop, &(struct udp_events){ came, bounced, l });
     l->frames = frames_new(l->loop, s->tcp, &(struct frames_events){ l->o.core, fed, l });
     l->open++;
 }

@@ -66,7 +66,7 @@ look(struct news *n)
         if (d->bytes)
             u->events.came(u->events.arg, &d->from, gs_slice(d->bytes->bytes, d->bytes->len));
         else
-            u->events.unreachable(u->events.arg, &d->from);
+            u->events.bounced(u->events.arg, &d->from);
         datagram_free(d);
     }
 }

@@ -7,7 +7,7 @@ struct udp;
 
 struct udp_events {
     void (*came)(void *arg, const struct gs_addr *from, struct gs_slice bytes);
-    void (*unreachable)(void *arg, const struct gs_addr *to); /* ICMP port unreachable */
+    void (*bounced)(void *arg, const struct gs_addr *to); /* ICMP port unreachable */
     void *arg;
 };
 
