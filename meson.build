@@ -4,7 +4,7 @@ project('gossamer', 'c',
     meson_version: '>=1.0.0',
     default_options: [
         'buildtype=debugoptimized',
-        'c_std=gnu11',
+        'c_std=gnu2x', # C23, by the name that the meson and gcc of Debian 12 accept too
         'warning_level=2',
         'b_pie=true',
         'b_staticpic=false', # all our libraries end in executables
