@@ -191,7 +191,7 @@ sampler_requests(const struct proxy *p, uint32_t id, stat_caller_cb each, void *
             size_t at = GS_VEC_LOWER_BOUND(&all, s, s->first->callee_hash < c->callee_hash);
 
             if (at == all.count || all.items[at].first->callee_hash != c->callee_hash)
-                *GS_VEC_INSERT(&all, at) = (__typeof__(*all.items)){ c, 0 };
+                *GS_VEC_INSERT(&all, at) = (typeof(*all.items)){ c, 0 };
             all.items[at].requests += requests_of(c);
         }
     }

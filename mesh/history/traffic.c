@@ -289,7 +289,7 @@ row_of(struct traffic *t, struct row_key key, bool is_other)
 static void
 count_name(struct traffic *t, struct row *r, enum list which, struct gs_slice name, uint64_t count)
 {
-    __typeof__(&r->lists[0]) v = &r->lists[which];
+    typeof(&r->lists[0]) v = &r->lists[which];
     size_t at;
 
     if (count == 0)

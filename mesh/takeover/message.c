@@ -22,7 +22,7 @@ struct coder {
         if ((c)->out)                                                                              \
             cursor_put_be((c)->out, (uint64_t)(field), 8);                                         \
         else                                                                                       \
-            (field) = (__typeof__(field))cursor_number(&(c)->in, max);                             \
+            (field) = (typeof(field))cursor_number(&(c)->in, max);                                 \
     } while (0)
 
 /* The count of a list. Reading also makes room for its items. */

@@ -22,7 +22,7 @@ run(struct exchange *x, enum step from)
             if ((r = function(x)).then != THEN_NEXT)                                               \
                 break;                                                                             \
         }                                                                                          \
-        __attribute__((fallthrough));
+        [[fallthrough]];
 #define WAIT(...)
 #include "proxy/exchange/steps.def"
 #undef STEP

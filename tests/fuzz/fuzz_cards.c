@@ -25,7 +25,7 @@ gs_random_bytes(void *p, size_t len)
 }
 
 /* Takes the place of the filter, which would collect the body and then call cb. */
-__typeof__(mcp_filter_edit) __wrap_mcp_filter_edit;
+typeof(mcp_filter_edit) __wrap_mcp_filter_edit;
 
 void
 __wrap_mcp_filter_edit(struct exchange *x GS_UNUSED, mcp_edit_cb cb)

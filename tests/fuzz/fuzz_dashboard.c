@@ -105,9 +105,9 @@ take_step(struct step s)
     gs_buf_clear(&run.node.received);
 }
 
-__typeof__(gs_listener_new) __real_gs_listener_new, __wrap_gs_listener_new;
-__typeof__(h1_pool_new) __real_h1_pool_new, __wrap_h1_pool_new;
-__typeof__(gs_loop_run) __wrap_gs_loop_run;
+typeof(gs_listener_new) __real_gs_listener_new, __wrap_gs_listener_new;
+typeof(h1_pool_new) __real_h1_pool_new, __wrap_h1_pool_new;
+typeof(gs_loop_run) __wrap_gs_loop_run;
 
 struct gs_listener *
 __wrap_gs_listener_new(struct gs_loop *loop, int fd, const struct gs_listener_events *events)

@@ -52,7 +52,7 @@ encrypt_frame(struct session_stream *s, struct gs_slice body, size_t *len)
     return encrypt((struct session_to){ .stream = s }, body, len);
 }
 
-__typeof__(transmit_encrypt) __real_transmit_encrypt, __wrap_transmit_encrypt;
+typeof(transmit_encrypt) __real_transmit_encrypt, __wrap_transmit_encrypt;
 
 char *
 __wrap_transmit_encrypt(struct gossip *g, struct session_stream *s, struct wire_packet *p,

@@ -110,7 +110,7 @@ forge_certificate(struct step s, EVP_PKEY *key)
     return x;
 }
 
-__typeof__(credentials_present) __real_credentials_present, __wrap_credentials_present;
+typeof(credentials_present) __real_credentials_present, __wrap_credentials_present;
 
 bool
 __wrap_credentials_present(const struct credentials *c, const char *caller, SSL *ssl)
@@ -145,7 +145,7 @@ on_add(SSL *ssl, unsigned type, unsigned message, const unsigned char **out, siz
     return result;
 }
 
-__typeof__(SSL_CTX_add_custom_ext) __real_SSL_CTX_add_custom_ext, __wrap_SSL_CTX_add_custom_ext;
+typeof(SSL_CTX_add_custom_ext) __real_SSL_CTX_add_custom_ext, __wrap_SSL_CTX_add_custom_ext;
 
 int
 __wrap_SSL_CTX_add_custom_ext(SSL_CTX *context, unsigned type, unsigned messages,

@@ -95,7 +95,7 @@ on_reset(struct side *to, enum reason why GS_UNUSED)
     gs_free(r);
 }
 
-__typeof__(mesh_out_call) __real_mesh_out_call, __wrap_mesh_out_call;
+typeof(mesh_out_call) __real_mesh_out_call, __wrap_mesh_out_call;
 
 struct side *
 __wrap_mesh_out_call(struct mesh_out *o, const struct mesh_target *to, const struct head *h,

@@ -6,7 +6,7 @@
 
 #include <nghttp2/nghttp2.h>
 
-__typeof__(nghttp2_version) __real_nghttp2_version, __wrap_nghttp2_version;
+typeof(nghttp2_version) __real_nghttp2_version, __wrap_nghttp2_version;
 
 nghttp2_info *
 __wrap_nghttp2_version(int least)

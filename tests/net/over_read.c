@@ -26,7 +26,7 @@ read_past(const char *place, struct gs_slice bytes)
 
 /* ---- HTTP/1.1 ---- */
 
-__typeof__(h1_feed) __real_h1_feed, __wrap_h1_feed;
+typeof(h1_feed) __real_h1_feed, __wrap_h1_feed;
 
 enum reason
 __wrap_h1_feed(struct h1 *c, struct gs_slice bytes, size_t *used, struct gs_why *why)
@@ -40,9 +40,8 @@ __wrap_h1_feed(struct h1 *c, struct gs_slice bytes, size_t *used, struct gs_why 
 
 static _Thread_local const uint8_t *decrypted_end;
 
-__typeof__(SSL_read_ex) __real_SSL_read_ex, __wrap_SSL_read_ex;
-__typeof__(nghttp2_session_mem_recv) __real_nghttp2_session_mem_recv,
-    __wrap_nghttp2_session_mem_recv;
+typeof(SSL_read_ex) __real_SSL_read_ex, __wrap_SSL_read_ex;
+typeof(nghttp2_session_mem_recv) __real_nghttp2_session_mem_recv, __wrap_nghttp2_session_mem_recv;
 
 int
 __wrap_SSL_read_ex(SSL *ssl, void *out, size_t room, size_t *len)
@@ -68,8 +67,8 @@ static _Thread_local struct {
     const char *plain, *place;
 } last_packet;
 
-__typeof__(session_decrypt) __real_session_decrypt, __wrap_session_decrypt;
-__typeof__(wire_read_packet) __real_wire_read_packet, __wrap_wire_read_packet;
+typeof(session_decrypt) __real_session_decrypt, __wrap_session_decrypt;
+typeof(wire_read_packet) __real_wire_read_packet, __wrap_wire_read_packet;
 
 struct session_packet
 __wrap_session_decrypt(struct sessions *ss, struct gs_slice bytes, struct session_stream *stream,

@@ -6,7 +6,7 @@
 
 #include "mesh/features/capture/process/netlink.h"
 
-__typeof__(netlink_put_text) __real_netlink_put_text, __wrap_netlink_put_text;
+typeof(netlink_put_text) __real_netlink_put_text, __wrap_netlink_put_text;
 
 void
 __wrap_netlink_put_text(struct netlink_request *r, uint16_t type, const char *text)
@@ -16,7 +16,7 @@ __wrap_netlink_put_text(struct netlink_request *r, uint16_t type, const char *te
     __real_netlink_put_text(r, type, is_missing ? "missing" : text);
 }
 
-__typeof__(getifaddrs) __real_getifaddrs, __wrap_getifaddrs;
+typeof(getifaddrs) __real_getifaddrs, __wrap_getifaddrs;
 
 /* Fails in a pod while one of its addresses has the label "eth0:unread". */
 int

@@ -272,9 +272,9 @@ static struct relay { /* it chooses what the second handshake shares with the fi
 static enum { SIGNS, RECORDS, REPLAYS } signer;
 static unsigned char signature[CRYPTO_SIGNATURE_BYTES];
 
-__typeof__(SSL_get_client_random) __wrap_SSL_get_client_random, __wrap_SSL_get_server_random;
-__typeof__(EVP_DigestSign) __real_EVP_DigestSign, __wrap_EVP_DigestSign;
-__typeof__(SSL_set_msg_callback) __real_SSL_set_msg_callback, __wrap_SSL_set_msg_callback;
+typeof(SSL_get_client_random) __wrap_SSL_get_client_random, __wrap_SSL_get_server_random;
+typeof(EVP_DigestSign) __real_EVP_DigestSign, __wrap_EVP_DigestSign;
+typeof(SSL_set_msg_callback) __real_SSL_set_msg_callback, __wrap_SSL_set_msg_callback;
 
 void
 __wrap_SSL_set_msg_callback(SSL *ssl,

@@ -56,16 +56,16 @@ may_fail(struct gs_why *why)
     return below(8) == 0 ? gs_refuse(why, GS_E_IO, "the kernel refuses") : GS_E_OK;
 }
 
-__typeof__(gs_channel_send) __wrap_gs_channel_send;
-__typeof__(refused_change) __wrap_refused_change;
-__typeof__(refused_replace) __wrap_refused_replace;
-__typeof__(sandbox_apply) __wrap_sandbox_apply;
-__typeof__(sandbox_clean) __wrap_sandbox_clean;
-__typeof__(sandbox_find_addresses) __wrap_sandbox_find_addresses;
-__typeof__(sandbox_is_in_use) __wrap_sandbox_is_in_use;
-__typeof__(sandbox_open) __wrap_sandbox_open;
-__typeof__(sandbox_repair) __wrap_sandbox_repair;
-__typeof__(scan_run) __wrap_scan_run;
+typeof(gs_channel_send) __wrap_gs_channel_send;
+typeof(refused_change) __wrap_refused_change;
+typeof(refused_replace) __wrap_refused_replace;
+typeof(sandbox_apply) __wrap_sandbox_apply;
+typeof(sandbox_clean) __wrap_sandbox_clean;
+typeof(sandbox_find_addresses) __wrap_sandbox_find_addresses;
+typeof(sandbox_is_in_use) __wrap_sandbox_is_in_use;
+typeof(sandbox_open) __wrap_sandbox_open;
+typeof(sandbox_repair) __wrap_sandbox_repair;
+typeof(scan_run) __wrap_scan_run;
 
 void
 __wrap_gs_channel_send(struct gs_channel *c, const struct gs_message *m)

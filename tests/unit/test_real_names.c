@@ -24,9 +24,9 @@ static struct world {
     bool is_down; /* the DNS; otherwise it has all names in corp.example that start with "db" */
 } w;
 
-__typeof__(gs_resolve_start) __wrap_gs_resolve_start;
-__typeof__(gs_resolve_cancel) __wrap_gs_resolve_cancel;
-__typeof__(gs_file_read) __wrap_gs_file_read;
+typeof(gs_resolve_start) __wrap_gs_resolve_start;
+typeof(gs_resolve_cancel) __wrap_gs_resolve_cancel;
+typeof(gs_file_read) __wrap_gs_file_read;
 
 void
 __wrap_gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)

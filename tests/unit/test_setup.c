@@ -15,10 +15,10 @@
 static gs_err commit_error;
 static unsigned commits;
 
-__typeof__(nft_claim) __wrap_nft_claim;
-__typeof__(nft_commit) __wrap_nft_commit;
-__typeof__(routes_set) __wrap_routes_set, __wrap_routes_check_free;
-__typeof__(hosts_file_update) __wrap_hosts_file_update;
+typeof(nft_claim) __wrap_nft_claim;
+typeof(nft_commit) __wrap_nft_commit;
+typeof(routes_set) __wrap_routes_set, __wrap_routes_check_free;
+typeof(hosts_file_update) __wrap_hosts_file_update;
 
 gs_err
 __wrap_nft_claim(int fd, const char *table, struct gs_why *why)

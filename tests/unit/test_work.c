@@ -12,11 +12,11 @@
 
 static size_t compiles, lookups, comparisons;
 
-__typeof__(gs_regex_compile) __real_gs_regex_compile, __wrap_gs_regex_compile;
-__typeof__(gs_replace_compile) __real_gs_replace_compile, __wrap_gs_replace_compile;
-__typeof__(gs_map_find) __real_gs_map_find, __wrap_gs_map_find;
-__typeof__(objects_subset) __real_objects_subset, __wrap_objects_subset;
-__typeof__(policy_labels_within) __real_policy_labels_within, __wrap_policy_labels_within;
+typeof(gs_regex_compile) __real_gs_regex_compile, __wrap_gs_regex_compile;
+typeof(gs_replace_compile) __real_gs_replace_compile, __wrap_gs_replace_compile;
+typeof(gs_map_find) __real_gs_map_find, __wrap_gs_map_find;
+typeof(objects_subset) __real_objects_subset, __wrap_objects_subset;
+typeof(policy_labels_within) __real_policy_labels_within, __wrap_policy_labels_within;
 
 gs_err
 __wrap_gs_regex_compile(struct gs_slice pattern, struct gs_arena *a, const struct gs_regex **out,

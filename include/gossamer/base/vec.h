@@ -33,7 +33,7 @@
                                                                                                    \
         while (low_ < high_) {                                                                     \
             size_t middle_ = low_ + (high_ - low_) / 2;                                            \
-            __typeof__(&(v)->items[0]) item = &(v)->items[middle_];                                \
+            typeof(&(v)->items[0]) item = &(v)->items[middle_];                                    \
                                                                                                    \
             if (before)                                                                            \
                 low_ = middle_ + 1;                                                                \

@@ -66,7 +66,7 @@ static void
 pin_id(const struct maintaining *t, struct policy_object *o)
 {
     const struct catalog_owner *node = owners_find_name(&t->m->catalog, o->maint.node.text);
-    __typeof__(o->metadata.annotations) *all = &o->metadata.annotations;
+    typeof(o->metadata.annotations) *all = &o->metadata.annotations;
     char id[GS_ID_TEXT];
 
     /* Store the node's id in an annotation, but only if the object has no other annotations. Other

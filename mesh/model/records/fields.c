@@ -8,8 +8,8 @@
 #include "mesh/model/records/codes.h"
 
 /* STRUCT(x) is the C struct of the type or message x. The sample_ variables exist only for
- * __typeof__ and sizeof, so they are never defined. */
-#define STRUCT(type) __typeof__(sample_##type)
+ * typeof and sizeof, so they are never defined. */
+#define STRUCT(type) typeof(sample_##type)
 #define MESSAGE(message) extern struct message sample_##message;
 #define VARIANT(message, base) extern struct base sample_##message;
 #include "mesh/model/records/fields.def"
@@ -22,7 +22,7 @@ extern struct policy_bool sample_policy_bool;
 extern struct policy_time sample_policy_time;
 
 /* Does the member have the type of its row? */
-#define IS(value, type) __builtin_types_compatible_p(__typeof__(value), STRUCT(type))
+#define IS(value, type) __builtin_types_compatible_p(typeof(value), STRUCT(type))
 #define IS_ONE(message, member, type) IS(sample_##message.member, type)
 #define IS_LIST(message, member, type) IS(*sample_##message.member.items, type)
 #define IS_DICT(message, member, type)                                                             \

@@ -11,8 +11,8 @@
 
 double __wrap_latency_ratio(const struct latency_record *a, const struct latency_record *b,
                             uint64_t now_ms);
-__typeof__(cooling_delay_ms) __wrap_cooling_delay_ms;
-__typeof__(hang_on_timeout) __wrap_hang_on_timeout;
+typeof(cooling_delay_ms) __wrap_cooling_delay_ms;
+typeof(hang_on_timeout) __wrap_hang_on_timeout;
 
 /* A caller's timeout counts as no evidence. */
 enum hang_verdict

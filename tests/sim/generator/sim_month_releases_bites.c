@@ -44,15 +44,14 @@ static const struct bite {
 
 static enum fault fault;
 
-__typeof__(objects_subset) __real_objects_subset, __wrap_objects_subset;
-__typeof__(overrides_match) __real_overrides_match, __wrap_overrides_match;
-__typeof__(overrides_mark_waiting) __real_overrides_mark_waiting, __wrap_overrides_mark_waiting;
-__typeof__(rollout_why_needless) __real_rollout_why_needless, __wrap_rollout_why_needless;
-__typeof__(rollouts_apply) __real_rollouts_apply, __wrap_rollouts_apply;
-__typeof__(rollout_why_unsafe) __real_rollout_why_unsafe, __wrap_rollout_why_unsafe;
-__typeof__(catalog_update_selectors) __real_catalog_update_selectors,
-    __wrap_catalog_update_selectors;
-__typeof__(reapply_plan) __real_reapply_plan, __wrap_reapply_plan;
+typeof(objects_subset) __real_objects_subset, __wrap_objects_subset;
+typeof(overrides_match) __real_overrides_match, __wrap_overrides_match;
+typeof(overrides_mark_waiting) __real_overrides_mark_waiting, __wrap_overrides_mark_waiting;
+typeof(rollout_why_needless) __real_rollout_why_needless, __wrap_rollout_why_needless;
+typeof(rollouts_apply) __real_rollouts_apply, __wrap_rollouts_apply;
+typeof(rollout_why_unsafe) __real_rollout_why_unsafe, __wrap_rollout_why_unsafe;
+typeof(catalog_update_selectors) __real_catalog_update_selectors, __wrap_catalog_update_selectors;
+typeof(reapply_plan) __real_reapply_plan, __wrap_reapply_plan;
 
 const struct dr_subset *
 __wrap_objects_subset(const struct object_index *rules, struct gs_slice ns, struct gs_slice host,

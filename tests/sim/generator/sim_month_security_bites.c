@@ -44,9 +44,9 @@ static enum fault fault;
 
 /* ---- the faults ---- */
 
-__typeof__(opening_check) __real_opening_check, __wrap_opening_check;
-__typeof__(features_each_departure) __real_features_each_departure, __wrap_features_each_departure;
-__typeof__(json_str) __real_json_str, __wrap_json_str;
+typeof(opening_check) __real_opening_check, __wrap_opening_check;
+typeof(features_each_departure) __real_features_each_departure, __wrap_features_each_departure;
+typeof(json_str) __real_json_str, __wrap_json_str;
 extern const char *const __real_predict_start_paths[];
 const char *__wrap_predict_start_paths[8]; /* what a suggestion writes into its rule */
 

@@ -358,8 +358,8 @@ gossip_sim_core(struct gossip_loop *l)
 
 uint16_t gossip_sim_refused_kind;
 
-__typeof__(gossip_put) __real_gossip_put, __wrap_gossip_put;
-__typeof__(gossip_check_room) __wrap_gossip_check_room;
+typeof(gossip_put) __real_gossip_put, __wrap_gossip_put;
+typeof(gossip_check_room) __wrap_gossip_check_room;
 
 gs_err
 __wrap_gossip_check_room(struct gossip *g, const struct gossip_op *ops, size_t n,

@@ -38,8 +38,8 @@ __wrap_direct_each(const void *capture GS_UNUSED, seen_call_cb each GS_UNUSED, v
 /* Simulated work takes no time. So a scenario can make each decision of a suggestion advance the
  * clock that deadlines read. */
 static uint64_t decision_ns, worked_ns;
-__typeof__(gs_clock_ns) __real_gs_clock_ns, __wrap_gs_clock_ns;
-__typeof__(predict_is_admitted) __real_predict_is_admitted, __wrap_predict_is_admitted;
+typeof(gs_clock_ns) __real_gs_clock_ns, __wrap_gs_clock_ns;
+typeof(predict_is_admitted) __real_predict_is_admitted, __wrap_predict_is_admitted;
 
 uint64_t
 __wrap_gs_clock_ns(void)

@@ -43,8 +43,8 @@ record(const void *bytes, size_t len)
         gs_buf_put(&received[machines.here->index], bytes, len);
 }
 
-__typeof__(SSL_read_ex) __real_SSL_read_ex, __wrap_SSL_read_ex;
-__typeof__(envelope_decrypt) __real_envelope_decrypt, __wrap_envelope_decrypt;
+typeof(SSL_read_ex) __real_SSL_read_ex, __wrap_SSL_read_ex;
+typeof(envelope_decrypt) __real_envelope_decrypt, __wrap_envelope_decrypt;
 
 int
 __wrap_SSL_read_ex(SSL *ssl, void *out, size_t room, size_t *len)
