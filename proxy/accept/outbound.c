@@ -174,7 +174,7 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
                struct route_query *q, struct exchange_route *route)
 {
     struct worker *w = port->worker;
-    char authority[AUTHORITY_TEXT];
+    char authority[AUTHORITY_TEXT] GS_UNINITIALIZED;
     struct route_decision d;
     bool is_limited_by_holder;
 
@@ -257,7 +257,7 @@ begin(struct outbound_port *port, struct side *downstream, struct head *h,
 {
     struct exchange_route route = { .stat = NO_ID, .called = called, .client_host = called };
     struct conn *client = side_conn(downstream);
-    char authority[AUTHORITY_TEXT];
+    char authority[AUTHORITY_TEXT] GS_UNINITIALIZED;
     struct route_query q;
 
     /* Inside a tunnel, the credential of its CONNECT stays in effect. */

@@ -568,7 +568,7 @@ check_target(struct head *h, struct gs_why *why)
 static enum reason
 check_host(struct head *h, const struct facts *f, struct gs_why *why)
 {
-    char host[HOST_BYTES_MAX + 1];
+    char host[HOST_BYTES_MAX + 1] GS_UNINITIALIZED;
     size_t len;
     uint16_t port;
 

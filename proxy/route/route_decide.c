@@ -277,7 +277,7 @@ route_without_localhost(const struct route_query *q, char out[static HOST_BYTES_
 void
 route_decide(const struct route_query *q, struct route_decision *d)
 {
-    char text[HOST_BYTES_MAX + 1];
+    char text[HOST_BYTES_MAX + 1] GS_UNINITIALIZED;
     struct gs_slice host = { text, 0 };
     uint16_t port = q->port;
 

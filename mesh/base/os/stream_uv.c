@@ -159,7 +159,7 @@ tcp_flush(struct stream *s)
     struct tcp *t = tcp_of(s);
 
     while (s->queue.bytes > 0 && !t->connecting) {
-        struct iovec iov[WRITE_PIECES];
+        struct iovec iov[WRITE_PIECES] GS_UNINITIALIZED;
         char joined[JOINED_BYTES_MAX] GS_UNINITIALIZED;
         struct msghdr m = { .msg_iov = iov };
         /* If a FIN follows, MSG_MORE lets the kernel send it in the same packet as the data. */

@@ -208,7 +208,8 @@ may_use(const struct gs_slice *namespaces, uint32_t count, struct gs_slice ns)
 static uintptr_t
 find_ids(const struct names *n, struct gs_slice host, uint16_t port, struct gs_slice ns)
 {
-    char bytes[HOST_BYTES_MAX + sizeof(port)], scoped_bytes[2 * sizeof(bytes)];
+    char bytes[HOST_BYTES_MAX + sizeof(port)] GS_UNINITIALIZED;
+    char scoped_bytes[2 * sizeof(bytes)] GS_UNINITIALIZED;
     struct gs_slice key = make_key(bytes, host, port), scoped = GS_SLICE_NONE;
     const struct shard *shard = n->shards[names_shard(host)];
     uintptr_t ids = 0;
