@@ -179,6 +179,8 @@ esac
         ("analyze", "analyze"),
         ("why --open", "why --open --namespace shop"),
         ("why 8df1f354", "why 8df1f354"),
+        ("why -o json 8df1f354", "why -o json 8df1f354"),
+        ("why --since 20m", "why --since 20m --namespace shop"),
     ],
 )
 def test_the_plugin_of_kubectl_adds_the_namespace_where_it_belongs(typed, run, tmp_path):
