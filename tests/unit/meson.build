@@ -55,7 +55,7 @@ endforeach
 
 # This test repeats the random numbers and signatures of a handshake, as a relay could.
 handshake_wraps = '-Wl,--wrap=SSL_get_client_random,--wrap=SSL_get_server_random,--wrap=EVP_DigestSign,' \
-    + '--wrap=SSL_set_msg_callback'
+    + '--wrap=SSL_set_msg_callback,--wrap=SSL_CTX_new'
 
 # A test is one line: test_NAME.c, and what it links.
 unit_tests = {

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 #include <openssl/ssl.h>
 
+#include "mesh/base/tls/parts.h"
 #include "mesh/identity/key_record.h"
 #include "tests/unit/certs.h"
 #include "tests/unit/mem_loop.h"
@@ -352,6 +353,38 @@ a_proof_counts_only_in_its_own_handshake(void **state)
     signer = SIGNS;
 }
 
+/* ---- the library's defaults ---- */
+
+typeof(SSL_CTX_new) __real_SSL_CTX_new, __wrap_SSL_CTX_new;
+
+/* Another version of OpenSSL, or a host's openssl.cnf, could make a context begin like this. */
+SSL_CTX *
+__wrap_SSL_CTX_new(const SSL_METHOD *method)
+{
+    SSL_CTX *c = __real_SSL_CTX_new(method);
+
+    SSL_CTX_clear_options(c, UINT64_MAX);
+    SSL_CTX_set_options(c, SSL_OP_IGNORE_UNEXPECTED_EOF);
+    SSL_CTX_set_security_level(c, 0);
+    return c;
+}
+
+static void
+no_promise_rests_on_a_default(void **state GS_UNUSED)
+{
+    SSL_CTX *c = tls_ssl_context_new(TLS_client_method());
+    uint64_t options = SSL_CTX_get_options(c);
+
+    assert_true(options & SSL_OP_NO_RENEGOTIATION);
+    assert_true(options & SSL_OP_NO_COMPRESSION);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+    assert_true(options & SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
+    assert_false(options & SSL_OP_IGNORE_UNEXPECTED_EOF);
+    assert_int_equal(SSL_CTX_get_security_level(c), 2);
+    SSL_CTX_free(c);
+}
+
 int
 main(void)
 {
@@ -360,6 +393,7 @@ main(void)
         cmocka_unit_test(the_role_follows_from_the_key_and_not_from_the_name),
         cmocka_unit_test(the_server_proves_its_key_too),
         cmocka_unit_test(a_proof_counts_only_in_its_own_handshake),
+        cmocka_unit_test(no_promise_rests_on_a_default),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
