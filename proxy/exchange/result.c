@@ -645,8 +645,8 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     /* The holder has judged its provider, so this is no fault. But the holder's score falls,
      * because errors are fast, and would otherwise attract the calls that others can serve. */
     if (status >= 400 && exchange_is_to_holder(x)) {
-        if (status == 429 || status >= 500)
-            balance_count(x->worker, at, BALANCE_FAILURE);
+        balance_count(x->worker, at,
+                      status == 429 || status >= 500 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
         return;
     }
     /* Count no fault if the caller may have caused it. Also count none for a target that is a
@@ -690,8 +690,6 @@ result_refused(struct exchange *x)
         canary_on_response(x, 0, 0);
         canary_ignore(x);
     }
-    if (exchange_is_to_holder(x)) /* all holders have the same policy */
-        return;
     balance_observe_error(x->worker, e, latency_ns(x));
     if (exchange_is_balanced(x))
         balance_count(x->worker, worker_endpoint(x->worker, e), BALANCE_CLIENT_ERROR);

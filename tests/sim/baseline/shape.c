@@ -176,9 +176,13 @@ struct shape
 shape_draw(struct gs_rng *rng)
 {
     struct shape s = usual_shape();
+    uint32_t one_in = gs_rng_below(rng, 2) == 0 ? 2 : 8;
 
     GS_EACH(const struct parameter, p, parameters, GS_COUNT(parameters)) {
-        if (gs_rng_below(rng, 2) == 0 || p->offset == offsetof(struct shape, trouble))
+        bool is_always_drawn = p->offset == offsetof(struct shape, trouble) ||
+                               p->offset == offsetof(struct shape, load);
+
+        if (is_always_drawn || gs_rng_below(rng, one_in) == 0)
             draw(&s, p, rng);
     }
     return s;

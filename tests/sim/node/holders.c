@@ -400,13 +400,11 @@ a_rate_limited_holder_hands_calls_back(struct mesh *m)
 
 /* The streams keep the good holder busy, while the other one always looks idle. */
 static void
-quick_errors_attract_no_calls(struct mesh *m)
+expect_no_attraction(struct mesh *m)
 {
     struct answer *all[80];
     uint32_t good = 0;
 
-    shared_begin(m, "");
-    shared.targets[0][0].status = shared.targets[0][1].status = 502;
     for (size_t i = 0; i < GS_COUNT(all); i++) {
         all[i] = prompt_start(m, (struct prompt){ CODER, .is_stream = true });
         shared_run(m, SECOND / 2);
@@ -415,6 +413,34 @@ quick_errors_attract_no_calls(struct mesh *m)
         good += prompt_wait(m, all[i])->status == 200;
     expect(m, good >= 60 && !avoids_a_holder(m));
     shared_end(m);
+}
+
+static void
+quick_errors_attract_no_calls(struct mesh *m)
+{
+    shared_begin(m, "");
+    shared.targets[0][0].status = shared.targets[0][1].status = 502;
+    expect_no_attraction(m);
+}
+
+/* A provider's firewall may block the address of one holder. */
+static void
+quick_client_errors_attract_no_calls(struct mesh *m)
+{
+    shared_begin(m, "");
+    shared.targets[0][0].status = shared.targets[0][1].status = 403;
+    expect_no_attraction(m);
+}
+
+/* An operator adds a model to one holder after the other. Until then, a holder refuses it. */
+static void
+a_holder_that_refuses_attracts_no_calls(struct mesh *m)
+{
+    shared_begin(m, "");
+    shared.external[0] =
+        "{ name: llm, shared: true, targets: [{ url: 'http://2.test', serves: [old] }] }";
+    shared_reload(m);
+    expect_no_attraction(m);
 }
 
 static void
@@ -706,6 +732,8 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_holder_without_a_target_hands_calls_back),
     HOLDERS(a_rate_limited_holder_hands_calls_back),
     HOLDERS(quick_errors_attract_no_calls),
+    HOLDERS(quick_client_errors_attract_no_calls),
+    HOLDERS(a_holder_that_refuses_attracts_no_calls),
     HOLDERS(a_holder_with_a_refused_key_hands_calls_back),
     HOLDERS(a_call_that_a_target_has_got_is_not_handed_back, .timeouts.response_ms = 5000),
     HOLDERS(streams_outlast_planned_changes),
