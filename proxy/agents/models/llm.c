@@ -694,13 +694,15 @@ is_relayed(struct exchange *x)
     return l->from ? l->from->relays : found;
 }
 
-/* Did the caller leave or the time run out, with a prompt that is not charged yet? A provider may
- * bill such a request although its response has never arrived. */
+/* Did the caller leave, the time run out or the node stop, with a prompt that is not charged yet? A
+ * provider may bill such a request although its response has never arrived. */
 static bool
 is_abandoned(const struct exchange *x)
 {
+    enum reason r = x->result.reason;
+
     return x->retries.attempts > 0 && !x->attempt.is_charged &&
-           (x->result.reason == REASON_CLIENT_LEFT || x->result.reason == REASON_RESPONSE_TIMEOUT);
+           (r == REASON_CLIENT_LEFT || r == REASON_RESPONSE_TIMEOUT || r == REASON_DRAINING);
 }
 
 static bool

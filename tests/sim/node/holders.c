@@ -533,6 +533,27 @@ streams_outlast_planned_changes(struct mesh *m)
     shared_end(m);
 }
 
+/* A holder that stops waits only 30 s for its calls. The provider bills the others all the same. */
+static void
+a_holder_that_stops_bills_the_calls_that_it_cuts(struct mesh *m)
+{
+    struct answer *all[10];
+    uint32_t cut;
+
+    shared_begin(m, "");
+    shared.targets[1][0].status = HANGS;
+    for (size_t i = 0; i < GS_COUNT(all); i++)
+        all[i] = prompt_start(m, (struct prompt){ CODER });
+    shared_run(m, SECOND);
+    cut = shared.targets[1][0].asked;
+    stop_second(m);
+    for (size_t i = 0; i < GS_COUNT(all); i++)
+        (void)prompt_wait(m, all[i]);
+    expect(m, cut > 0 && shared_served() == GS_COUNT(all) - cut);
+    expect(m, billed_calls(m, NULL) == GS_COUNT(all));
+    shared_end(m);
+}
+
 static void
 a_killed_holder_loses_only_its_open_calls(struct mesh *m)
 {
@@ -740,6 +761,7 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_hanging_target_is_learned_once),
     HOLDERS(a_hanging_target_is_learned_once_by_any_timeout),
     HOLDERS(a_caller_does_not_stay_at_a_broken_holder),
+    HOLDERS(a_holder_that_stops_bills_the_calls_that_it_cuts),
     HOLDERS(a_killed_holder_loses_only_its_open_calls),
     HOLDERS(without_a_live_holder_calls_and_check_fail),
     HOLDERS(no_change_of_external_loses_a_bill),
