@@ -171,7 +171,8 @@ nudge(struct shape *s, const struct parameter *p, struct gs_rng *rng)
 }
 
 /* If all parameters were unusual at once, most calls would fail with and without the mesh. So half
- * of them keep their usual value. */
+ * of them keep their usual value. Even then, some parameter nearly always hides a fault that
+ * ordinary workloads meet, so in every second shape, only one in eight is drawn. */
 struct shape
 shape_draw(struct gs_rng *rng)
 {
