@@ -581,8 +581,9 @@ void
 attempt_failed(struct exchange *x, enum reason reported)
 {
     enum reason r = retries_credible_reason(x, reported);
-    bool stale = gs_fsm_is(&x->fsm, X_SENT) && x->attempt.reused &&
-                 (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
+    bool stale =
+        gs_fsm_is(&x->fsm, X_SENT) && x->attempt.reused &&
+        (r == REASON_UPSTREAM_UNREAD || (r == REASON_UPSTREAM_CLOSED && !trouble_is_hang_up(x)));
 
     if (!GS_HOLDS(r != REASON_NONE)) {
         fail_exchange(x, REASON_OWN_FAULT);
@@ -727,7 +728,7 @@ slot_refused(struct exchange *x, enum reason r)
 static bool
 node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcome)
 {
-    bool stale = outcome == OUTCOME_STALE;
+    bool stale = outcome == OUTCOME_STALE && !trouble_is_hang_up(x);
     enum reason r;
 
     details_from_node(x, h);

@@ -984,7 +984,8 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
     case REASON_UPSTREAM_RESET:
-        if (caller_was_slow(x))
+        if (caller_was_slow(x) ||
+            trouble_on_queue_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence))
             return;
         if (x->head.count <= HEAD_FIELDS_USUAL)
             record_fault(x, OUTLIER_LOCAL);

@@ -213,6 +213,15 @@ trouble_on_queue_timeout(struct exchange *x, struct tracker_evidence *endpoint)
     return true;
 }
 
+bool
+trouble_is_hang_up(const struct exchange *x)
+{
+    const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
+
+    return trouble_is_judged(x) && judgement_covers(x->attempt.endpoint) && x->attempt.load > 1 &&
+           e->pace.last_ms > SLOW_ERROR_RATIO * e->pace.calm_ms && is_late_error(x, e);
+}
+
 void
 trouble_on_refusal(struct exchange *x, struct tracker_evidence *endpoint)
 {
@@ -451,13 +460,14 @@ trouble_take_repeat(struct exchange *x, bool has_response)
     const struct endpoint *e = x->attempt.endpoint;
     const struct tracker_evidence *evidence;
     uint64_t now_ms = x->worker->loop->now_ms;
-    bool is_slow;
+    bool is_slow, is_hang_up = !has_response && trouble_is_hang_up(x);
 
-    if (!has_response || !trouble_is_judged(x) || !judgement_covers(e))
+    if (!(has_response || is_hang_up) || !trouble_is_judged(x) || !judgement_covers(e))
         return take_repeat(x, false);
     evidence = worker_endpoint(x->worker, e)->evidence;
     is_slow = is_late_error(x, evidence);
-    if (x->result.status == 504 && exceeds(x, evidence, 1, PATIENCE_MIN_MS) && may_only_be_slow(x))
+    if (is_hang_up || (x->result.status == 504 && exceeds(x, evidence, 1, PATIENCE_MIN_MS) &&
+                       may_only_be_slow(x)))
         return false;
     if (judgement_is_saturated(all, x->route.subset, now_ms) ||
         (is_slow && judgement_peers_reach(all, x->route.subset, e, PEERS_WERE_LATE, now_ms)))

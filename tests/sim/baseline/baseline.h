@@ -103,6 +103,7 @@ struct planned_server {
     uint32_t service; /* how many services follow its own in the chain */
     uint32_t places;
     bool is_troubled;
+    uint64_t lead_ns; /* its trouble ends so much earlier than that of the last server */
 };
 
 enum style { PLAIN, STREAM, POLL, ERRAND, MCP_SESSION, A2A_CONVERSATION };

@@ -35,6 +35,7 @@ struct job {                    /* one arrival of a call */
     struct peer *peer;
     uint32_t call;
     bool is_working;
+    bool is_overdue;         /* its server will hang up */
     bool has_headers;        /* of a stream */
     uint32_t parts;          /* that are left; a stream sends an event after each one */
     double part_ns, left_ns; /* the work of each part, and what is left of the current one */
@@ -59,7 +60,7 @@ has_trouble(const struct server *s, enum trouble t)
     uint64_t now_ns = machines.now_ns - run->start_ns;
 
     return p->shape.trouble == t && s->plan->is_troubled && now_ns >= p->trouble_from_ns &&
-           now_ns < p->trouble_until_ns;
+           now_ns + s->plan->lead_ns < p->trouble_until_ns;
 }
 
 static bool
@@ -129,6 +130,11 @@ answer(struct job *j, const char *fields)
 
     if (j->peer->job != j) /* it has timed out */
         return;
+    if (j->is_overdue) {
+        j->peer->job = NULL;
+        close_peer(j->peer);
+        return;
+    }
     switch (call_of(j)->style) {
     case STREAM:
         send_last(j->peer, "0\r\n\r\n");
@@ -163,7 +169,11 @@ on_timed_out(void *job, uint64_t unused GS_UNUSED)
 {
     struct job *j = job;
 
-    if (j->peer->job == j && !j->has_headers)
+    if (j->peer->job != j || j->has_headers)
+        return;
+    if (run->plan->shape.hangs_up)
+        j->is_overdue = true;
+    else
         respond(j->peer, 504, "", "{}");
 }
 

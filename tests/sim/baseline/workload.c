@@ -277,9 +277,15 @@ draw_trouble(struct drawing *d)
     uint32_t first = gs_rng_below(&d->rng, s->servers);
     uint64_t outage_ns = (uint64_t)(s->outage * SECOND);
 
-    for (uint32_t i = 0; i < s->servers; i++)
-        p->servers[(first + i) % s->servers].is_troubled =
-            i < s->troubled || s->trouble == THROTTLED;
+    for (uint32_t i = 0; i < s->servers; i++) {
+        struct planned_server *server = &p->servers[(first + i) % s->servers];
+
+        server->is_troubled = i < s->troubled || s->trouble == THROTTLED;
+        if (server->is_troubled && s->trouble == RECOVERING && i > 0) {
+            server->lead_ns = i * s->stagger * SECOND;
+            outage_ns += s->stagger * SECOND;
+        }
+    }
     GS_EACH(struct planned_call, c, p->calls, p->call_count)
         c->is_unlucky =
             fraction(d) <= s->share && (s->trouble != CRASHING || one_in(d, CRASHES_IN));
