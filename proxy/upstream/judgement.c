@@ -16,6 +16,7 @@
 /* From this share of late calls on, the next zone helps. That costs little, so three such calls in
  * a row are enough. It also holds for errors, because a server that refuses calls is never late. */
 #define STRAINED 0.3f
+#define DOWN 0.75f       /* an endpoint with this share of failures is down */
 #define REST_PATIENCES 4 /* the longest rest after a collapse, in units of the callers' patience */
 #define QUEUED_RATIO                                                                               \
     1.5 /* a call that takes this many times as long as a calm one may have waited */
@@ -61,6 +62,8 @@ judgement_add_result(struct judgement_record *r, bool has_failed, uint32_t in_fl
 
     shares.failing = next_share(shares.failing, has_failed, GS_MAX(in_flight, (uint32_t)SAMPLES));
     judgement_set(r, shares, now_ms);
+    if (has_failed && shares.failing >= DOWN)
+        r->down_ms = now_ms;
     /* One error is enough if the endpoint has more calls than it has ever been seen to handle. */
     if (has_failed && (shares.failing >= STRAINED || in_flight > GS_MAX(r->proven_load, 1u)))
         r->strained_ms = now_ms;
@@ -201,6 +204,8 @@ struct sample { /* of the usable peers */
     struct peer {
         struct judgement_shares shares;
         bool is_full;
+        bool
+            is_flooded; /* it has just been down, and has all the calls that it is known to handle */
     } items[PEERS_MAX];
     uint32_t count;
     bool lacks_some; /* an endpoint was left out, for example because it is ejected */
@@ -219,8 +224,9 @@ sample_peers(const struct trackers *t, const struct subset *s, const struct endp
         const struct endpoint *e = peers.endpoints[i];
         const struct tracker *tracker = trackers_at(t, e->tracker);
         const struct tracker_evidence *evidence = trackers_evidence(t, e->tracker);
-        struct peer p = { judgement_shares(&evidence->judgement, now_ms),
-                          judgement_is_full(&evidence->judgement, now_ms) };
+        const struct judgement_record *r = &evidence->judgement;
+        struct peer p = { judgement_shares(r, now_ms), judgement_is_full(r, now_ms),
+                          judgement_was_down(r, now_ms) && tracker->active >= r->proven_load };
 
         if (p.shares.late > 0 && has_drained(evidence, tracker->active, now_ms))
             p.shares.late = 0;
@@ -304,7 +310,11 @@ judgement_refuses_calls(const struct trackers *t, const struct subset *s, uint64
 /* Suppose that one instance fails three calls in ten. To avoid those errors is a bad trade long
  * before half of the calls are late at the others. So the share of late calls that counts falls
  * with the worst share of errors: it is a half for an endpoint that always fails, and an eighth for
- * one that fails half of the time. An ejected endpoint counts as failing always. */
+ * one that fails half of the time. An ejected endpoint counts as failing always.
+ *
+ * Suppose that a database was down, and that its clients reconnect a few seconds apart. The first
+ * one that is back would get all calls, and its queue would be too long before any call is late. So
+ * an endpoint that has just been down counts as late from the highest load that it has handled. */
 bool
 judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t now_ms)
 {
@@ -312,7 +322,7 @@ judgement_lacks_room(const struct trackers *t, const struct subset *s, uint64_t 
     float worst = sample.lacks_some ? 1 : 0;
 
     GS_EACH(struct peer, p, sample.items, sample.count) {
-        p->shares.late = p->is_full ? 1 : fmaxf(p->shares.late, p->shares.refused);
+        p->shares.late = p->is_full || p->is_flooded ? 1 : fmaxf(p->shares.late, p->shares.refused);
         worst = fmaxf(worst, p->shares.failing);
     }
     return judge(&sample, worst < JUDGEMENT_OFTEN

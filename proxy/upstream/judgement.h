@@ -64,13 +64,21 @@ judgement_has_lost(const struct judgement_record *r, uint64_t now_ms)
     return r->lost_call_ms != 0 && now_ms < r->lost_call_ms + TROUBLE_FULL_MAX_MS;
 }
 
+/* Have nearly all calls failed there a moment ago? */
+static inline bool
+judgement_was_down(const struct judgement_record *r, uint64_t now_ms)
+{
+    return r->down_ms != 0 && now_ms < r->down_ms + TROUBLE_RETURN_MS;
+}
+
 /* If this is false, a call may go to the endpoint whatever the state of its service. So the usual
  * request needs only this test. */
 static inline bool
 judgement_is_doubtful(const struct judgement_record *r, uint64_t now_ms)
 {
     return r->failing >= JUDGEMENT_OFTEN || r->late >= JUDGEMENT_OFTEN ||
-           r->refused >= JUDGEMENT_OFTEN || (r->collapsed_ms != 0 && judgement_is_full(r, now_ms));
+           r->refused >= JUDGEMENT_OFTEN || judgement_was_down(r, now_ms) ||
+           (r->collapsed_ms != 0 && judgement_is_full(r, now_ms));
 }
 
 /* Does a queue seem to form there? That shows before calls are late, but less surely. */

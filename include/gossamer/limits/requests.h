@@ -34,6 +34,8 @@
 /* Once all instances of a node's own zone are late or refuse calls, the next zone shares their
  * calls for this long. */
 #define TROUBLE_SPILL_MS 60000
+/* After an outage of a whole service, its instances usually return within this time. */
+#define TROUBLE_RETURN_MS 20000
 /* An instance in a node's own zone gets at least this many of its calls at once, before further
  * ones go to the next zone. */
 #define TROUBLE_BURST_CALLS 16
