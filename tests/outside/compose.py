@@ -82,7 +82,7 @@ def import_image(engine, folder, name, *changes):
 
 
 def build_base():
-    """A Debian 12 with Python, which uses this machine's mirrors. It stands in for python:3.12-slim."""
+    """A Debian 12 with Python, which uses this machine's mirrors. It stands in for python:3.15-slim."""
     mirrors = run(
         "apt-get",
         "indextargets",
