@@ -1,5 +1,6 @@
 """A new process takes over, and sockets come from a service manager. The logic is in the simulator."""
 
+import ctypes
 import json
 import os
 import pathlib
@@ -15,6 +16,15 @@ import pytest
 from lib.gossamer import CHECK, cli, service
 from lib.http1 import Client, request
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
+
+# Some builds of Python lack os.pidfd_open(), for example that of conda-forge. So we make the system calls ourselves.
+SYS_PIDFD_SEND_SIGNAL, SYS_PIDFD_OPEN = 424, 434
+
+
+def syscall(*arguments):
+    result = ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, arguments))
+    assert result >= 0, os.strerror(ctypes.get_errno())
+    return result
 
 
 def test_streams_and_connections_survive(mesh):
@@ -182,12 +192,12 @@ def test_a_reload_under_systemd(mesh):
         old, n.env = n.process, {"INVOCATION_ID": "1", "WATCHDOG_PID": "1"}
         n.retired.append(old)
         n.spawn("--take-over", "--detach").wait()
-        new = os.pidfd_open(int(manager.wait("MAINPID")))
+        new = syscall(SYS_PIDFD_OPEN, int(manager.wait("MAINPID")), 0)
         try:
             manager.wait("WATCHDOG")
             assert old.wait(DEADLINE_S) == 0 and n.request("GET", "/ready")[0] == 200
         finally:
-            signal.pidfd_send_signal(new, signal.SIGTERM)
+            syscall(SYS_PIDFD_SEND_SIGNAL, new, signal.SIGTERM, 0, 0)
         manager.wait("STOPPING")
         assert select.select([new], [], [], DEADLINE_S)[0]
 

@@ -5,6 +5,7 @@ import base64
 import contextlib
 import os
 import ssl
+import tempfile
 
 from cryptography.exceptions import InvalidTag
 
@@ -101,7 +102,7 @@ class Member(gossip.Peer):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         context.set_alpn_protocols(["h2"])
-        with open(os.memfd_create("certificate"), "w") as file:  # ssl reads certificates only from files
+        with tempfile.TemporaryFile("w") as file:  # ssl reads certificates only from files
             file.write(certificate(self.key, f"spiffe://cluster.local/{path}", self.credentials.grant(self.public)))
             file.flush()
             context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
