@@ -2,7 +2,7 @@
 # Parts of them: threads (unit tests that start some), oracles (tests of the simulators and of lint
 # themselves, which `./run test` runs only if it is asked to, and CI always).
 # A test that cannot run here exits 77, which is a skip. tests/summary.py counts the cases inside.
-python = find_program('/usr/bin/python3', 'python3') # the one python3-pytest is installed for
+python = find_program(get_option('python'), 'python3')
 
 subdir('unit')
 subdir('sim')

@@ -82,26 +82,26 @@ cmd_bench() {
     case $name in
     cpu) packages="$packages nghttp2-client" compared='haproxy nginx' ;;
     idle) compared='haproxy nginx' ;;
-    instructions | tokens) packages="$packages valgrind python3-cryptography python3-jwt" compared=haproxy ;;
+    instructions | tokens) packages="$packages valgrind" compared=haproxy ;;
     changes) packages="$packages valgrind" ;;
     neighbours | fanout) ;;
     bodies) packages="$packages valgrind" compared=haproxy ;;
     objects) ;;
     models) packages="$packages valgrind python3-venv" ;;
     streams | distance) compared=haproxy ;;
-    agents) packages="$packages python3-httpx python3-uvicorn" compared=haproxy ;;
-    handshake) packages=$test_packages compared=haproxy ;;
-    captured) packages="$test_packages valgrind" ;;
+    agents) packages="$packages python3-httpx python3-uvicorn" compared=haproxy python=$system_python ;;
+    handshake) compared=haproxy ;;
+    captured) packages="$packages valgrind" ;;
     gossip) packages="$packages nftables" compared=serf ;;
     gray | blackout | usage) packages="$packages nftables" ;;
     nodes | slots | elsewhere | replay) ;;
     conversations) packages="$packages python3-venv" ;;
     inference)
         ensure python3
-        exec /usr/bin/python3 -B "$here/tests/bench/inference.py" "$@"
+        exec "$python" -B "$here/tests/bench/inference.py" "$@"
         ;;
-    apply | crowd) packages=$test_packages ;;
-    dashboard) packages="$test_packages $browser_packages" ;;
+    apply | crowd) ;;
+    dashboard) packages="$packages $browser_packages" ;;
     help | --help | -h)
         bench_usage
         return
@@ -115,12 +115,18 @@ cmd_bench() {
     case $name in
     instructions | tokens | changes | streams | distance | nodes | blackout | fanout) have go || packages="$packages golang-go" ;;
     esac
-    ensure $build_packages $packages
+    case $name in
+    instructions | tokens | handshake | captured | apply | crowd | dashboard) ensure_tests $packages ;;
+    *)
+        ensure $build_packages $packages
+        test_python=$python # these import none of the tests' modules
+        ;;
+    esac
     build_dir build
     [ "${GOSSAMER_BIN:-}" ] || build_program
     export GOSSAMER_BIN="${GOSSAMER_BIN:-$build/gossamer}" BENCH_DIR="$build/bench"
     ensure_servers $compared
-    set -- /usr/bin/python3 -B "$here/tests/bench/$name.py" "$@"
-    [ "$name" != captured ] || set -- /usr/bin/python3 -B "$here/tests/net/private.py" "$@"
+    set -- "$test_python" -B "$here/tests/bench/$name.py" "$@"
+    [ "$name" != captured ] || set -- "$test_python" -B "$here/tests/net/private.py" "$@"
     exec "$@"
 }

@@ -73,6 +73,7 @@ def check_without_apt():
 def check_with_apt():
     status, text = with_apt()
     assert status == 0 and " install --no-install-recommends gcc " in text, text
+    assert " python3-pytest " in text, text  # PATH has no newer Python here
     status, text = with_apt("libjs-chart.js) version=none ;;")
     assert status == 0 and "libjs-chart.js" not in text, text
     status, text = with_apt("meson) version=0.61.2-1 ;; libllhttp-dev) version=none ;;")

@@ -2,7 +2,7 @@
 
 The responses come from responses.json. If a response has changed, or a route is new, add it to examples() and record it:
 
-    GOSSAMER_RECORD=1 python3 -B -m pytest -p no:cacheprovider tests/net/test_reference.py && ./run reference
+    GOSSAMER_RECORD=1 "$(./run python)" -B -m pytest -p no:cacheprovider tests/net/test_reference.py && ./run reference
 
 That rewrites only the responses that no longer fit."""
 

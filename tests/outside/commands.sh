@@ -46,14 +46,20 @@ END
 
 # Builds the program, and installs what all these tests need.
 prepare() { # prepare PACKAGE...
-    ensure $build_packages $test_packages "$@"
+    ensure_tests "$@"
     build_program
+}
+
+# Some tests start their Python in a pod or as another user, where a Python in a home folder is out of reach.
+prepare_with_system_python() { # prepare_with_system_python PACKAGE...
+    python=$system_python
+    prepare "$@"
 }
 
 start() { # start SCRIPT [ARGUMENT...]: does not return
     script=$1
     shift
-    GOSSAMER_BIN=$build/gossamer exec /usr/bin/python3 -B "$here/tests/outside/$script" "$@"
+    GOSSAMER_BIN=$build/gossamer exec "$test_python" -B "$here/tests/outside/$script" "$@"
 }
 
 outside_arm64() { # outside_arm64 [ARGUMENT...]: the arguments select tests, as for meson test
@@ -72,7 +78,7 @@ outside_arm64() { # outside_arm64 [ARGUMENT...]: the arguments select tests, as 
     status=0
     export QEMU_CPU="${QEMU_CPU:-cortex-a72}" # a plain ARMv8.0, without extensions that are slow to emulate
     meson test -C "$build" --timeout-multiplier 10 "$@" || status=$? # builds only these tests
-    exec /usr/bin/python3 -B "$here/tests/summary.py" "$build" "$status"
+    exec "$python" -B "$here/tests/summary.py" "$build" "$status"
 }
 
 outside_stock() {
@@ -90,7 +96,7 @@ outside_container() {
 
 outside_release() {
     need_apt './run outside release'
-    ensure $test_packages debootstrap curl
+    ensure_tests debootstrap curl
     build_dir build
     start release.py "$@"
 }
@@ -140,7 +146,7 @@ cmd_outside() {
         start hangs.py "$@"
         ;;
     kubernetes)
-        prepare ca-certificates python3-venv python3-yaml lua5.1
+        prepare_with_system_python ca-certificates python3-venv python3-yaml lua5.1
         compile gossamer-cni
         start kubernetes.py "$@"
         ;;
@@ -157,7 +163,7 @@ cmd_outside() {
         BUILD_DIR=$build exec "$here/tests/outside/modules"
         ;;
     parity)
-        prepare python3-venv curl ca-certificates
+        prepare_with_system_python python3-venv curl ca-certificates
         compile gossamer-cni
         start parity.py "$@"
         ;;
@@ -174,7 +180,7 @@ cmd_outside() {
         start screenshot.py "$@"
         ;;
     stacks)
-        prepare python3-venv python3-yaml
+        prepare_with_system_python python3-venv python3-yaml
         start stacks.py "$@"
         ;;
     transparent | tutorial)
