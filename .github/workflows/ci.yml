@@ -31,7 +31,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 95 # .ci/run stops by itself after 90 minutes
     container:
-      image: debian:12
+      image: python:3.15-slim-bookworm # Debian 12 with the Python of .python-version
       # Some stages create namespaces and mounts. --init reaps the processes that tests orphan.
       options: --privileged --init
     steps:
@@ -41,6 +41,13 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-go@v5
+        with:
+          go-version: '1.27'
+          cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: .ci/run job ${{ matrix.stages }}
       - if: failure()
         uses: actions/upload-artifact@v4

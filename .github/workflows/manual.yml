@@ -28,6 +28,9 @@ jobs:
       - if: github.ref == 'refs/heads/main'
         id: pages
         uses: actions/configure-pages@v5
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
       - run: ./run manual
         env:
           SITE_URL: ${{ steps.pages.outputs.base_url }}

@@ -16,12 +16,12 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: debian:12
+      image: python:3.15-slim-bookworm # Debian 12 with the Python of .python-version
       options: --privileged --init # the clients run in a network namespace
     steps:
       - run: >-
           apt-get update && apt-get install -y --no-install-recommends
-          git ca-certificates bzip2 default-jdk-headless maven
+          git ca-certificates bzip2 maven
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
@@ -32,7 +32,11 @@ jobs:
           cache: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
