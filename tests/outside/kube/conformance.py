@@ -7,7 +7,7 @@ import shlex
 import counterparts
 from kube import lab
 
-MODULE = "sigs.k8s.io/gateway-api"  # go/conformance pins 1.6.3, because 1.7 needs Go 1.27
+MODULE = "sigs.k8s.io/gateway-api"  # go/conformance pins 1.6.3; the tests of 1.7 have not been run yet
 SUITE = f"{MODULE}/conformance"  # a module of its own
 ECHO = "istio.io/istio/pkg/test/echo/cmd"
 # Every feature that has a mesh test.
