@@ -29,7 +29,7 @@ KEY = "sk-" + "0123456789abcdef" * 4
 
 
 def python(args):
-    return counterparts.python(counterparts.LITELLM_PACKAGES if args.litellm else counterparts.PRICE_PACKAGES)
+    return counterparts.litellm_python() if args.litellm else counterparts.python(counterparts.PRICE_PACKAGES)
 
 
 def small_call(model):

@@ -16,17 +16,18 @@ from lib.wait import BIN  # noqa: E402
 
 FOLDER = pathlib.Path(os.environ.get("GOSSAMER_OUTSIDE") or pathlib.Path(BIN).parent / "outside")
 PRIVATE = sys.executable, "-B", HERE.parent / "net" / "private.py", "--pids"  # runs a command without a route out
-PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.0", "grpcio-reflection==1.86.0"]
-GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.76.1"]
+SYSTEM_PYTHON = "/usr/bin/python3"  # for counterparts that cannot be installed for Python 3.15 yet
+PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.1", "grpcio-reflection==1.86.1"]
+GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.80.0"]
 SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt").read_text().split()
 PRICE_PACKAGES = ["genai-prices==0.4.2"]
 BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", *PRICE_PACKAGES]
 LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
-A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.58.0"]
+A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.59.1"]
 POOL_PACKAGES = ["psycopg[binary]==3.3.11", "psycopg-pool==3.3.4"]
 ROUTER_PACKAGES = ["sglang-router==0.3.2"]
 SPIRE_VERSION = "v1.13.3"
-AGENT_PACKAGES = ["openai==3.76.1", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.8.0"]
+AGENT_PACKAGES = ["openai==3.80.0", "anthropic==2.25.0", "mcp==2.4.1", "gguf==0.19.0", "huggingface_hub==2.10.0"]
 
 
 class Missing(Exception):
@@ -136,14 +137,27 @@ def java(pom=HERE / "java" / "pom.xml"):
     return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classpath.read_text()]
 
 
-def python(packages=PYTHON_PACKAGES, pip_options=()):
-    """A Python that has these packages."""
-    venv = _cached("venv", " ".join(packages))
+def python(packages=PYTHON_PACKAGES, pip_options=(), base=sys.executable):
+    """A Python that has these packages. It has the version of `base`."""
+    venv = _cached("venv", " ".join([os.path.realpath(base), *packages]))
     if not (venv / "complete").exists():
-        _run(sys.executable, "-m", "venv", venv)
+        _run(base, "-m", "venv", venv)
         _run(str(venv / "bin" / "pip"), "install", "-q", *pip_options, *packages)
         (venv / "complete").touch()
     return str(venv / "bin" / "python")
+
+
+def litellm_python():
+    """A Python that has LiteLLM. Its dependency fastapi-sso has no build for Python 3.15 yet."""
+    return python(LITELLM_PACKAGES, base=SYSTEM_PYTHON)
+
+
+def node():
+    """The Node.js of PATH, if it is as new as node/package.json demands."""
+    lowest = int(json.loads((HERE / "node" / "package.json").read_text())["engines"]["node"].removeprefix(">="))
+    if int(_run("node", "-p", "parseInt(process.versions.node)")) < lowest:
+        raise Missing(f"node is older than version {lowest}")
+    return pathlib.Path(_run("node", "-p", "process.execPath").strip())
 
 
 def npm(*packages):
@@ -171,8 +185,8 @@ def llama_server(layers=0):
 
 
 def sglang_router():
-    """The command that runs SGLang's router for model servers."""
-    return [pathlib.Path(python(ROUTER_PACKAGES)).with_name("sglang-router"), "launch"]
+    """The command that runs SGLang's router for model servers. Its dependency orjson has no build for Python 3.15 yet."""
+    return [pathlib.Path(python(ROUTER_PACKAGES, base=SYSTEM_PYTHON)).with_name("sglang-router"), "launch"]
 
 
 def guest_files():
@@ -219,11 +233,11 @@ def debian(*packages):
 # ---- each of these takes a pinned package, and returns it with the newest version of its registry ----
 
 
-def newest_python(pin):
+def newest_python(pin, base=sys.executable):
     """The version that `pip install` would choose. A newer one may need a dependency that is not published yet."""
     name = pin.partition("==")[0]
     plan = _run(
-        sys.executable,
+        python(["pip"], base=base),
         "-m",
         "pip",
         "install",

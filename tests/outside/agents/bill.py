@@ -32,7 +32,7 @@ from lib import gossamer
 from lib.addresses import new_address
 from lib.wait import BIN
 
-CODEX = "@openai/codex@0.177.4"
+CODEX = "@openai/codex@0.182.0"
 MODEL, MESSAGES = "m", [{"role": "user", "content": "Say hello."}]
 
 
@@ -235,7 +235,7 @@ def call_all():
 def check_litellm(mesh, node, provider):
     """As in the manual: LiteLLM translates OpenAI's API to Anthropic's."""
     host, model = new_address(), "claude-sonnet-4-5"
-    program = pathlib.Path(counterparts.python(counterparts.LITELLM_PACKAGES)).with_name("litellm")
+    program = pathlib.Path(counterparts.litellm_python()).with_name("litellm")
     key, headers = f"sk-{uuid.uuid4().hex}{uuid.uuid4().hex}", mesh.folder / "litellm.headers"
     headers.touch(0o600)
     headers.write_text(f"Authorization: Bearer {key}\n")

@@ -19,7 +19,7 @@ import counterparts
 import ollama_checks
 from account import MODELS, bill, money, start_provider
 from caller import Caller
-from languages import Go, Java, Python, Shell, TypeScript, first_example
+from languages import Go, Java, Python, Shell, SystemPython, TypeScript, first_example
 from kube import lab
 from kube.lab import expect, report
 from lib import gossamer
@@ -64,7 +64,7 @@ CLIENTS = {
     # The README names its model by a string, which means Vercel's own gateway unless a default provider is set.
     "vercel": Client(
         TypeScript,
-        "ai@7.1.21 @ai-sdk/openai@4.0.145 @ai-sdk/anthropic@4.0.129 @ai-sdk/google@4.0.137",
+        "ai@7.1.27 @ai-sdk/openai@4.0.145 @ai-sdk/anthropic@4.0.129 @ai-sdk/google@4.0.150",
         VERCEL,
         "vercel.mts",
         8,
@@ -94,7 +94,12 @@ CLIENTS = {
         Shell, "@google/gemini-cli@0.72.0", GEMINI, "gemini.sh", 1, Example("gemini -p"), setup=GEMINI_SETUP
     ),
     "crewai": Client(
-        Python, "crewai==1.15.44", OPENAI, "crew.py", 1, Example("kickoff", after="AdvancedAnalysisFlow().kickoff()")
+        SystemPython,
+        "crewai==1.15.44",
+        OPENAI,
+        "crew.py",
+        1,
+        Example("kickoff", after="AdvancedAnalysisFlow().kickoff()"),
     ),
     "openai-go": Client(Go, "github.com/openai/openai-go/v3@v3.111.0", OPENAI, "openai.go", 2, Example("func main")),
     "openai-java": Client(Java, "com.openai:openai-java:4.111.0", OPENAI, "OpenAI.java", 2),

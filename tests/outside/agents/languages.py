@@ -5,12 +5,12 @@ readme()          the README that came with the first package
 fences            the names of the language in a README's code blocks
 """
 
+import functools
 import pathlib
 import re
+import sys
 
 import counterparts
-
-NODE_JS = "nodejs=24.16.0"  # Vercel's SDK needs 22, and Debian 12 has 18
 
 
 def saved(source, suffix, folder=counterparts.FOLDER):
@@ -30,10 +30,11 @@ def first_example(language, call):
 
 class Python:
     fences, newest = "python|py", staticmethod(counterparts.newest_python)
+    base = sys.executable
 
     def __init__(self, pins):
         self.name = re.match(r"[\w-]+", pins[0])[0].replace("-", "_")
-        self.python = pathlib.Path(counterparts.python(pins, ["--no-compile", "--prefer-binary"]))
+        self.python = pathlib.Path(counterparts.python(pins, ["--no-compile", "--prefer-binary"], self.base))
 
     def command(self, source):
         return [self.python, saved(source, ".py")]
@@ -42,11 +43,18 @@ class Python:
         return next(self.python.parents[1].glob(f"lib/*/site-packages/{self.name}-*/METADATA")).read_text()
 
 
+class SystemPython(Python):
+    """For a client that has no release for the Python of .python-version yet."""
+
+    base = counterparts.SYSTEM_PYTHON
+    newest = staticmethod(functools.partial(counterparts.newest_python, base=base))
+
+
 class TypeScript:
     fences, newest = "ts|typescript|js|javascript", staticmethod(counterparts.newest_npm)
 
     def __init__(self, pins):
-        self.node, self.folder = counterparts.conda(NODE_JS) / "bin" / "node", counterparts.npm(*pins)
+        self.node, self.folder = counterparts.node(), counterparts.npm(*pins)
         self.name = pins[0].rpartition("@")[0]
 
     def command(self, source):
