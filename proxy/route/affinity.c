@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 
+#include <gossamer/judgement.h>
 #include <gossamer/route.h>
 #include <gossamer/limits/io.h>
 #include <gossamer/limits/services.h>
@@ -192,6 +193,31 @@ responded_ms(struct trackers *t, const struct endpoint *e)
     return GS_MAX(GS_MAX(headers_ms, answer_ms), e->healthy_since_ms);
 }
 
+/* Suppose that all servers lose their database. Their calls then fail like those of a dead server,
+ * but each still has its sessions, and may recover a few seconds after the first one. A peer
+ * that gets few calls shows the outage before its share of failures does: its last call has failed,
+ * and it has not responded since e fell silent. */
+static bool
+shares_outage(const struct exchange *x, const struct endpoint *e, uint64_t silent_since_ms)
+{
+    struct trackers *t = x->worker->root->trackers;
+    const struct subset *s = x->route.subset;
+
+    if (!s)
+        return false;
+    for (uint32_t i = 0; !s->panic && i < s->count; i++) {
+        const struct endpoint *peer = s->endpoints[i];
+        const struct judgement_record *r = &trackers_evidence(t, peer->tracker)->judgement;
+        bool has_stopped =
+            trackers_at(t, peer->tracker)->faults != 0 && responded_ms(t, peer) < silent_since_ms;
+
+        if (peer->hash != e->hash && !has_stopped &&
+            judgement_shares(r, x->worker->loop->now_ms).failing < JUDGEMENT_BAD)
+            return false;
+    }
+    return true;
+}
+
 /* A healthy server can take longer for a call than its caller waits, or drop one connection. So the
  * wait for a response proves nothing, and the silence begins only when the first call has failed.
  * It must be confirmed by a call that was sent after that. The wait for a connect does count. */
@@ -209,6 +235,10 @@ affinity_on_no_response(const struct exchange *x, const struct endpoint *e, enum
 
     if (evidence->silent_since_ms < last_ms || evidence->silent_since_ms == 0)
         evidence->silent_since_ms = is_connect ? GS_MAX(started_ms, last_ms) : now_ms;
+    if (!is_connect && shares_outage(x, e, evidence->silent_since_ms)) {
+        evidence->silent_since_ms = 0;
+        return;
+    }
     if (!is_connect && started_ms < evidence->silent_since_ms)
         return;
     if (has_refused || now_ms >= evidence->silent_since_ms + STREAM_DEAD_MS)

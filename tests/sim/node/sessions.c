@@ -145,6 +145,51 @@ a_session_stays_until_its_instance_is_silent(struct mesh *m)
     }
 }
 
+/* Both instances lose their database, and the other one gets it back first. That one gets a
+ * call every `period_s`. */
+static void
+expect_to_outlast_a_shared_outage(struct mesh *m, bool other_stays_healthy, int period_s)
+{
+    char field[128];
+    struct instance *home = &m->instances[sessions_begin(m, field)->index];
+    struct instance *other = &m->instances[1 - home->index];
+    const struct ask call = { .method = "POST", .fields = field };
+
+    home->unready = true;
+    other->unready = !other_stays_healthy;
+    instance_mood(home, "503");
+    instance_mood(other, "503");
+    for (int second = 0; second < 50; second++) {
+        if (second == 40) {
+            other->unready = false;
+            instance_mood(other, "ok");
+        }
+        if (second % period_s == 0)
+            (void)ask(m, &(struct ask){ .method = "POST" });
+        expect(m, served_by(ask(m, &call)) == home);
+        mesh_run(m, SECOND);
+    }
+    /* If only the session's instance still fails, its server has probably died. */
+    for (int second = 0; second < 30; second++) {
+        (void)ask(m, &(struct ask){ .method = "POST" });
+        (void)ask(m, &call);
+        mesh_run(m, SECOND);
+    }
+    expect(m, served_by(ask(m, &call)) == other);
+}
+
+static void
+a_session_outlasts_a_shared_outage(struct mesh *m)
+{
+    expect_to_outlast_a_shared_outage(m, false, 1);
+}
+
+static void
+a_session_outlasts_an_outage_that_one_check_misses(struct mesh *m)
+{
+    expect_to_outlast_a_shared_outage(m, true, 10);
+}
+
 /* The calls were all open at once, so none of them was sent to an instance that had gone silent. */
 static void
 callers_that_leave_long_calls_end_no_session(struct mesh *m)
@@ -222,6 +267,9 @@ const struct scenario_of_path session_scenarios[] = {
     SCENARIO(a_session_outwaits_a_silent_instance, .instances = 2),
     SCENARIO(a_session_stays_until_its_instance_refuses, .instances = 2, .http_checks = true),
     SCENARIO(a_session_stays_until_its_instance_is_silent, .instances = 2, .http_checks = true),
+    SCENARIO(a_session_outlasts_a_shared_outage, .instances = 2, .http_checks = true),
+    SCENARIO(a_session_outlasts_an_outage_that_one_check_misses, .instances = 2,
+             .http_checks = true),
     SCENARIO(callers_that_leave_long_calls_end_no_session, .instances = 2, .http_checks = true),
     SCENARIO(a_session_leaves_a_frozen_instance, .instances = 2, .http_checks = true),
     SCENARIO(a_reset_moves_no_session, .instances = 2),
