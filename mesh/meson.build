@@ -19,6 +19,7 @@ mesh_sources = files(
     'api/check/check_traffic.c',
     'api/check/check_overdue.c',
     'api/check/check_overload.c',
+    'api/check/check_chain.c',
     'api/check/check_recent.c',
     'api/check/check_refusals.c',
     'api/confirm.c',

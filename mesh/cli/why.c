@@ -8,6 +8,7 @@
 #include <gossamer/base/map.h>
 #include <gossamer/limits/requests.h>
 
+#include "mesh/api/check/check_chain.h"
 #include "mesh/cli/causes.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
@@ -471,25 +472,25 @@ fetch(struct ask *a, const char *id, const struct list_period *period)
     return fetch_path(a, ask_param(a, list_period_path(a, list, period), "id", id));
 }
 
-/* Prints the services that are in trouble as a whole. Several nodes may report the same one. Those
- * that wait for an overloaded service come last, because they are probably not the cause. */
+/* Prints the services that are in trouble as a whole. Several nodes may report the same one. The
+ * end of a chain comes first, because it is probably the cause. */
 static void
 print_troubles(struct gs_arena *a, const struct tree *notes)
 {
     GS_MAP_LOCAL(printed, gs_clock_ns());
-    for (int is_last = 0; is_last <= 1; is_last++) {
+    for (unsigned length = 0; length <= CHECK_CHAIN_MAX; length++) {
         GS_VEC_EACH_POINTER(struct tree, r, notes) {
-            const char *name = tree_text_or(r, "name", "?"), *as_caller;
+            const char *name = tree_text_or(r, "name", "?");
+            struct check_chain behind;
 
-            if (!tree_text_or(r, "trouble", "")[0])
+            if (!tree_text_or(r, "trouble", "")[0] || gs_map_find(&printed, gs_slice_str(name)))
                 continue;
-            as_caller = gs_arena_printf(a, ",%.*s,", (int)strcspn(name, " "), name);
-            if ((is_last ||
-                 !GS_ANY(i, notes->count,
-                         strstr(tree_text_or(notes->items[i], "callers", ""), as_caller))) &&
-                !gs_map_put(&printed, gs_slice_str(name), r))
-                cli_print_wrapped(gs_arena_printf(a, "node %s: ", tree_text_or(r, "at", "?")),
-                                  tree_text(r, "trouble"));
+            behind = check_chain_behind(notes, name);
+            if (behind.length != length)
+                continue;
+            (void)gs_map_put(&printed, gs_slice_str(name), r);
+            cli_print_wrapped(gs_arena_printf(a, "node %s: ", tree_text_or(r, "at", "?")),
+                              gs_arena_printf(a, "%s%s", tree_text(r, "trouble"), behind.cause));
         }
     }
     if (printed.count > 0)

@@ -25,13 +25,18 @@
  * service that is called now and then would begin and end its trouble with each pause. */
 #define MISSES_MAX 12
 #define SLOWER 1.5 /* a call is quick if it takes less than this many times the calm latency */
+/* An instance has become slow if its mean latency is this many times the calm one, and this much
+ * higher. Less than that is often chance. */
+#define SLOWED_RATIO 2
+#define SLOWED_MIN_MS 100
 
 struct calls {
     double all, failed, cancelled, answered, quick;
     double client_errors; /* which include a server's 429 */
 };
 
-struct suspect { /* a subset that the proxy judges to be in trouble, or has done so lately */
+/* A subset that has become slow, or that the proxy has lately judged to be in trouble. */
+struct suspect {
     char ns[NAME_TEXT], service[NAME_TEXT], subset[NAME_TEXT];
     uint16_t port;
     enum judgement logged; /* by the last event */
@@ -47,12 +52,13 @@ struct suspect { /* a subset that the proxy judges to be in trouble, or has done
     struct sighting {
         const struct subset *subset; /* NULL: it no longer exists */
         enum judgement judged;
-        bool refuses_calls;
+        bool refuses_calls, has_slowed;
         double calm_s;             /* of its quickest endpoint */
         double open;               /* this node's calls in flight */
         struct calls steps[STEPS]; /* the newest first */
         struct gs_hist_sum slow;   /* the latencies of the recent calls that were not quick */
         char callers[CALLERS_TEXT];
+        char slowness[64]; /* "" unless it has slowed, and its recent calls confirm that */
     } now;
 };
 
@@ -74,6 +80,16 @@ is_series_of(const struct suspect *t, const struct history_key *key)
 }
 
 static void
+add_caller(struct suspect *t, const struct history_key *key)
+{
+    char *callers = t->now.callers, caller[sizeof(t->now.callers)];
+
+    (void)snprintf(caller, sizeof(caller), ",%.*s,", GS_SLICE_FMT(key->texts[HISTORY_CALLER]));
+    if (!strstr(callers, caller) && strlen(callers) + strlen(caller) <= sizeof(caller))
+        memcpy(callers + strlen(callers), caller + 1, strlen(caller));
+}
+
+static void
 add_entry(void *overload, const struct history_entry *e)
 {
     struct overload *o = overload;
@@ -85,6 +101,8 @@ add_entry(void *overload, const struct history_entry *e)
 
         if (age >= STEPS || !is_series_of(t, e->key) || !tally_decode(&o->tally, e->tally))
             continue;
+        if (age <= SPAN) /* errors and refusals are quick, so their callers may have no open call */
+            add_caller(t, e->key);
         c = &t->now.steps[age];
         latency = (struct gs_hist_sum){ .count = 0 };
         tally_histogram(&o->tally, TALLY_LATENCY, &latency);
@@ -107,16 +125,32 @@ static void
 add_open(void *overload, const struct sample *s)
 {
     GS_VEC_EACH(struct suspect, t, &((struct overload *)overload)->suspects) {
-        char *callers = t->now.callers, caller[sizeof(t->now.callers)];
-
         if (s->active == 0 || !is_series_of(t, &s->key))
             continue;
         t->now.open += (double)s->active;
-        (void)snprintf(caller, sizeof(caller), ",%.*s,",
-                       GS_SLICE_FMT(s->key.texts[HISTORY_CALLER]));
-        if (!strstr(callers, caller) && strlen(callers) + strlen(caller) <= sizeof(caller))
-            memcpy(callers + strlen(callers), caller + 1, strlen(caller));
+        add_caller(t, &s->key);
     }
+}
+
+/* Suppose that a database takes five times as long as before. The workers in front of it then fill
+ * up, but their number caps the calls at the database, which so never gets a queue. Slowness alone
+ * is no trouble, but the views need it to name the cause. */
+static bool
+has_slowed(const struct node *n, const struct subset *s)
+{
+    uint32_t called = 0, slowed = 0;
+
+    for (uint32_t i = 0; i < s->count; i++) {
+        const struct pace_record *p =
+            &trackers_evidence(n->trackers, s->endpoints[i]->tracker)->pace;
+        double calm_ms = p->calm_ms;
+
+        if (calm_ms == 0 || p->at_ms + (SPAN + 1) * HISTORY_FINE_S * 1000 < n->loop->now_ms)
+            continue;
+        called++;
+        slowed += p->mean_ms > fmax(SLOWED_RATIO * calm_ms, calm_ms + SLOWED_MIN_MS);
+    }
+    return slowed > 0 && 2 * slowed >= called;
 }
 
 static void
@@ -124,6 +158,7 @@ look_at(struct node *n, const struct service *service, const struct subset *s)
 {
     enum judgement judged = judgement_of(n->trackers, s, n->loop->now_ms);
     bool refuses_calls = judgement_refuses_calls(n->trackers, s, n->loop->now_ms);
+    bool slowed = has_slowed(n, s);
     const struct history_key key = { { service->ns, service->name, s->name },
                                      service->port,
                                      STAT_OUTBOUND };
@@ -134,14 +169,17 @@ look_at(struct node *n, const struct service *service, const struct subset *s)
         judged = JUDGED_OVERLOADED;
     GS_VEC_EACH(struct suspect, known, &o->suspects)
         t = is_series_of(known, &key) ? known : t;
-    if (!t && (judged == JUDGED_FINE || o->suspects.count >= SUSPECTS_MAX))
+    if (!t && judged == JUDGED_FINE && !slowed)
+        return;
+    /* Subsets that are only slow leave room for those in trouble. */
+    if (!t && o->suspects.count >= (judged == JUDGED_FINE ? SUSPECTS_MAX / 2 : SUSPECTS_MAX))
         return;
     if (!t)
         *(t = GS_VEC_PUSH(&o->suspects)) = (struct suspect){ .port = service->port };
     (void)snprintf(t->ns, NAME_TEXT, "%.*s", GS_SLICE_FMT(service->ns));
     (void)snprintf(t->service, NAME_TEXT, "%.*s", GS_SLICE_FMT(service->name));
     (void)snprintf(t->subset, NAME_TEXT, "%.*s", GS_SLICE_FMT(s->name));
-    t->now = (struct sighting){ s, judged, refuses_calls, .callers = "," };
+    t->now = (struct sighting){ s, judged, refuses_calls, slowed, .callers = "," };
     for (uint32_t i = 0; i < s->count; i++) {
         double calm_s = judgement_pace(n->trackers, s->endpoints[i]).calm_s;
 
@@ -242,15 +280,24 @@ seconds_text(double s, char out[static 16])
     return out;
 }
 
+/* Returns the length of the text. */
+static size_t
+describe_latency(const struct suspect *t, char *out, size_t size)
+{
+    char slow[16], calm[16];
+
+    return (size_t)snprintf(
+        out, size, "calls take %s instead of %s",
+        seconds_text((double)gs_hist_quantile_us(&t->now.slow, 0.5) / 1e6, slow),
+        seconds_text(t->now.calm_s, calm));
+}
+
 static void
 describe_queue(struct suspect *t, struct instances instances)
 {
     const struct endpoint *e = instances.failing;
-    char slow[16], calm[16], address[GS_ADDR_TEXT];
-    size_t len =
-        (size_t)snprintf(t->why, sizeof(t->why), "calls take %s instead of %s",
-                         seconds_text((double)gs_hist_quantile_us(&t->now.slow, 0.5) / 1e6, slow),
-                         seconds_text(t->now.calm_s, calm));
+    char address[GS_ADDR_TEXT];
+    size_t len = describe_latency(t, t->why, sizeof(t->why));
 
     if (e)
         (void)snprintf(t->why + len, sizeof(t->why) - len,
@@ -280,6 +327,8 @@ examine(const struct node *n, struct suspect *t)
     t->hold_s = 20 * recent.cancelled > recent.all && !instances.have_slots
                     ? fmax(patience_s / 3, t->now.calm_s)
                     : 0;
+    if (t->now.has_slowed && t->now.slow.count > 0 && 2 * recent.quick < recent.answered)
+        (void)describe_latency(t, t->now.slowness, sizeof(t->now.slowness));
     if (t->now.judged == JUDGED_OVERLOADED && (sheds_calls(t) || has_queue(t, recent, instances)))
         return JUDGED_OVERLOADED;
     return t->now.judged != JUDGED_FINE && 2 * latest.failed > latest.all ? JUDGED_FAILING
@@ -351,17 +400,19 @@ overload_sample(struct node *n)
     }
     for (size_t i = o->suspects.count; i-- > 0;) {
         const struct suspect *t = &o->suspects.items[i];
+        bool is_fine = t->now.judged == JUDGED_FINE && t->logged == JUDGED_FINE;
 
-        if (!t->now.subset || (t->now.judged == JUDGED_FINE && t->logged == JUDGED_FINE))
+        if (!t->now.subset || (is_fine && !t->now.has_slowed))
             GS_VEC_REMOVE(&o->suspects, i);
     }
     if (o->suspects.count == 0)
         return;
     o->step = gs_clock_wall_ms() / 1000 / HISTORY_FINE_S;
+    /* The callers with open calls come first, because not all may fit into the text. */
+    sampler_totals(&(struct sampler_source){ n->stat_names, n->proxy }, add_open, o);
     history_each(recorder_history(n->recorder),
                  (o->step - GS_MIN(o->step, (uint64_t)STEPS - 1)) * HISTORY_FINE_S,
                  o->step * HISTORY_FINE_S + 1, add_entry, o);
-    sampler_totals(&(struct sampler_source){ n->stat_names, n->proxy }, add_open, o);
     GS_VEC_EACH(struct suspect, t, &o->suspects)
         update(n, t);
 }
@@ -408,8 +459,12 @@ write_suspect(const struct suspect *t, struct json_out *j)
     json_obj(j);
     json_kstr(j, "name", name);
     json_kstr(j, "trouble", trouble);
-    if (shown(t) == JUDGED_OVERLOADED)
-        json_kstr(j, "callers", t->callers);
+    if (shown(t) != JUDGED_FINE) {
+        json_kstr(j, shown(t) == JUDGED_OVERLOADED ? "callers" : "called_by", t->callers);
+    } else if (t->now.slowness[0]) {
+        json_kstr(j, "called_by", t->now.callers);
+        json_kstr(j, "slow", t->now.slowness);
+    }
     json_kdouble(j, "rate", t->instance_rate);
     json_kdouble(j, "hold_s", shown(t) == JUDGED_OVERLOADED ? t->hold_s : 0);
     json_obj_end(j);
@@ -421,10 +476,13 @@ overload_write(const struct node *n, struct gs_slice ns, struct gs_slice service
 {
     size_t end = j->out->len + bytes_max;
 
-    /* Those that are shown come first, so that the others cannot take their room. */
-    for (int pass = 0; n->overload && pass < 2; pass++) {
+    /* Those that are shown come first, and then the slow ones, so that the others cannot take their
+     * room. */
+    for (int pass = 0; n->overload && pass < 3; pass++) {
         GS_VEC_EACH(const struct suspect, t, &n->overload->suspects) {
-            if ((shown(t) == JUDGED_FINE) == pass && j->out->len < end &&
+            int rank = shown(t) != JUDGED_FINE ? 0 : t->now.slowness[0] ? 1 : 2;
+
+            if (rank == pass && j->out->len < end &&
                 (ns.len == 0 || gs_slice_eq(ns, gs_slice_str(t->ns))) &&
                 (service.len == 0 || gs_slice_eq(service, gs_slice_str(t->service))))
                 write_suspect(t, j);

@@ -21,7 +21,9 @@ bool overload_covers(const struct node *n, const struct history_key *key);
  *
  *     "name"     "NS/SERVICE", perhaps followed by " subset NAME"
  *     "trouble"  a sentence, or "" if this node only has figures to add to those of other nodes
- *     "callers"  of an overloaded service: some that wait for it, as ",NS/NAME,NS/NAME,"
+ *     "callers"  of an overloaded service: some recent ones, as ",NS/NAME,NS/NAME,"
+ *     "called_by"  the same for a failing or slow one, because "callers" marks an overload
+ *     "slow"     "calls take X instead of Y", if the service has no trouble but has become slow
  *     "rate"     the most calls a second that an instance has answered for this node
  *     "hold_s"   for how long a call may stay at an instance; 0 unless `slots` could help */
 void overload_write(const struct node *n, struct gs_slice ns, struct gs_slice service,

@@ -198,7 +198,16 @@ def test_why_names_an_overloaded_service_once_and_before_its_callers(stub):
     db = {"name": "a/db", "trouble": "a/db is overloaded.", "callers": ",a/shop,", "at": "n2"}
     notes = [shop, db, db, {"name": "a/queue", "trouble": ""}]
     lines = cli("why", *stub({"why": [record("me", "shop", 500, ("shop", 500, "-"))]}, {"why": notes}))[0].splitlines()
-    assert lines[:3] == ["node n2: a/db is overloaded.", "node n1: a/shop is overloaded.", ""]
+    cause = "The cause may be a/db, for which it waits."
+    assert lines[:3] == ["node n2: a/db is overloaded.", f"node n1: a/shop is overloaded. {cause}", ""]
+
+
+def test_why_names_a_slow_service_only_as_a_cause(stub):
+    shop = {"name": "a/shop", "trouble": "Shop.", "callers": ",a/me,", "at": "n1"}
+    db = {"name": "a/db", "trouble": "", "slow": "calls take 5 s", "called_by": ",a/shop,", "at": "n2"}
+    failures = {"why": [record("me", "shop", 500, ("shop", 500, "-"))]}
+    lines = cli("why", *stub(failures, {"why": [shop, db]}))[0].splitlines()
+    assert lines[:2] == ["node n1: Shop. The cause may be a/db, whose calls take 5 s, as node n2 reports.", ""]
 
 
 def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):

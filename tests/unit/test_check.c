@@ -441,6 +441,23 @@ the_end_of_a_chain_is_the_cause_of_overdue_calls(void **state)
     }
 }
 
+static void
+expect_overload_findings(const char *reports, unsigned warnings, const char *const *in_order,
+                         size_t count)
+{
+    GS_ARENA_LOCAL(arena, 1024);
+    GS_BUF_LOCAL(text, 4096);
+    struct check_lines l = { &(struct json_out){ &text } };
+    const char *at;
+
+    json_arr(l.j);
+    check_overload_judge(&l, tree_from_json(gs_slice_str(reports), &arena));
+    assert_int_equal(l.warnings, warnings);
+    at = gs_buf_cstr(&text);
+    for (size_t i = 0; i < count; i++)
+        assert_non_null(at = strstr(at, in_order[i]));
+}
+
 /* The third report is from a node that only adds its rate. */
 static void
 the_end_of_a_chain_gets_the_advice_on_slots(void **state)
@@ -454,18 +471,49 @@ the_end_of_a_chain_gets_the_advice_on_slots(void **state)
         "\"Db. An instance answered at most 2.0 calls a second.", "`slots: 20`.\"", "\"Llm.\"",
         "\"Shop. The cause may be a/db, for which it waits.\""
     };
-    GS_ARENA_LOCAL(arena, 1024);
-    GS_BUF_LOCAL(text, 4096);
-    struct check_lines l = { &(struct json_out){ &text } };
-    const char *at;
 
     (void)state;
-    json_arr(l.j);
-    check_overload_judge(&l, tree_from_json(gs_slice_str(reports), &arena));
-    assert_int_equal(l.warnings, 3);
-    at = gs_buf_cstr(&text);
-    for (size_t i = 0; i < GS_COUNT(in_order); i++)
-        assert_non_null(at = strstr(at, in_order[i]));
+    expect_overload_findings(reports, 3, in_order, GS_COUNT(in_order));
+}
+
+/* The cache has become slow only because of the database, and no service waits for the mailer. */
+static void
+a_slow_service_is_named_as_a_cause(void **state)
+{
+    static const char reports[] =
+        "[{\"name\":\"a/shop\",\"trouble\":\"Shop.\",\"callers\":\",\",\"rate\":9,\"hold_s\":9},"
+        "{\"name\":\"a/mail\",\"trouble\":\"\",\"slow\":\"calls take 9 "
+        "s\",\"called_by\":\",a/me,\"},"
+        "{\"name\":\"a/cache\",\"trouble\":\"\",\"slow\":\"calls take 6 "
+        "s\",\"called_by\":\",a/shop,\"},"
+        "{\"name\":\"a/db\",\"trouble\":\"\",\"slow\":\"calls take 5 "
+        "s\",\"called_by\":\",a/cache,\"}]";
+    static const char *const in_order[] = {
+        "\"Shop. The cause may be a/db, whose calls take 5 s.\""
+    };
+
+    (void)state;
+    expect_overload_findings(reports, 1, in_order, GS_COUNT(in_order));
+}
+
+/* The last two services call each other. */
+static void
+a_chain_that_fails_is_listed_from_its_end(void **state)
+{
+    static const char reports[] =
+        "[{\"name\":\"a/web\",\"trouble\":\"Web.\",\"called_by\":\",a/me,\"},"
+        "{\"name\":\"a/shop\",\"trouble\":\"Shop.\",\"called_by\":\",a/web,\"},"
+        "{\"name\":\"a/db\",\"trouble\":\"Db.\",\"called_by\":\",a/shop,a/db,\"},"
+        "{\"name\":\"a/x\",\"trouble\":\"X.\",\"called_by\":\",a/y,\"},"
+        "{\"name\":\"a/y\",\"trouble\":\"Y.\",\"called_by\":\",a/x,\"}]";
+    static const char *const in_order[] = {
+        "\"service-failing\",\"result\":\"warning\",\"message\":\"Db.\"",
+        "\"Shop. The cause may be a/db, on which it depends.\"", "\"X. The cause may be a/y,",
+        "\"Y. The cause may be a/x,", "\"Web. The cause may be a/db, on which it depends.\""
+    };
+
+    (void)state;
+    expect_overload_findings(reports, 5, in_order, GS_COUNT(in_order));
 }
 
 #define CASE(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -485,6 +533,8 @@ main(void)
         cmocka_unit_test(rare_calls_are_judged),
         cmocka_unit_test(the_end_of_a_chain_is_the_cause_of_overdue_calls),
         cmocka_unit_test(the_end_of_a_chain_gets_the_advice_on_slots),
+        cmocka_unit_test(a_slow_service_is_named_as_a_cause),
+        cmocka_unit_test(a_chain_that_fails_is_listed_from_its_end),
         CASE(objects_without_effect),
         CASE(the_digest_covers_active_objects),
     };

@@ -7,6 +7,7 @@
 
 #include <gossamer/base/json_out.h>
 
+#include "mesh/api/check/check_chain.h"
 #include "mesh/config/json.h"
 #include "mesh/node/overload.h"
 #include "mesh/peers/survey.h"
@@ -29,28 +30,15 @@ text_of(const struct tree *report, const char *key)
     return gs_slice_printable(gs_slice_str(tree_text_or(report, key, "")));
 }
 
-/* Returns the name of another overloaded service for which this one waits, or an empty text. */
-static struct gs_slice
-find_cause(const struct tree *reports, const char *name)
-{
-    char as_caller[256];
-
-    (void)snprintf(as_caller, sizeof(as_caller), ",%.*s,", (int)strcspn(name, " "), name);
-    GS_VEC_EACH_POINTER(const struct tree, r, reports) {
-        if (!tree_is(r, "name", name) && strstr(tree_text_or(r, "callers", ""), as_caller))
-            return text_of(r, "name");
-    }
-    return GS_SLICE("");
-}
-
-/* Each node has seen only the answers to its own calls, so their rates add up. A service that waits
- * for an overloaded one gets no advice, because it may well have room. */
+/* Each node has seen only the answers to its own calls, so their rates add up. A service with
+ * a probable cause behind it gets no advice, because more calls at once would only load that. */
 static void
-put_finding(struct check_lines *l, const struct tree *reports, const struct tree *first)
+put_finding(struct check_lines *l, const struct tree *reports, const struct tree *first,
+            const char *cause)
 {
     const char *name = tree_text_or(first, "name", "");
-    struct gs_slice cause = find_cause(reports, name);
-    char more[256] = "";
+    char advice[256] = "";
+    const char *more = cause[0] ? cause : advice;
     double rate = 0, hold_s = 0;
 
     GS_VEC_EACH_POINTER(const struct tree, r, reports) {
@@ -59,12 +47,9 @@ put_finding(struct check_lines *l, const struct tree *reports, const struct tree
             hold_s = fmax(hold_s, tree_number(r, "hold_s"));
         }
     }
-    if (cause.len > 0)
-        (void)snprintf(more, sizeof(more), " The cause may be %.*s, for which it waits.",
-                       GS_SLICE_FMT(cause));
-    else if (rate * hold_s > 0)
+    if (rate * hold_s > 0)
         (void)snprintf(
-            more, sizeof(more),
+            advice, sizeof(advice),
             " An instance answered at most %.*f calls a second. If it works on a limited "
             "number at once, set `slots: %.0f`.",
             (rate < 10) + (rate < 1), rate, ceil(rate * hold_s));
@@ -80,6 +65,7 @@ void
 check_overload_judge(struct check_lines *l, const struct tree *reports)
 {
     const struct tree *first[FINDINGS_MAX]; /* the first report of each service */
+    struct check_chain behind[FINDINGS_MAX];
     size_t count = 0;
 
     GS_VEC_EACH_POINTER(const struct tree, r, reports) {
@@ -89,10 +75,13 @@ check_overload_judge(struct check_lines *l, const struct tree *reports)
             !GS_ANY(i, count, tree_is(first[i], "name", name)))
             first[count++] = r;
     }
-    for (int waits = 0; waits <= 1; waits++) { /* the end of a chain comes first */
+    for (size_t i = 0; i < count; i++)
+        behind[i] = check_chain_behind(reports, tree_text(first[i], "name"));
+    /* The end of a chain comes first. */
+    for (unsigned length = 0; length <= CHECK_CHAIN_MAX; length++) {
         for (size_t i = 0; i < count; i++) {
-            if ((find_cause(reports, tree_text(first[i], "name")).len > 0) == waits)
-                put_finding(l, reports, first[i]);
+            if (behind[i].length == length)
+                put_finding(l, reports, first[i], behind[i].cause);
         }
     }
 }
@@ -110,6 +99,10 @@ add_reports(struct tree *all, const struct survey_answer *from, struct gs_arena 
         if (from->is_limited && text_of(r, "trouble").len > 0)
             tree_find(r, "trouble")->text = GS_ARENA_SLICE(
                 arena, "node %.*s reports: %s", GS_SLICE_FMT(from->node), tree_text(r, "trouble"));
+        if (from->is_limited && tree_text(r, "slow"))
+            tree_find(r, "slow")->text =
+                GS_ARENA_SLICE(arena, "%.80s, as node %.*s reports", tree_text(r, "slow"),
+                               GS_SLICE_FMT(from->node));
     }
 }
 

@@ -272,6 +272,7 @@ a_long_poll_is_not_overdue(struct mesh *m)
 /* ---- overload. Nodes 0 and 1 call the service, and node 2 is asked. ---- */
 
 #define OVERLOADED "default/tools is overloaded: calls take "
+#define CALLED_BY "\"called_by\":\",node/n1,\""
 
 static unsigned
 count_events(struct mesh *m, const char *event)
@@ -421,6 +422,31 @@ a_hang_is_no_overload(struct mesh *m)
     expect_no_overload(m, (struct late_calls){ 1000, 1000, 40000, 1000 });
 }
 
+/* Calls every 500 ms. Returns the reports from which `why` and `check` find the end of a chain. */
+static const char *
+reports_after_calls(struct mesh *m, unsigned seconds, uint64_t takes_ms)
+{
+    for (unsigned i = 0; i < 2 * seconds; i++) {
+        start_call(m, 1, takes_ms, 30000);
+        mesh_run(m, 500 * MS);
+    }
+    return operator_get(&m->nodes[2], "/api/v1/why?open=true&overdue=true");
+}
+
+/* A service that takes 2.5 times as long has no late calls, but can fill its caller's places. */
+static void
+a_slow_service_is_only_a_possible_cause(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    expect(m, !strstr(reports_after_calls(m, 60, 1000), "\"slow\""));
+    expect(m, !strstr(reports_after_calls(m, 60, 1400), "\"slow\""));
+    expect(m, strstr(reports_after_calls(m, 60, 2500), "\"slow\":\"calls take 2."));
+    expect(m, strstr(reports_after_calls(m, 60, 5000), "\"slow\":\"calls take 5"));
+    expect(m, strstr(reports_after_calls(m, 1, 5000), CALLED_BY));
+    expect(m, !reports(m, 2, "service-") && count_events(m, "service.") == 0);
+    expect(m, !strstr(reports_after_calls(m, 40, 1000), "\"slow\""));
+}
+
 static void
 all_instances_fail(struct mesh *m)
 {
@@ -441,6 +467,7 @@ all_instances_fail(struct mesh *m)
     expect(m, count_events(m, "endpoint.readmitted") == count_events(m, "instances fail too"));
     expect(m, count_events(m, "service.failing") == 1);
     expect(m, reports(m, 2, "default/tools fails at all instances"));
+    expect(m, strstr(reports_after_calls(m, 0, 0), CALLED_BY)); /* although no call is open */
     instance_mood(&m->instances[0], "ok");
     instance_mood(&m->instances[1], "ok");
     for (int i = 0; i < 45; i++) {
@@ -679,6 +706,7 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(polls_beside_quick_calls_are_no_overload),
     CASE(a_hang_is_no_overload),
     CASE(refused_calls_are_an_overload),
+    CASE(a_slow_service_is_only_a_possible_cause),
     { "diagnosis.all_instances_fail", all_instances_fail, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     CASE(refusals_are_no_success),

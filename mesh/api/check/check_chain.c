@@ -1,0 +1,60 @@
+/* check_chain.c - follows the callers in the nodes' reports from one service to the next. */
+#include "mesh/api/check/check_chain.h"
+
+#include <stdio.h>
+
+/* Returns the report of a service that the last of `names` calls, and that is not among them, or
+ * NULL. A service in trouble is a more likely cause than one that is only slow. */
+static const struct tree *
+find_called(const struct tree *reports, const char *const *names, unsigned count)
+{
+    const char *last = names[count - 1];
+    const struct tree *slow = NULL;
+    char as_caller[256];
+
+    (void)snprintf(as_caller, sizeof(as_caller), ",%.*s,", (int)strcspn(last, " "), last);
+    GS_VEC_EACH_POINTER(const struct tree, r, reports) {
+        const char *callers = tree_text_or(r, "callers", tree_text_or(r, "called_by", ""));
+
+        if (!strstr(callers, as_caller) || !tree_text(r, "name") ||
+            GS_ANY(i, count, tree_is(r, "name", names[i])))
+            continue;
+        if (tree_text_or(r, "trouble", "")[0])
+            return r;
+        if (!slow && tree_text(r, "slow"))
+            slow = r;
+    }
+    return slow;
+}
+
+static struct gs_slice
+text_of(const struct tree *report, const char *key)
+{
+    return gs_slice_printable(gs_slice_str(tree_text_or(report, key, "")));
+}
+
+struct check_chain
+check_chain_behind(const struct tree *reports, const char *name)
+{
+    const char *names[CHECK_CHAIN_MAX + 1] = { name };
+    const struct tree *end = NULL, *next;
+    struct check_chain c = { 0 };
+
+    while (c.length < CHECK_CHAIN_MAX && (next = find_called(reports, names, c.length + 1))) {
+        end = next;
+        names[++c.length] = tree_text(end, "name");
+    }
+    if (end && tree_text(end, "slow")) {
+        struct gs_slice node = text_of(end, "at");
+
+        (void)snprintf(c.cause, sizeof(c.cause), " The cause may be %.*s, whose %.*s%s%.*s%s.",
+                       GS_SLICE_FMT(text_of(end, "name")), GS_SLICE_FMT(text_of(end, "slow")),
+                       node.len > 0 ? ", as node " : "", GS_SLICE_FMT(node),
+                       node.len > 0 ? " reports" : "");
+    } else if (end) {
+        (void)snprintf(c.cause, sizeof(c.cause), " The cause may be %.*s, %s.",
+                       GS_SLICE_FMT(text_of(end, "name")),
+                       tree_text(end, "callers") ? "for which it waits" : "on which it depends");
+    }
+    return c;
+}
