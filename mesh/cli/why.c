@@ -477,23 +477,26 @@ fetch(struct ask *a, const char *id, const struct list_period *period)
 static void
 print_troubles(struct gs_arena *a, const struct tree *notes)
 {
-    GS_MAP_LOCAL(printed, gs_clock_ns());
+    bool has_printed = false;
+
     for (unsigned length = 0; length <= CHECK_CHAIN_MAX; length++) {
+        GS_MAP_LOCAL(seen, gs_clock_ns());
+
         GS_VEC_EACH_POINTER(struct tree, r, notes) {
             const char *name = tree_text_or(r, "name", "?");
             struct check_chain behind;
 
-            if (!tree_text_or(r, "trouble", "")[0] || gs_map_find(&printed, gs_slice_str(name)))
+            if (!tree_text_or(r, "trouble", "")[0] || gs_map_put(&seen, gs_slice_str(name), r))
                 continue;
             behind = check_chain_behind(notes, name);
             if (behind.length != length)
                 continue;
-            (void)gs_map_put(&printed, gs_slice_str(name), r);
+            has_printed = true;
             cli_print_wrapped(gs_arena_printf(a, "node %s: ", tree_text_or(r, "at", "?")),
                               gs_arena_printf(a, "%s%s", tree_text(r, "trouble"), behind.cause));
         }
     }
-    if (printed.count > 0)
+    if (has_printed)
         (void)printf("\n");
 }
 

@@ -470,19 +470,25 @@ write_suspect(const struct suspect *t, struct json_out *j)
     json_obj_end(j);
 }
 
+/* Those that are shown come first, and then the slow ones, so that the others cannot take their
+ * room. */
+static int
+rank_of(const struct suspect *t)
+{
+    if (shown(t) != JUDGED_FINE)
+        return 0;
+    return t->now.slowness[0] ? 1 : 2;
+}
+
 void
 overload_write(const struct node *n, struct gs_slice ns, struct gs_slice service, size_t bytes_max,
                struct json_out *j)
 {
     size_t end = j->out->len + bytes_max;
 
-    /* Those that are shown come first, and then the slow ones, so that the others cannot take their
-     * room. */
     for (int pass = 0; n->overload && pass < 3; pass++) {
         GS_VEC_EACH(const struct suspect, t, &n->overload->suspects) {
-            int rank = shown(t) != JUDGED_FINE ? 0 : t->now.slowness[0] ? 1 : 2;
-
-            if (rank == pass && j->out->len < end &&
+            if (rank_of(t) == pass && j->out->len < end &&
                 (ns.len == 0 || gs_slice_eq(ns, gs_slice_str(t->ns))) &&
                 (service.len == 0 || gs_slice_eq(service, gs_slice_str(t->service))))
                 write_suspect(t, j);
