@@ -12,6 +12,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/config/config.h"
+#include "mesh/model/admin/change.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/model/records/codes.h"
 
@@ -247,7 +248,8 @@ check_change(struct edit *e)
     decisions_warn(e);
     if (e->dry_run && e->node->config->kubernetes.enabled)
         rollout_warn_unrouted(e->node->model, &change, &e->problems);
-    return model_check_change(e->node->model, e->plan ? &change : &e->in_effect, &e->problems);
+    return e->plan ? model_check_change(e->node->model, &change, &e->problems)
+                   : change_check_files(e->node->model, &e->in_effect, &e->problems);
 }
 
 /* Refuses a change of policy that Kubernetes owns: it sends 409, frees the edit and returns false.

@@ -1,6 +1,7 @@
 /* change.c - checks an `apply` or `delete` before it takes effect. It builds two sets of objects,
  * as they are and as they would be, and compares them. So it can refuse what the change would
  * break, and tolerate what was broken before. Start reading at model_check_change(). */
+#include "mesh/model/admin/change.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
@@ -511,9 +512,10 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
     gs_free(claims.items);
 }
 
-gs_err
-model_check_change(const struct model *m, const struct model_change *c,
-                   struct gs_problems *problems)
+/* `compare` is a further check of the two sets, or NULL. */
+static gs_err
+check_change(const struct model *m, const struct model_change *c,
+             typeof(rollout_warn_of_ends) *compare, struct gs_problems *problems)
 {
     size_t errors = problems->errors;
     struct analyze_work work = { APPLY_CHECK_STEPS_MAX, problems };
@@ -532,6 +534,8 @@ model_check_change(const struct model *m, const struct model_change *c,
         check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
+    if (compare)
+        compare(&before, &after, problems);
     analyze_run(&after, problems);
     analyze_work_end(&work, c->force ? GS_SEV_WARNING : GS_SEV_ERROR);
     analyze_fini(&before);
@@ -540,4 +544,18 @@ model_check_change(const struct model *m, const struct model_change *c,
     if (problems->errors == errors)
         return GS_E_OK;
     return problems->errors - errors == missing ? GS_E_NOT_FOUND : GS_E_INVALID;
+}
+
+gs_err
+model_check_change(const struct model *m, const struct model_change *c,
+                   struct gs_problems *problems)
+{
+    return check_change(m, c, NULL, problems);
+}
+
+gs_err
+change_check_files(const struct model *m, const struct model_change *c,
+                   struct gs_problems *problems)
+{
+    return check_change(m, c, rollout_warn_of_ends, problems);
 }

@@ -405,7 +405,7 @@ is_rolling_out(const struct model *m, const struct object *route)
         hosts = route->active->host_count;
     for (size_t i = 0; i < hosts && m->objects.rollouts.count > 0; i++) {
         if (rollout_find(m, route->active->hosts[i], route->ns, &r) && r.state == ROLLOUT_RUNNING &&
-            !progress_is_relabeled(m, &r))
+            rollout_facts(m, &r).is_in_effect)
             return true;
     }
     return false;

@@ -20,6 +20,7 @@ model_admin_lib = static_library('model_admin', files(
     'opening.c',
     'reapply.c',
     'rollout.c',
+    'rollout_ends.c',
     'rollout_revisions.c',
     'sets.c',
     'shares.c',

@@ -187,7 +187,7 @@ rollout_facts(const struct model *m, const struct rollout *r)
     const struct route_rule *rule;
     struct rollout first;
     struct gs_slice stable = r->last->stable.text, canary = r->last->canary.text;
-    bool is_current, has_changed = false;
+    bool is_current;
 
     if (of.count == 0)
         return f;
@@ -202,17 +202,13 @@ rollout_facts(const struct model *m, const struct rollout *r)
     }
     is_current = rollouts_current(m, of.items[0], &first) && first.stored == r->stored;
     for (struct rule_cursor at = { 0 }; is_current && (rule = next_rule(m, of, &at));) {
-        bool is_set = rule->rollout && !rule->rollout->is_pending;
-
         f.has_route = true;
-        f.is_in_effect |= is_set;
-        f.routes_to_canary |= is_set && rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
-        has_changed |= !is_set && rollouts_backend(rule, of.items[0], stable) != NONE &&
-                       rollouts_backend(rule, of.items[0], canary) != NONE;
+        f.is_in_effect |= is_steered(rule);
+        f.routes_to_canary |= is_steered(rule) && rule->rollout->own_weights[ROLLOUT_CANARY] > 0;
     }
     f.needs_settling = f.is_in_effect && progress_is_unsettled(r) &&
                        (r->promotions > 0 || r->last->canary_weight.n > 0);
-    f.is_in_effect = f.is_in_effect && !has_changed;
+    f.is_in_effect = f.is_in_effect && !rollout_is_overruled(m, r, of);
     for (enum rollout_role k = 0; k < ROLLOUT_ROLES && stable.len > 0; k++)
         f.health[k] = health_of(m, of, (struct gs_slice[]){ stable, canary }, k);
     return f;

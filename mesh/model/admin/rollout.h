@@ -21,7 +21,7 @@ struct rollout_facts {
     bool has_service;
     bool has_route;      /* some rule is for that service. Valid once the rollout has started */
     bool awaits_subsets; /* new labels for its subsets have arrived, and will apply in a moment */
-    /* The rollout overrides the weights of all rules that have both of its versions. */
+    /* The rollout sets the weights of some rule, and the main rule has not got other weights. */
     bool is_in_effect;
     bool routes_to_canary; /* the route's own weights give the canary a share */
     /* The rollout is rolled back, and the weights in the stored route must still be changed to
@@ -66,6 +66,10 @@ const char *rollout_why_unsafe(const struct model *m, const struct rollout *r,
                                enum rollout_state end, struct gs_arena *a);
 /* Adds an error for each new Rollout in the change c that would not be able to start. */
 void rollout_check_change(const struct model *m, const struct model_change *c,
+                          struct gs_problems *problems);
+struct analyze_set;
+/* Warns of each running rollout that would end if the objects `before` became those `after`. */
+void rollout_warn_of_ends(const struct analyze_set *before, const struct analyze_set *after,
                           struct gs_problems *problems);
 /* For a dry run on Kubernetes. Warns of each Rollout that would wait for a route if kubectl applied
  * it, although `gossamer apply` would create that route. */

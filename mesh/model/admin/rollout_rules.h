@@ -1,7 +1,8 @@
-/* rollout_rules.h - finds a rollout's service and its compiled rules, for rollout.c and
- * rollout_revisions.c. */
+/* rollout_rules.h - finds a rollout's service and its compiled rules, for rollout.c,
+ * rollout_ends.c and rollout_revisions.c. */
 #pragma once
 
+#include "mesh/model/catalog/progress.h"
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/host.h"
 
@@ -12,6 +13,24 @@ services_of(const struct model *m, struct gs_slice host, struct gs_slice ns)
 
     return catalog_host(&m->catalog, host_canonical(host, ns, text), ns);
 }
+
+static inline bool
+has_both_versions(const struct rollout *r, const struct route_rule *rule,
+                  const struct catalog_service *s)
+{
+    return rollouts_backend(rule, s, r->last->stable.text) != UINT32_MAX &&
+           rollouts_backend(rule, s, r->last->canary.text) != UINT32_MAX;
+}
+
+static inline bool
+is_steered(const struct route_rule *rule)
+{
+    return rule->rollout && !rule->rollout->is_pending;
+}
+
+/* Has an operator given the main rule other weights? Any other rule with weights of its own, such
+ * as a new one for testers, is only left out of the run. So is the route of another namespace. */
+bool rollout_is_overruled(const struct model *m, const struct rollout *r, struct service_range of);
 
 struct rule_cursor { /* zeroed to start */
     size_t port, rule;

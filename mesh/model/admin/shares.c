@@ -39,6 +39,7 @@ shares_add(struct route_shares *out, const struct policy_object *o, struct gs_ar
                 .host = gs_arena_copy(a, host_canonical(d->to.host.text, o->ns, text)),
                 .subset = d->to.subset.text,
                 .name = d->to.subset.text.len > 0 ? d->to.subset : d->to.host,
+                .weight = d->weight.n,
                 .part = r->destinations.count == 1 ? 1 : d->weight.n,
             };
         }
@@ -55,6 +56,7 @@ shares_add(struct route_shares *out, const struct policy_object *o, struct gs_ar
                 .host = gs_arena_copy(a, http_route_host(&b->to, o->ns, text)),
                 .subset = GS_SLICE(""),
                 .name = b->to.name,
+                .weight = http_route_weight(b),
                 .part = http_route_weight(b),
             };
         }

@@ -9,6 +9,7 @@ struct route_share {
     size_t rule;
     struct gs_slice host, subset; /* canonical; the subset may be empty */
     struct policy_text name;      /* the subset, or else the host as it is written */
+    uint32_t weight;              /* as it is written, or its default */
     double part;                  /* of the rule's requests, from 0 to 1 */
 };
 

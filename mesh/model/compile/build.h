@@ -264,6 +264,9 @@ const struct route_rule *rollouts_rule_at(const struct virtual_host *v, size_t i
 /* The index of the backend for a version of the service; UINT32_MAX: none. */
 uint32_t rollouts_backend(const struct route_rule *rule, const struct catalog_service *s,
                           struct gs_slice version);
+/* Returns whether the rollout sets the weights of this rule. If so, *out describes how. */
+bool rollouts_match_rule(const struct rollout *r, const struct route_rule *rule,
+                         const struct catalog_service *s, struct route_rollout *out);
 
 /* ---- the policy that controls access (rulesets.c) ---- */
 

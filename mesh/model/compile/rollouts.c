@@ -110,10 +110,9 @@ rollouts_backend(const struct route_rule *rule, const struct catalog_service *s,
     return UINT32_MAX;
 }
 
-/* Returns whether the rollout sets the weights of this rule. If so, *out describes how. */
-static bool
-match_rule(const struct rollout *r, const struct route_rule *rule, const struct catalog_service *s,
-           struct route_rollout *out)
+bool
+rollouts_match_rule(const struct rollout *r, const struct route_rule *rule,
+                    const struct catalog_service *s, struct route_rollout *out)
 {
     uint32_t stable = rollouts_backend(rule, s, r->last->stable.text);
     uint32_t canary = rollouts_backend(rule, s, r->last->canary.text);
@@ -220,7 +219,7 @@ set_weights(const struct model *m, const struct catalog_service *s, struct gs_ar
         size_t bytes = rule->backend_count * sizeof(*rule->backends);
         struct route_backend *backends;
 
-        if (!match_rule(&r, rule, s, &with))
+        if (!rollouts_match_rule(&r, rule, s, &with))
             continue;
         for (enum rollout_role k = 0; k < ROLLOUT_ROLES && r.state == ROLLOUT_RUNNING; k++) {
             with.stats[k] = stat_cell(m, &r, k, r.step);

@@ -50,6 +50,14 @@ month_files_put_route(const struct files *f, struct gs_buf *out)
         put_destinations(f, out);
         gs_buf_put_str(out, ",");
     }
+    if (f->has_own_rule) {
+        gs_buf_put_str(out, "{\"name\":\"own\",\"match\":[{\"uri\":{\"prefix\":\"/own\"}}],");
+        put_destinations(&(struct files){ .stable_weight = 70,
+                                          .lists_canary = true,
+                                          .subset_names = f->subset_names },
+                         out);
+        gs_buf_put_str(out, ",");
+    }
     gs_buf_printf(out, "{\"name\":\"rest\",\"timeout\":\"%us\",", f->timeout_s);
     put_destinations(f, out);
     gs_buf_put_str(out, "]}");
@@ -84,6 +92,14 @@ month_files_put_http_route(const struct files *f, struct gs_buf *out)
         gs_buf_printf(out, "{\"name\":\"path%u\",\"matches\":[{\"path\":{\"value\":\"/%u\"}}],", i,
                       i);
         put_backends(f, out);
+        gs_buf_put_str(out, ",");
+    }
+    if (f->has_own_rule) {
+        gs_buf_put_str(out, "{\"name\":\"own\",\"matches\":[{\"path\":{\"value\":\"/own\"}}],");
+        put_backends(&(struct files){ .stable_weight = 70,
+                                      .lists_canary = true,
+                                      .subset_names = f->subset_names },
+                     out);
         gs_buf_put_str(out, ",");
     }
     gs_buf_printf(out, "{\"name\":\"rest\",\"timeouts\":{\"request\":\"%us\"},", f->timeout_s);

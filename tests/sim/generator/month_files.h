@@ -15,6 +15,7 @@ struct files {
     uint32_t route_name, subset_names, timeout_s;
     unsigned paths; /* one bit for each rule that stands before the general one */
     bool has_testers, is_canary_first;
+    bool has_own_rule; /* the rule "own" has both versions, with weights that no other rule has */
 };
 
 const char *month_files_subset(const struct files *f, enum role role);

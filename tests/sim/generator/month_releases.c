@@ -37,6 +37,7 @@ static struct team {
     bool uses_kubectl;
     bool uses_services; /* the route is an HTTPRoute, and each version is a Service's selector */
     bool has_no_set;    /* the team runs a plain `apply`, so `split` edits its route */
+    bool adds_rules;    /* during a run, it adds a rule with weights of its own */
     struct node *vm;    /* does not watch the API, although the others do; may be NULL */
     struct files files, former; /* the last commit, and the one before it */
     struct files judged;        /* the commit with which the last run started */
@@ -178,6 +179,8 @@ judge(void)
                 expect(team.mesh, t->rules[i].backend_count == 1);
                 continue;
             }
+            if (gs_slice_eq(t->rules[i].name, GS_SLICE("own")))
+                continue;
             read_rule(n, root, &t->rules[i], percents);
             if (!team.uses_services || percents[EMPTY] == 0 || !team.is_changing)
                 judge_rule(n, &t->rules[i], percents);
@@ -576,6 +579,19 @@ revert(void)
     commit("reverts", next, false);
 }
 
+/* The oracles ignore the new rule, and require that the run keeps its weights in all others. */
+static void
+try_own_weights(void)
+{
+    struct files next = team.files, former = team.former;
+
+    next.has_own_rule = true;
+    commit("adds a rule with other weights", next, false);
+    next.has_own_rule = false;
+    commit("removes that rule", next, false);
+    team.former = former;
+}
+
 static void
 start_rollout(void)
 {
@@ -593,6 +609,8 @@ start_rollout(void)
         sync_with_apply(false);
     read_weights(now);
     expect(team.mesh, now[team.files.versions[CANARY]] == team.step_percent);
+    if (team.adds_rules)
+        try_own_weights();
 }
 
 /* The canary has all requests, so the new run has nothing to release, now or after a later
@@ -826,7 +844,8 @@ month(struct mesh *m)
     team = (struct team){ .mesh = m,
                           .uses_kubectl = m->setup.seed % 2 == 0,
                           .uses_services = m->setup.seed % 4 == 0,
-                          .has_no_set = m->setup.seed % 4 == 1 };
+                          .has_no_set = m->setup.seed % 4 == 1,
+                          .adds_rules = m->setup.seed % 3 != 1 };
     team.files = (struct files){ { 0, 1 }, 90, true, .timeout_s = 30 };
     team.former = team.files;
     m->more_services = services();

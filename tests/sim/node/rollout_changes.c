@@ -472,6 +472,67 @@ adding_a_port_warns_of_the_version_that_returns(struct mesh *m)
     expect(m, warns("v1 gets requests again"));
 }
 
+#define ROUTE(rules)                                                                               \
+    "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: tools }\n"        \
+    "spec: { hosts: [tools], http: [" rules "] }\n"
+#define RULE(match, stable, canary) "{ " match WEIGHTS(stable, canary) " }, "
+#define FOR_PATH(path) "match: [{ uri: { prefix: " path " } }], "
+#define FOR_TESTERS "match: [{ headers: { x-tester: { exact: a } } }], "
+#define ENDS "this ends the rollout of tools to v2"
+
+static void
+a_new_rule_ends_no_run(struct mesh *m)
+{
+    static const char *const routes[] = {
+        ROUTE(RULE(FOR_PATH("/admin"), 100, 0) RULE("", 90, 10)),
+        ROUTE(RULE(FOR_PATH("/"), 90, 10) RULE(FOR_PATH("/admin"), 50, 50)),
+        ROUTE(RULE(FOR_TESTERS, 0, 100) RULE("", 90, 10)),
+    };
+
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    start_rollout(m, ONE_STEP);
+    for (size_t i = 0; i < GS_COUNT(routes); i++) {
+        expect(m, post(m, 0, "/api/v1/apply", routes[i]) == 200 && !warns(ENDS));
+        mesh_run(m, 15 * SECOND);
+        expect(m, are_all(m, ALL, "running"));
+    }
+    set_mood(m, 2, "503");
+    start_traffic(m, ALL);
+    mesh_run(m, 20 * SECOND);
+    expect(m, are_all(m, ALL, "rolled-back"));
+    stop_traffic(m);
+    expect_version(m, 1);
+}
+
+/* In two of these, the run could still steer the rule for /api. */
+static void
+a_change_that_ends_a_run_gets_a_warning(struct mesh *m)
+{
+    static const char *const routes[] = {
+        ROUTE(RULE("", 80, 20)),
+        ROUTE(RULE(FOR_PATH("/api"), 90, 10) RULE("", 80, 20)),
+        ROUTE(RULE(FOR_PATH("/api"), 90, 10) RULE(FOR_PATH("/"), 80, 20)),
+        ROUTE("{ route: [{ destination: { host: tools, subset: v1 } }] }"),
+    };
+    const char *route = routes[m->setup.seed % GS_COUNT(routes)];
+    char text[1024];
+
+    (void)snprintf(text, sizeof(text), "%s", whole_split(90, 10));
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], text) == 200);
+    start_rollout(m, ONE_STEP);
+    expect(m, post(m, 0, "/api/v1/apply", text) == 200 && !warns(ENDS));
+    expect(m, post(m, 0, "/api/v1/delete?dry_run=true", ONE_STEP) == 200 && warns(ENDS));
+    expect(m, post(m, 0, "/api/v1/delete?dry_run=true", route) == 200 && warns(ENDS));
+    strstr(text, "version: v2")[strlen("version: v")] = '1';
+    expect(m, post(m, 0, "/api/v1/apply?dry_run=true", text) == 200 && warns(ENDS));
+    expect(m, post(m, 0, "/api/v1/apply", route) == 200 && warns(ENDS));
+    expect(m, !warns("a Rollout overrides its weights"));
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
+}
+
 const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
       .seeds = 2 },
@@ -512,5 +573,8 @@ const struct scenario_of_path rollout_change_scenarios[] = {
       FIVE },
     { "rollout.adding_a_port_warns_of_the_version_that_returns",
       adding_a_port_warns_of_the_version_that_returns, FIVE },
+    { "rollout.a_new_rule_ends_no_run", a_new_rule_ends_no_run, FIVE },
+    { "rollout.a_change_that_ends_a_run_gets_a_warning", a_change_that_ends_a_run_gets_a_warning,
+      FIVE, .seeds = 4 },
     { NULL },
 };
