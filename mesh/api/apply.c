@@ -292,6 +292,9 @@ plan_split(struct edit *e)
     if (model_split_change(e->node->model, s->service, s->ns, s->weights, s->count, &e->arena,
                            &change, &e->problems) != GS_E_OK)
         return;
+    if (!e->force &&
+        !rollout_check_split(e->node->model, s->service, s->ns, s->weights, s->count, &e->problems))
+        return;
     rollout_end_by_split(e->node->model, s->service, s->ns, e->node->config->node, &e->arena,
                          &change, &e->problems);
     edit_set_change(e, &change);

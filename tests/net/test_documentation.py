@@ -185,6 +185,51 @@ def test_three_releases_from_git(tmp_path):
     assert all(abs(int(c[v]) - int(want[v])) <= 5 for c, want in zip(counted, promised) for v in want), p.stdout
 
 
+@pytest.mark.parametrize(
+    "event, survivor, codes",
+    [
+        ("rollout promote tools", "v2", [0, 1]),  # and then the job runs again
+        ("rollout abort tools", "v1", [1]),
+        ("split tools v2=100", "v1", [1]),
+        ("split tools v1=90 v2=10", "v1", [1]),
+        ("timeout", "v1", [1]),
+        ("v1 is lost", "v2", [1]),
+    ],
+)
+def test_the_pipeline_of_a_rollout_removes_no_version_with_requests(mesh, event, survivor, codes):
+    """The script of that section. It gets the event while it waits for the rollout."""
+    apps = {version: mesh.app(version) for version in ("v1", "v2")}
+    n = mesh.node()
+    n.cli("register", "tools", apps["v1"].address, "--label", "version=v1")
+    mesh.wait_endpoints("tools", {apps["v1"].address: "healthy"})
+    script = re.search(r"## In a pipeline.*?```sh\n(.*?)```", (EXAMPLES / "rollout/README.md").read_text(), re.S)[1]
+    during = {"timeout": "kill $!", "v1 is lost": "remove v1; kill $!"}.get(event, f"gossamer {event}")
+    commands = f"""
+        v1={apps["v1"].address} v2={apps["v2"].address}
+        remove() {{ gossamer deregister tools ${{!1}}; }}
+        deploy() {{
+            gossamer register tools ${{!1}} --label version=$1
+            until gossamer endpoints tools | grep -F ${{!1}} | grep -q ' healthy'; do sleep 0.1; done
+        }}
+        timeout() {{
+            "${{@:2}}" &
+            while kill -0 $! && ! gossamer rollout status tools -o json | grep -q '"state": *"running"'; do sleep 0.1; done
+            {during}
+            wait $!
+        }}
+    """
+    for code in codes:
+        p = subprocess.run(
+            ["timeout", str(DEADLINE_S), "bash", "-c", commands + script],
+            capture_output=True,
+            text=True,
+            env=environment(PATH=f"{os.path.dirname(BIN)}:{os.environ['PATH']}", GOSSAMER_SOCKET=str(n.socket)),
+        )
+        assert p.returncode == code, p.stdout + p.stderr
+        assert {n.ask(host="tools").body for _ in range(50)} == {survivor.encode()}, p.stdout + p.stderr
+        assert [version for version, app in apps.items() if app.address in n.cli("endpoints")[0]] == [survivor]
+
+
 def test_the_grpc_example(copy, tmp_path):
     """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has grpcio."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable

@@ -103,6 +103,11 @@ struct rollout_move rollout_end_move(const struct rollout *r, enum rollout_state
 gs_err rollout_plan(const struct model *m, const struct rollout *r, const struct rollout_move *move,
                     struct gs_arena *a, struct model_change *out, struct gs_problems *problems)
     GS_MUST_CHECK;
+/* Returns false, after adding an error, if the split would take requests from the healthy canary of
+ * a running rollout, and give them to a stable version that has no healthy instance. */
+bool rollout_check_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                         const struct split_weight *weights, size_t count,
+                         struct gs_problems *problems);
 /* Adds the decision that ends the service's rollout to the result of model_split_change(). */
 void rollout_end_by_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
                           const char *node, struct gs_arena *a, struct model_change *c,

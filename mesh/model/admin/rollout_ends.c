@@ -225,3 +225,35 @@ rollout_warn_of_ends(const struct analyze_set *before, const struct analyze_set 
                                   "route itself gives the new version");
     }
 }
+
+/* ---- `split` ---- */
+
+/* Suppose that the stable version is lost during a run. The stored route still gives it all
+ * requests, so the usual check of a change finds nothing that `split v1=100` could make worse. */
+bool
+rollout_check_split(const struct model *m, struct gs_slice host, struct gs_slice ns,
+                    const struct split_weight *weights, size_t count, struct gs_problems *problems)
+{
+    struct service_range of = services_of(m, host, ns);
+    struct route_backend stable = { 0 };
+    const struct route_rule rule = { .backends = &stable, .backend_count = 1 };
+    const char *why;
+    struct rollout r;
+    GS_ARENA_LOCAL(a, 512);
+
+    if (of.count == 0 || !rollout_find(m, host, ns, &r) || r.state != ROLLOUT_RUNNING ||
+        rollout_why_unsafe(m, &r, ROLLOUT_PROMOTED, &a) ||
+        !(why = rollout_why_unsafe(m, &r, ROLLOUT_ROLLED_BACK, &a)))
+        return true;
+    stable.host = r.last->stable.text;
+    GS_EACH(const struct split_weight, w, weights, count) {
+        if (w->weight == 0 ||
+            rollouts_backend(&rule, of.items[0], subsets_name_of(w->subset, &a)) == UINT32_MAX)
+            continue;
+        GS_PROBLEM(problems, GS_SEV_ERROR, CODE_POLICY_NOBODY, "requests to %.*s would fail: %s",
+                   GS_SLICE_FMT(host), why);
+        gs_problem_hint(problems, "start an instance of that version first, or use --force");
+        return false;
+    }
+    return true;
+}
