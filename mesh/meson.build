@@ -50,6 +50,7 @@ mesh_sources = files(
     'api/preview/edit_preview.c',
     'api/preview/permits.c',
     'api/preview/predict.c',
+    'api/preview/present.c',
     'api/preview/seen_calls.c',
     'api/preview/suggest.c',
     'api/routes.c',

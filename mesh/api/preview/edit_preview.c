@@ -12,7 +12,7 @@
 
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/edit.h"
-#include "mesh/api/preview/predict.h"
+#include "mesh/api/preview/present.h"
 #include "mesh/api/preview/seen_calls.h"
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
@@ -24,6 +24,9 @@
 #define DRY_RUN_DECIDE_MS 150
 #define MARGIN_MS (2 * LOOP_TICK_MS)
 #define COMPILED_BYTES_MAX (64u << 20) /* of the rulesets that one preview builds */
+/* This many calls and instances are tested without a look at the clock, so that a busy machine does
+ * not void a small preview. */
+#define STEPS_MIN (2 * PREVIEW_WARNINGS_MAX)
 
 static const char *const result_texts[] = { "denied",  "unknown",   "bypasses",
                                             "allowed", "unchanged", "still_denied" };
@@ -32,6 +35,7 @@ struct row {
     const struct seen_call *call;
     size_t number; /* its place in seen_calls.all */
     struct prediction is;
+    bool is_next; /* `call` is no record, but the caller's next call, at a present instance */
 };
 
 struct edit_preview {
@@ -72,37 +76,104 @@ matters(const struct seen_call *c, struct prediction is)
            (c->allowed + c->open > 0 || is.result == PREDICT_ALLOWED);
 }
 
+static bool
+is_in_group(const struct row *r, const struct row *first)
+{
+    const struct gs_slice *a = r->call->texts, *b = first->call->texts;
+
+    return r->is.result == first->is.result && gs_slice_eq(a[SEEN_SERVICE], b[SEEN_SERVICE]) &&
+           gs_slice_eq(a[SEEN_CALLER], b[SEEN_CALLER]) &&
+           gs_slice_eq(a[SEEN_SOURCE], b[SEEN_SOURCE]);
+}
+
+/* If a caller's real calls have a result, its next calls with that result would only inflate the
+ * counts. The rows must be sorted. */
+static void
+drop_needless_rows(struct edit_preview *p)
+{
+    struct row *rows = p->rows.items;
+    size_t kept = 0;
+
+    for (size_t at = 0, end; at < p->rows.count; at = end) {
+        bool has_record = false;
+
+        for (end = at; end < p->rows.count && is_in_group(&rows[end], &rows[at]); end++)
+            has_record |= !rows[end].is_next;
+        for (size_t i = at; i < end; i++) {
+            if (!has_record || !rows[i].is_next)
+                rows[kept++] = rows[i];
+        }
+    }
+    p->rows.count = kept;
+}
+
+static void
+add_row(struct edit_preview *p, struct row r)
+{
+    struct gs_arena *a = &p->seen->arena;
+
+    if (!matters(r.call, r.is))
+        return;
+    if (r.is_next) {
+        struct seen_call *copy = memcpy(gs_arena_alloc(a, sizeof(*copy)), r.call, sizeof(*copy));
+
+        copy->texts[SEEN_PORT] = gs_arena_copy(a, copy->texts[SEEN_PORT]);
+        copy->texts[SEEN_LABELS] = gs_arena_copy(a, copy->texts[SEEN_LABELS]);
+        r.call = copy;
+    }
+    r.is.why = r.is.why ? gs_arena_strdup(a, gs_slice_str(r.is.why)) : NULL;
+    *GS_VEC_PUSH(&p->rows) = r;
+}
+
+struct deciding {
+    struct predictor predictor;
+    uint64_t until_ns, steps;
+    bool is_exhausted;
+};
+
+static bool
+is_exhausted(void *arg)
+{
+    struct deciding *d = arg;
+
+    d->is_exhausted |= (++d->steps > STEPS_MIN && gs_clock_ns() > d->until_ns) ||
+                       d->predictor.arena.total > COMPILED_BYTES_MAX;
+    return d->is_exhausted;
+}
+
 static void
 decide_all(struct edit_preview *p)
 {
     struct seen_calls *s = p->seen;
-    uint64_t until_ns =
-        gs_clock_ns() + (p->edit->dry_run ? DRY_RUN_DECIDE_MS : DECIDE_MS) * UINT64_C(1000000);
+    uint64_t limit_ms = p->edit->dry_run ? DRY_RUN_DECIDE_MS : DECIDE_MS;
+    struct deciding d = { .until_ns = gs_clock_ns() + limit_ms * UINT64_C(1000000) };
     struct model_trial *trial = new_trial(p->edit);
-    struct predictor predictor;
+    struct present present = { &d.predictor, snapshot_current(s->node->hub), is_exhausted, &d };
 
-    predict_init(&predictor, p->edit->node->model, trial, s->domain);
+    predict_init(&d.predictor, p->edit->node->model, trial, s->domain);
     for (size_t i = 0; trial && i < s->all.count; i++) {
         const struct seen_call *c = s->all.items[i];
-        struct prediction is;
+        struct prediction own, is;
+        struct seen_call next;
 
-        /* The first few are always tested, so that a busy machine does not void a small preview. */
-        if ((i >= PREVIEW_WARNINGS_MAX && gs_clock_ns() > until_ns) ||
-            predictor.arena.total > COMPILED_BYTES_MAX) {
+        if (is_exhausted(&d)) {
             s->left_out += s->all.count - i;
             break;
         }
-        is = predict_change(&predictor, c);
+        own = predict_change(&d.predictor, c);
         p->calls += c->allowed;
         p->open += seen_is_direct(c) ? 0 : c->open;
-        if (!matters(c, is))
-            continue;
-        is.why = is.why ? gs_arena_strdup(&s->arena, gs_slice_str(is.why)) : NULL;
-        *GS_VEC_PUSH(&p->rows) = (struct row){ c, i, is };
+        add_row(p, (struct row){ c, i, own });
+        is = present_predict(&present, c, own, &next);
+        if (is.result != PREDICT_UNAFFECTED)
+            add_row(p, (struct row){ &next, i, is, .is_next = true });
+        s->left_out += d.is_exhausted; /* this call was tested only in part */
     }
-    predict_fini(&predictor);
+    present_fini(&present);
+    predict_fini(&d.predictor);
     model_trial_free(trial);
     GS_VEC_SORT(&p->rows, compare_rows);
+    drop_needless_rows(p);
 }
 
 /* ---- warnings ---- */
@@ -113,16 +184,6 @@ struct group { /* the rows of one caller, service and result */
     struct check_names tools;
     struct gs_map tool_names; /* so that each is named once */
 };
-
-static bool
-is_in_group(const struct row *r, const struct row *first)
-{
-    const struct gs_slice *a = r->call->texts, *b = first->call->texts;
-
-    return r->is.result == first->is.result && gs_slice_eq(a[SEEN_SERVICE], b[SEEN_SERVICE]) &&
-           gs_slice_eq(a[SEEN_CALLER], b[SEEN_CALLER]) &&
-           gs_slice_eq(a[SEEN_SOURCE], b[SEEN_SOURCE]);
-}
 
 static void
 add_to_group(struct group *g, const struct row *r)

@@ -30,6 +30,7 @@ struct place {
     bool is_pod;   /* it stands for the ports of a pod that no Service has */
     bool is_affected, has_other_tokens;
     uint64_t admission_id; /* see predict_admission_id() */
+    uint64_t id;           /* see predict_place_id() */
     struct authz_ruleset before, after;
     struct authz_ruleset admitting; /* the ALLOW rules of `before` */
     struct authz_ruleset admitting_after;
@@ -121,6 +122,36 @@ admission_id_of(const struct authz_ruleset *admitting, const struct seen_call *c
     return admitting->policy_count > 0 ? id | 1 : 0;
 }
 
+static bool
+has_port_condition(const struct authz_clause *clauses, uint32_t count)
+{
+    GS_EACH(const struct authz_clause, clause, clauses, count) {
+        if (GS_ANY(i, clause->count, clause->conditions[i].key == AUTHZ_PORT))
+            return true;
+    }
+    return false;
+}
+
+/* Adds all to the hash that decides about a call. The instances on one machine differ in their
+ * ports, so the port counts only if a rule asks for it. */
+static uint64_t
+hash_ruleset(const struct authz_ruleset *g, uint64_t hash)
+{
+    for (uint32_t i = 0; i < g->policy_count; i++) {
+        const struct authz_policy *policy = g->policies[i];
+
+        hash = gs_hash(&hash, sizeof(hash), 2 * policy->action + policy->dry_run);
+        GS_EACH(const struct authz_rule, u, policy->rules, policy->rule_count) {
+            if (has_port_condition(u->to, u->to_count) || has_port_condition(&u->when, 1))
+                hash += policy->port == 0 ? g->instance.port : 0;
+            hash = gs_hash(&hash, sizeof(hash), compare_rule_id(policy, u));
+        }
+    }
+    for (uint32_t i = 0; i < g->jwt_rule_count; i++)
+        hash = gs_hash(&hash, sizeof(hash), g->jwt_rules[i]->name.id);
+    return gs_hash(&hash, sizeof(hash), g->strict != NULL);
+}
+
 /* The instance may be gone by now, so this builds its rulesets from what the record has. */
 static void
 build_place(struct predictor *p, const struct seen_call *c, struct place *at)
@@ -156,6 +187,7 @@ build_place(struct predictor *p, const struct seen_call *c, struct place *at)
     if ((after = model_trial_ruleset(p->trial, &s, &e, &p->arena)))
         at->after = *after;
     compare_rulesets(p, at);
+    at->id = at->is_affected ? hash_ruleset(&at->after, hash_ruleset(&at->before, 0)) | 2 : 1;
 }
 
 static const struct place *
@@ -441,6 +473,12 @@ uint64_t
 predict_admission_id(struct predictor *p, const struct seen_call *c)
 {
     return place_of(p, c)->admission_id;
+}
+
+uint64_t
+predict_place_id(struct predictor *p, const struct seen_call *c)
+{
+    return place_of(p, c)->id;
 }
 
 const struct authz_ruleset *

@@ -44,6 +44,9 @@ struct prediction {
 };
 
 struct prediction predict_change(struct predictor *p, const struct seen_call *c);
+/* Returns a number that is equal for those endpoints of one service at which predict_change() has
+ * the same results. */
+uint64_t predict_place_id(struct predictor *p, const struct seen_call *c);
 
 /* The documents that clients read only when they start: an agent's card, and where to log in. A
  * suggested policy has exactly this list of patterns. It ends with NULL. */

@@ -24,7 +24,7 @@
 
 #include "mesh/api/params.h"
 #include "mesh/api/preview/permits.h"
-#include "mesh/api/preview/predict.h"
+#include "mesh/api/preview/present.h"
 #include "mesh/api/preview/seen_calls.h"
 #include "mesh/config/config.h"
 #include "mesh/history/history.h"
@@ -165,8 +165,6 @@ add_restricted(struct suggestion *s, const struct seen_call *at)
 static void
 find_restricted(struct suggestion *s, const struct callee *to)
 {
-    GS_BUF_LOCAL(room, SEEN_KEY_BYTES_MAX);
-
     s->restricted.count = 0;
     GS_VEC_EACH_POINTER(const struct seen_call, c, &to->calls)
         add_restricted(s, c);
@@ -174,12 +172,8 @@ find_restricted(struct suggestion *s, const struct callee *to)
         if (!gs_slice_eq(v->name, to->name) || !gs_slice_eq(v->ns, to->ns))
             continue;
         GS_EACH(const struct endpoint, e, v->endpoints, v->endpoint_count) {
-            struct seen_call at = { .open = 0 };
+            struct seen_call at = present_place(e, &s->predictor.arena);
 
-            gs_buf_clear(&room);
-            seen_set_endpoint(&at, e, e->addr.port, &room);
-            at.texts[SEEN_PORT] = gs_arena_copy(&s->predictor.arena, at.texts[SEEN_PORT]);
-            at.texts[SEEN_LABELS] = gs_arena_copy(&s->predictor.arena, at.texts[SEEN_LABELS]);
             add_restricted(s, &at);
         }
     }
@@ -195,9 +189,7 @@ is_admitted_everywhere(struct suggestion *s, struct seen_call c, enum predict_pa
     GS_VEC_EACH(const struct restricted, r, &s->restricted) {
         if (!gs_slice_eq(r->at.texts[SEEN_SERVICE], c.texts[SEEN_SERVICE]))
             continue;
-        c.texts[SEEN_PLACE] = r->at.texts[SEEN_PLACE];
-        c.texts[SEEN_PORT] = r->at.texts[SEEN_PORT];
-        c.texts[SEEN_LABELS] = r->at.texts[SEEN_LABELS];
+        c = present_move(c, &r->at);
         if (is_exhausted(s) || !predict_is_admitted(&s->predictor, &c, path))
             return false;
     }

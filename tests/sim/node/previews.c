@@ -240,9 +240,43 @@ a_silent_node_delays_no_change(struct mesh *m)
     node_start(&m->nodes[1]);
 }
 
-/* ---- machines that are gone ---- */
-
 #define BOB_IS_DENIED "would have denied 1 call of default/bob to default/tools:80"
+#define ONLY_ANN_AT_V2 POLICY("a", "selector: { matchLabels: { version: v2 } }, " ONLY("ann"))
+#define TO(subset) "route: [{ destination: { host: tools, subset: " subset " } }]"
+#define V2_FOR_TESTERS                                                                             \
+    "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: tools }\n"        \
+    "spec: { hosts: [tools], http: [{ match: [{ headers: { x-tester: { exact: a } } }], " TO(      \
+        "v2") " }, { " TO("v1") " }] }\n"
+
+/* Given  bob's only call went to v1
+ * Then   a policy for v2 denies it in the preview, if and only if his next call may go there */
+static void
+the_next_call_reaches_the_present_instances(struct mesh *m)
+{
+    const char *allowed = "\"preview\":{\"result\":\"allowed\"";
+
+    set_up(m, 0);
+    expect(m, get_as(m, BOB) == 200);
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, allowed));
+    put(m, V2_FOR_TESTERS);
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, allowed));
+    put(m, whole_split(90, 10));
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, BOB_IS_DENIED));
+    put(m, whole_split(0, 100));
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, BOB_IS_DENIED) && says("labels version=v2"));
+    m->instances[0].listed = false;
+    mesh_publish(m);
+    mesh_run(m, 3 * SECOND);
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, BOB_IS_DENIED));
+    post(m, "/api/v1/apply?force=true", V2_FOR_TESTERS);
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, "\"preview\":{\"result\":\"unknown\""));
+    post(m, "/api/v1/delete", V2_FOR_TESTERS);
+    expect(m, preview_says(m, ONLY_ANN_AT_V2, BOB_IS_DENIED));
+    /* Once he has called v2, only that call is counted. */
+    expect(m, get_as(m, BOB) == 200 && preview_says(m, ONLY_ANN_AT_V2, BOB_IS_DENIED));
+}
+
+/* ---- machines that are gone ---- */
 
 static void
 pass_hours(struct mesh *m, int64_t hours)
@@ -706,6 +740,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(open_connections_count, .instances = 1, .protocol = WORKLOAD_TCP),
     SCENARIO(a_slow_client_needs_no_tcp, .instances = 1, .protocol = WORKLOAD_AUTO),
     SCENARIO(a_silent_node_delays_no_change, .instances = 2),
+    SCENARIO(the_next_call_reaches_the_present_instances, .instances = 2),
     SCENARIO_OF(4, a_node_that_leaves_hands_over_its_calls, .instances = 2),
     SCENARIO(a_node_that_stops_hands_over_its_calls, .instances = 2),
     SCENARIO_OF(3, a_silent_keeper_delays_no_stop, .instances = 2),
