@@ -122,6 +122,9 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         refusal = {"match": [{"uri": {"prefix": path}}], "directResponse": {"status": 403}}
         return manifest("VirtualService", name, {"hosts": ["tools"], "http": [refusal, plain | more]})
 
+    def encrypting(name, **spec):
+        return manifest("DestinationRule", name, {"host": "api.test", **spec})
+
     def in_dry_run(o):
         return o | {"metadata": o["metadata"] | {"annotations": {"istio.io/dry-run": "true"}}}
 
@@ -143,6 +146,9 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
     )
     api, llm, tools = ({"targetRefs": [{"kind": "Service", "name": name}]} for name in ("api.test", "llm", "tools"))
     plain = {"route": [{"destination": {"host": "tools"}}]}
+    tls = {"tls": {"mode": "SIMPLE"}}
+    on_80, on_81 = ({"portLevelSettings": [{"port": {"number": port}, **tls}]} for port in (80, 81))
+    in_subset = [{"name": "a", "trafficPolicy": tls}]
     seen, unseen = "opens the service tools.default: ", "scaled to zero: "
     for pruned, left, error in (
         (allow, [], seen + "it is the last ALLOW"),
@@ -181,6 +187,14 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         (routes("tools", plain), [], None),
         (entry, [budget("host", "api.test")], "opens the service api.test"),
         (entry, [], None),
+        (encrypting("tls", trafficPolicy=tls), [], "without TLS"),
+        (encrypting("tls", trafficPolicy=tls), [encrypting("renamed", trafficPolicy=on_80)], "without TLS"),
+        (encrypting("tls", trafficPolicy=on_80), [encrypting("renamed", trafficPolicy=on_81)], "without TLS"),
+        (encrypting("tls", trafficPolicy=on_80), [encrypting("renamed", trafficPolicy=tls)], None),
+        (encrypting("tls", subsets=in_subset), [], "without TLS"),
+        (encrypting("tls", subsets=in_subset), [encrypting("renamed", subsets=in_subset)], None),
+        (encrypting("tls", trafficPolicy={"tls": {"mode": "DISABLE"}}), [], None),
+        (entry, [encrypting("tls", trafficPolicy=on_80)], "without TLS"),
     ):
         tree.put("a.yaml", note("kept", "x"), pruned, *(left if pruned is entry else []))
         tree.sync("--force")

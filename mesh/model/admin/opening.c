@@ -12,7 +12,8 @@
  * also protects all others that the object could select.
  *
  * RateLimits and routes refuse requests too. They are not in a ruleset, so for them we only look
- * for the same text under another name. */
+ * for the same text under another name. The same holds for a DestinationRule that adds TLS, without
+ * which requests and their keys would cross the network in plaintext. */
 #include <gossamer/authn.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
@@ -23,11 +24,14 @@
 #include "mesh/model/compile/build.h"
 #include "mesh/model/compile/compare.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/host.h"
 #include "mesh/model/records/security.h"
 
 /* The made-up endpoints decide, and real ones mainly give the message a service to name. So a few
  * of them are enough. */
 #define ENDPOINTS_TRIED_MAX 32
+
+#define LOSES_TLS "requests to that host, and any keys in them, are then sent without TLS"
 
 struct pruning {
     const struct model *m;
@@ -320,6 +324,84 @@ find_route_loss(const struct pruning *p)
     return NULL;
 }
 
+/* ---- DestinationRules that add TLS ---- */
+
+static bool
+adds_tls(const struct dr_traffic *t, const struct dr_subset *subset, uint16_t port)
+{
+    const struct dr_tls *tls = resolve_traffic(t, subset, port).tls;
+
+    return tls && gs_slice_among(tls->mode.text, "SIMPLE MUTUAL");
+}
+
+static bool
+covers_callers(const struct az_selector *heir, const struct az_selector *was)
+{
+    const struct policy_labels a = { .items = heir->labels.items, .count = heir->labels.count };
+    const struct policy_labels b = { .items = was->labels.items, .count = was->labels.count };
+
+    return a.count == 0 || policy_labels_equal(&a, &b);
+}
+
+/* Returns the rule in the files that takes the place of the deleted one, or one without settings.
+ * Of several rules for one host, only one trafficPolicy counts. */
+static const struct destination_rule *
+find_heir(const struct pruning *p)
+{
+    static const struct destination_rule none;
+    const struct destination_rule *heir = &none;
+    char text[HOST_TEXT], other[HOST_TEXT];
+    struct gs_slice host = host_canonical(p->deleted->dr.host.text, p->deleted->ns, text);
+
+    for (size_t i = 0; i < p->change->object_count && !heir->traffic.place.given; i++) {
+        const struct policy_object *o = p->change->objects[i];
+
+        if (o->kind == POLICY_DESTINATION_RULE && gs_slice_eq(o->ns, p->deleted->ns) &&
+            gs_slice_eq(host_canonical(o->dr.host.text, o->ns, other), host) &&
+            covers_callers(&o->dr.selector, &p->deleted->dr.selector))
+            heir = &o->dr;
+    }
+    return heir;
+}
+
+/* Does the subset, or the whole service if that is NULL, lose TLS on some port? */
+static bool
+loses_tls(const struct destination_rule *was, const struct dr_subset *subset,
+          const struct destination_rule *is)
+{
+    const struct dr_traffic *all[4] = { &was->traffic, &is->traffic };
+    const struct dr_subset *namesake = NULL;
+
+    gs_pulse_beat();
+    for (size_t i = 0; subset && i < is->subsets.count; i++) {
+        if (gs_slice_eq(is->subsets.items[i].name.text, subset->name.text))
+            namesake = &is->subsets.items[i];
+    }
+    all[2] = subset ? &subset->traffic : NULL;
+    all[3] = namesake ? &namesake->traffic : NULL;
+    for (size_t i = 0; i < GS_COUNT(all); i++) {
+        /* The last round is for port 0, which stands for those that have no settings. */
+        for (size_t k = 0; all[i] && k <= all[i]->ports.count; k++) {
+            uint16_t port = k < all[i]->ports.count ? all[i]->ports.items[k].port.number.n : 0;
+
+            if (adds_tls(&was->traffic, subset, port) && !adds_tls(&is->traffic, namesake, port))
+                return true;
+        }
+    }
+    return false;
+}
+
+static const char *
+find_tls_loss(const struct pruning *p)
+{
+    const struct destination_rule *was = &p->deleted->dr, *is = find_heir(p);
+
+    if (loses_tls(was, NULL, is) ||
+        GS_ANY(i, was->subsets.count, loses_tls(was, &was->subsets.items[i], is)))
+        return LOSES_TLS;
+    return NULL;
+}
+
 /* ---- ServiceEntries ---- */
 
 static bool
@@ -378,6 +460,10 @@ find_entry_loss(const struct pruning *p, const struct service **opened)
             *opened = s;
             return "its policy then no longer applies to calls to that host";
         }
+        if (adds_tls(resolve_service_traffic(p->m, known), NULL, s->port)) {
+            *opened = s;
+            return LOSES_TLS;
+        }
     }
     return NULL;
 }
@@ -397,6 +483,8 @@ check_deleted(const struct pruning *p, struct gs_problems *problems)
         loss = find_limit_loss(p);
     else if (p->deleted->kind == POLICY_VIRTUAL_SERVICE)
         loss = find_route_loss(p);
+    else if (p->deleted->kind == POLICY_DESTINATION_RULE)
+        loss = find_tls_loss(p);
     else
         loss = find_seen_loss(p, &opened) ?: find_unseen_loss(p);
     if (!loss)
@@ -421,7 +509,8 @@ static bool
 may_refuse(enum policy_kind kind)
 {
     return policy_kind_is_security(kind) || kind == POLICY_SERVICE_ENTRY ||
-           kind == POLICY_RATE_LIMIT || kind == POLICY_VIRTUAL_SERVICE;
+           kind == POLICY_RATE_LIMIT || kind == POLICY_VIRTUAL_SERVICE ||
+           kind == POLICY_DESTINATION_RULE;
 }
 
 void
