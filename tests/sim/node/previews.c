@@ -666,6 +666,27 @@ a_suggestion_leaves_a_standby_open(struct mesh *m)
     expect(m, !strstr(suggestion(m, true), "allow-spare") && says("of a route: default/spare."));
 }
 
+#define TO_NEXT_RELEASE                                                                            \
+    "apiVersion: gateway.networking.k8s.io/v1\nkind: HTTPRoute\nmetadata: { name: tools }\n"       \
+    "spec: { parentRefs: [{ group: '', kind: Service, name: tools }], rules: [{ backendRefs: "     \
+    "[{ name: tools, port: 80 }, { name: tools-v2, port: 80, weight: 0 }] }] }\n"
+#define TARGET(name) "{ kind: Service, name: " name " }"
+
+static void
+a_backend_without_the_policy_gets_a_warning(struct mesh *m)
+{
+    const char *warning = "does not apply to the calls that the route sends to tools";
+
+    set_up(m, 0);
+    expect(m, get_as(m, ANN) == 200);
+    put(m, suggestion(m, false));
+    expect(m, !preview_says(m, TO_NEXT_RELEASE, warning));
+    put(m, suggestion(m, true));
+    expect(m, preview_says(m, TO_NEXT_RELEASE, warning) && says("sends to tools-v2"));
+    put(m, POLICY("allow-tools", "targetRefs: [" TARGET("tools") ", " TARGET("tools-v2") "]"));
+    expect(m, !preview_says(m, TO_NEXT_RELEASE, warning));
+}
+
 /* Each decision takes 1 ms, and the service "big" needs 2,000 of them. */
 static void
 a_suggestion_has_a_deadline(struct mesh *m)
@@ -760,6 +781,7 @@ const struct scenario_of_path preview_scenarios[] = {
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 2, .instances = 1, .limited = 1 } },
     SCENARIO(a_suggestion_names_a_wider_allow, .instances = 2),
     SCENARIO(a_suggestion_leaves_a_standby_open, .instances = 2),
+    SCENARIO(a_backend_without_the_policy_gets_a_warning, .instances = 2),
     SCENARIO(a_suggestion_has_a_deadline, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
