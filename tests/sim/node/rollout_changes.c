@@ -533,6 +533,14 @@ a_change_that_ends_a_run_gets_a_warning(struct mesh *m)
     expect(m, are_all(m, ALL, "ended"));
 }
 
+static void
+deleting_the_route_warns_of_the_version_that_returns(struct mesh *m)
+{
+    promote_over_a_route(m);
+    expect(m, post(m, 0, "/api/v1/delete", ROUTE(RULE("", 90, 10))) == 200);
+    expect(m, warns("v1 gets requests again"));
+}
+
 const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
       .seeds = 2 },
@@ -576,5 +584,7 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_new_rule_ends_no_run", a_new_rule_ends_no_run, FIVE },
     { "rollout.a_change_that_ends_a_run_gets_a_warning", a_change_that_ends_a_run_gets_a_warning,
       FIVE, .seeds = 4 },
+    { "rollout.deleting_the_route_warns_of_the_version_that_returns",
+      deleting_the_route_warns_of_the_version_that_returns, FIVE },
     { NULL },
 };
