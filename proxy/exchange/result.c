@@ -641,7 +641,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         at->evidence->hidden_failure = (uint8_t)hidden;
     /* A reverse proxy responds like this for a server that has died. */
     if (status >= 502 && status <= 504 && e->tier != TIER_HEALTHY)
-        affinity_on_no_response(x, e, REASON_UPSTREAM_BROKE);
+        affinity_on_no_response(x, x->route.subset, e, REASON_UPSTREAM_BROKE);
     /* The holder has judged its provider, so this is no fault. But the holder's score falls,
      * because errors are fast, and would otherwise attract the calls that others can serve. */
     if (status >= 400 && exchange_is_to_holder(x)) {
@@ -892,7 +892,7 @@ record_timeout(struct exchange *x, const struct subject *to)
     enum hang_verdict verdict = hang_on_timeout(x, to->subset, to->endpoint, took_ns);
 
     balance_observe_error(w, to->endpoint, took_ns);
-    affinity_on_no_response(x, to->endpoint, REASON_CLIENT_LEFT);
+    affinity_on_no_response(x, to->subset, to->endpoint, REASON_CLIENT_LEFT);
     if (verdict == HANG_LIKELY) {
         balance_count(w, worker_endpoint(w, to->endpoint), BALANCE_FAILURE);
         blame_endpoint(x, OUTLIER_LOCAL, w->loop->now_ms - took_ns / 1000000);
@@ -1007,5 +1007,5 @@ result_failure(struct exchange *x, enum reason r)
         break;
     }
     balance_failed(x->worker, a->endpoint, a->started_ns);
-    affinity_on_no_response(x, a->endpoint, r);
+    affinity_on_no_response(x, x->root ? x->route.subset : NULL, a->endpoint, r);
 }

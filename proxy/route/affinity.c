@@ -198,13 +198,11 @@ responded_ms(struct trackers *t, const struct endpoint *e)
  * that gets few calls shows the outage before its share of failures does: its last call has failed,
  * and it has not responded since e fell silent. */
 static bool
-shares_outage(const struct exchange *x, const struct endpoint *e, uint64_t silent_since_ms)
+shares_outage(const struct exchange *x, const struct subset *s, const struct endpoint *e,
+              uint64_t silent_since_ms)
 {
     struct trackers *t = x->worker->root->trackers;
-    const struct subset *s = x->route.subset;
 
-    if (!s)
-        return false;
     for (uint32_t i = 0; !s->panic && i < s->count; i++) {
         const struct endpoint *peer = s->endpoints[i];
         const struct judgement_record *r = &trackers_evidence(t, peer->tracker)->judgement;
@@ -222,7 +220,8 @@ shares_outage(const struct exchange *x, const struct endpoint *e, uint64_t silen
  * wait for a response proves nothing, and the silence begins only when the first call has failed.
  * It must be confirmed by a call that was sent after that. The wait for a connect does count. */
 void
-affinity_on_no_response(const struct exchange *x, const struct endpoint *e, enum reason r)
+affinity_on_no_response(const struct exchange *x, const struct subset *s, const struct endpoint *e,
+                        enum reason r)
 {
     struct trackers *t = x->worker->root->trackers;
     struct tracker_evidence *evidence = trackers_evidence(t, e->tracker);
@@ -235,7 +234,7 @@ affinity_on_no_response(const struct exchange *x, const struct endpoint *e, enum
 
     if (evidence->silent_since_ms < last_ms || evidence->silent_since_ms == 0)
         evidence->silent_since_ms = is_connect ? GS_MAX(started_ms, last_ms) : now_ms;
-    if (!is_connect && shares_outage(x, e, evidence->silent_since_ms)) {
+    if (!is_connect && s && shares_outage(x, s, e, evidence->silent_since_ms)) {
         evidence->silent_since_ms = 0;
         return;
     }

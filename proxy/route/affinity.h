@@ -51,8 +51,10 @@ const struct endpoint *affinity_endpoint(const struct snapshot *root, const stru
 bool affinity_may_respond(const struct snapshot *root, const struct endpoint *e);
 /* Records that an attempt at `e` has ended with r, and without a response. The node gives up the
  * sessions there if `e` has refused the connection, or has responded to no attempt for
- * STREAM_DEAD_MS. That time starts anew if a call fails while the other endpoints fail too. */
-void affinity_on_no_response(const struct exchange *x, const struct endpoint *e, enum reason r);
+ * STREAM_DEAD_MS. That time starts anew if a call fails while the other endpoints of the subset
+ * `s` fail too. `s` may be NULL. */
+void affinity_on_no_response(const struct exchange *x, const struct subset *s,
+                             const struct endpoint *e, enum reason r);
 /* Has that happened since the endpoint's last response, have its health checks timed out for as
  * long since then, or is its node gone? */
 bool affinity_is_given_up(const struct snapshot *root, const struct endpoint *e);
