@@ -16,7 +16,7 @@
 /* From this share of late calls on, the next zone helps. That costs little, so three such calls in
  * a row are enough. It also holds for errors, because a server that refuses calls is never late. */
 #define STRAINED 0.3f
-#define DOWN 0.75f       /* an endpoint with this share of failures is down */
+#define DOWN 0.9f        /* an endpoint with this share of failures is down */
 #define REST_PATIENCES 4 /* the longest rest after a collapse, in units of the callers' patience */
 #define QUEUED_RATIO                                                                               \
     1.5 /* a call that takes this many times as long as a calm one may have waited */
@@ -204,8 +204,7 @@ struct sample { /* of the usable peers */
     struct peer {
         struct judgement_shares shares;
         bool is_full;
-        bool
-            is_flooded; /* it has just been down, and has all the calls that it is known to handle */
+        bool is_flooded; /* it has just been down, and is at its proven load */
     } items[PEERS_MAX];
     uint32_t count;
     bool lacks_some; /* an endpoint was left out, for example because it is ejected */
