@@ -75,6 +75,7 @@ proxy_sources = files(
     'agents/calls/mcp_list.c',
     'agents/calls/siblings.c',
     'agents/calls/work.c',
+    'agents/models/habits.c',
     'agents/models/llm.c',
     'agents/models/prompt.c',
     'agents/models/relayed.c',

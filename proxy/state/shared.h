@@ -7,6 +7,7 @@
 #include <gossamer/proxy.h>
 #include <gossamer/totals.h>
 
+#include "proxy/agents/models/habits.h"
 #include "proxy/agents/models/relayed.h"
 #include "proxy/state/inbox.h"
 #include "proxy/state/invited.h"
@@ -123,9 +124,7 @@ struct proxy {
     _Atomic uint64_t long_answers[OVERDUE_KINDS_MAX];
     _Atomic uint64_t last_answers_ms[OVERDUE_KINDS_MAX]; /* when each kind was last answered */
     struct pace_kinds paces; /* how long each kind of call takes at each endpoint */
-    /* Hashes of what endpoints have done before, such as marking the end of a stream
-     * (agents/models/llm.c). A new one may replace another, which is then learned again. */
-    _Atomic uint64_t habits[MODEL_HABITS_MAX];
+    struct habits habits;    /* what servers of models have done before */
     /* The counts that earlier processes have passed on in a take-over. */
     struct stat_table *inherited;
     /* When an endpoint became healthy. seen_ms is the time that this process has observed, and

@@ -108,6 +108,7 @@ unit_tests = {
     ],
     'h1': proxy_dep,
     'h2': proxy_dep,
+    'habits': proxy_dep,
     'hang': mesh_dep,
     'health': mesh_dep,
     'kube': mesh_dep,

@@ -174,10 +174,16 @@ habit_of(const struct exchange *x, struct gs_slice what)
     return gs_hash(what.ptr, what.len, x->attempt.endpoint->hash ^ x->worker->opts->seed);
 }
 
-static _Atomic uint64_t *
-place_of(const struct exchange *x, uint64_t habit)
+static bool
+has_habit(const struct exchange *x, uint64_t habit)
 {
-    return &x->worker->proxy->habits[habit % MODEL_HABITS_MAX];
+    return habits_have(&x->worker->proxy->habits, habit);
+}
+
+static void
+learn_habit(const struct exchange *x, uint64_t habit)
+{
+    habits_put(&x->worker->proxy->habits, habit, &x->worker->loop->rng);
 }
 
 /* Counts a response with the status 200 as a failure. */
@@ -198,7 +204,7 @@ check_end(struct exchange *x)
     const struct llm_watch *l = x->llm;
 
     if (l->marks_end == 0 || tokens_has_ended(&l->tokens) || x->result.reason != REASON_NONE ||
-        *place_of(x, l->marks_end) != l->marks_end)
+        !has_habit(x, l->marks_end))
         return;
     fail(x, REASON_UPSTREAM_CUT, BLAME_REQUEST);
 }
@@ -433,7 +439,7 @@ notice_unknown(struct exchange *x, const struct head *h)
     bool suggests_provider;
 
     if (p->kind >= LLM_PATH_PROVIDER && is_watching(x) && x->llm->is_model)
-        *place_of(x, has_models) = has_models;
+        learn_habit(x, has_models);
     /* The node knows this path, but the usage comes only with a later poll, which it ignores. */
     if (runs_in_background(x, p) && !head_is_event_stream(h) && !x->attempt.is_inner)
         cost_count_unknown(x);
@@ -441,7 +447,7 @@ notice_unknown(struct exchange *x, const struct head *h)
         !gs_slice_eq(x->head.method, GS_SLICE("POST")))
         return;
     suggests_provider = !o || o->apis || x->body.has_prompt || x->route.counts_tokens;
-    if (!suggests_provider && *place_of(x, has_models) != has_models)
+    if (!suggests_provider && !has_habit(x, has_models))
         return;
     cost_count_unknown(x);
     watch(x);
@@ -977,7 +983,7 @@ llm_end(struct exchange *x)
     if (!is_watching(x))
         return;
     if (x->llm->marks_end != 0 && tokens_has_ended(t))
-        *place_of(x, x->llm->marks_end) = x->llm->marks_end;
+        learn_habit(x, x->llm->marks_end);
     /* The holder counts the tokens. But the caller may pass their usage on, and its own caller must
      * not count that again. */
     if (exchange_is_to_holder(x)) {
