@@ -279,15 +279,19 @@ begin_retry(struct exchange *x)
     return true;
 }
 
-/* Takes one retry from the limits. Returns false if the retry budget or maxRetries allows none. */
+/* Takes one retry from the limits. Returns false if the retry budget or maxRetries allows none.
+ *
+ * The budget keeps retries from multiplying the servers' work, so it does not concern a request
+ * that no instance has read. Suppose that three instances of four have crashed, and refuse
+ * connections. Most calls then need a retry, and the fourth instance still gets each only once. */
 static bool
-spend_retry(struct exchange *x)
+spend_retry(struct exchange *x, enum request_progress progress)
 {
     struct worker *w = x->worker;
     struct service_state *s = worker_service(w, x->service_id);
 
     if (begin_retry(x) &&
-        (exchange_retries(x) ||
+        (exchange_retries(x) || progress == REQUEST_UNPROCESSED ||
          retry_spend(&s->retry, &w->proxy->retry_floors[x->service_id], w->loop->now_ms)))
         return true;
     retries_end(x);
@@ -404,12 +408,12 @@ pay_for_retry(struct exchange *x, const struct failure *why)
         retries_count_withheld(x);
         return RETRY_IN_TROUBLE;
     }
-    /* A call that a holder has handed back has cost no provider anything. If one of two holders has
-     * lost its key, half of a burst needs such a retry, which the retry budget would not allow. */
-    if (exchange_is_to_holder(x) && why->progress == REQUEST_UNPROCESSED)
+    /* The search for a holder or for a slot does not count for maxRetries. If one of two holders
+     * has lost its key, half of a burst needs such a retry at once. */
+    if ((exchange_is_to_holder(x) && why->progress == REQUEST_UNPROCESSED) ||
+        agents_waited_in_vain(x, why->progress))
         return RETRY_UNLIMITED;
-    return agents_waited_in_vain(x, why->progress) || spend_retry(x) ? RETRY_UNLIMITED
-                                                                     : RETRY_OVER_BUDGET;
+    return spend_retry(x, why->progress) ? RETRY_UNLIMITED : RETRY_OVER_BUDGET;
 }
 
 /* Would this holder hand the call back with a 429, if it gave up now (holder.h)? */

@@ -9,7 +9,8 @@
  *
  * A worker's share loses a tenth of its credit each second. So with a constant load, it saves up
  * about as many retries as there are requests in two seconds. In the long run, the retries of a
- * service are at most 20 % of its requests, plus the floor.
+ * service are at most 20 % of its requests, plus the floor. The retry of a request that no instance
+ * has read is free, because it adds no work.
  *
  * If the routing rule has its own `retries` setting, that replaces all of the above and acts as in
  * Envoy: requests with any method are retried, and there is a pause before each retry. With or

@@ -133,7 +133,7 @@ wait_has_slot(const struct exchange *x)
 
 /* Has the attempt waited for a slot, and then failed before the instance got it? That happens to
  * the whole queue of an instance that dies. No instance has worked on those requests, so their
- * retries add no load, and the retry budget must not refuse them. */
+ * retries add no load, and maxRetries must not refuse them. */
 static inline bool
 wait_was_in_vain(const struct exchange *x, enum request_progress progress)
 {
