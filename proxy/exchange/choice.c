@@ -37,6 +37,8 @@ choose_endpoint(struct exchange *x, const struct tried *tried)
             worker_endpoint(x->worker, in_turn)->evidence->judgement.failing >= JUDGEMENT_BAD;
         return in_turn;
     }
+    if (e && tried->count > 0 && x->attempt.trial.token == 0 && may_go_anywhere(x, s))
+        e = pick_for_retry(x->worker, s, e, tried);
     return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
 }
 

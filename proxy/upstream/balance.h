@@ -192,6 +192,15 @@ const struct endpoint *pick_in_turn(struct worker *w, const struct subset *s,
  * sets *count. It is 0 if the subset's `endpoints` do not include e. */
 const struct endpoint *const *pick_group_of(const struct subset *s, const struct endpoint *e,
                                             uint32_t *count);
+/* Has the instance failed so often in a row that it would be ejected, if the limit on ejections or
+ * its peers' failures did not keep it in use? */
+bool pick_keeps_failing(struct worker *w, const struct subset *s, const struct endpoint *e);
+/* Suppose that seven instances of eight have crashed. Only four may be ejected, and the other three
+ * look idle, so a request could spend all its attempts on them. So call this for a retry, with the
+ * endpoint that was picked. If that one keeps failing, it returns one of the same group that does
+ * not. Otherwise, or if there is none, it returns `picked`. */
+const struct endpoint *pick_for_retry(struct worker *w, const struct subset *s,
+                                      const struct endpoint *picked, const struct tried *tried);
 /* Returns the fraction of its weight that an endpoint has now, above 0 and up to 1. It is lower
  * after errors, and while the endpoint warms up. */
 double pick_chance(struct worker *w, const struct subset *s, const struct endpoint *e);

@@ -519,7 +519,7 @@ pick_in_turn(struct worker *w, const struct subset *s, const struct endpoint *pi
     return e;
 }
 
-/* ---- for auctions (proxy/agents/inference) ---- */
+/* ---- retries, and auctions (proxy/agents/inference) ---- */
 
 static bool
 is_among(const struct endpoint *const *list, uint32_t count, const struct endpoint *e)
@@ -539,6 +539,33 @@ pick_group_of(const struct subset *s, const struct endpoint *e, uint32_t *count)
     }
     *count = !s->balance && is_among(s->endpoints, s->count, e) ? s->count : 0;
     return s->endpoints;
+}
+
+bool
+pick_keeps_failing(struct worker *w, const struct subset *s, const struct endpoint *e)
+{
+    return judgement_covers(e) &&
+           outlier_over_threshold(outlier_policy_of(s), worker_tracker(w, e));
+}
+
+const struct endpoint *
+pick_for_retry(struct worker *w, const struct subset *s, const struct endpoint *picked,
+               const struct tried *tried)
+{
+    const struct endpoint *const *group;
+    uint32_t count, from;
+
+    if (!pick_keeps_failing(w, s, picked))
+        return picked;
+    group = pick_group_of(s, picked, &count);
+    from = count > 1 ? gs_rng_below(&w->loop->rng, count) : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct endpoint *e = group[(from + i) % count];
+
+        if (balance_may_use(w, e, tried) && !pick_keeps_failing(w, s, e))
+            return e;
+    }
+    return picked;
 }
 
 double

@@ -544,7 +544,8 @@ find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *p
     for (uint32_t i = 0; i < count; i++) {
         const struct endpoint *e = group[i];
 
-        if (e == picked || !is_candidate(x, e, tried) || !attempt_may_reach(x, e))
+        if (e == picked || !is_candidate(x, e, tried) || !attempt_may_reach(x, e) ||
+            (tried->count > 0 && pick_keeps_failing(x->worker, s, e)))
             continue;
         if ((e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
             (void)offer(&drawn, e, gs_rng_next(rng));
