@@ -440,13 +440,25 @@ has_no_better_place(const struct exchange *x)
             judgement_of(all, x->route.subset, now_ms) == JUDGED_OVERLOADED);
 }
 
+/* Suppose that a call needs 40 s anywhere, and that perTryTimeout is 30 s. Each retry would start
+ * one more copy of it, and a chain of three services would make 64. So a call that reaches that
+ * timeout for the second time is taken to be long, unless its instance has stopped answering. */
+static bool
+is_long_anywhere(const struct exchange *x)
+{
+    const struct access_try *first = x->retries.tries;
+
+    return first && first->reason == REASON_RESPONSE_TIMEOUT && answers_others(x);
+}
+
 bool
 trouble_may_cut(struct exchange *x)
 {
     if (!trouble_is_judged(x) || !judgement_covers(x->attempt.endpoint))
         return true;
     add_time(x, worker_endpoint(x->worker, x->attempt.endpoint)->evidence, true);
-    return !may_only_be_slow(x) && !has_no_better_place(x) && take_repeat(x, false);
+    return !may_only_be_slow(x) && !is_long_anywhere(x) && !has_no_better_place(x) &&
+           take_repeat(x, false);
 }
 
 /* If the good instances have no room, even one retry in ten calls can keep their queues from

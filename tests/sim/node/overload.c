@@ -244,6 +244,19 @@ a_slow_call_runs_on(struct mesh *m)
     expect(m, have_all_succeeded(m) && slow->arrived == 1 && stuck->arrived == 2);
 }
 
+/* Among calls of a second, one of 40 s looks stuck. Its retry then shows that it is only long. */
+static void
+a_long_call_is_cut_only_once(struct mesh *m)
+{
+    struct call *c;
+
+    use_retries(m);
+    start_calls(m, 20, SECOND, POST(.how = "late:1000"));
+    c = ask_start(m, POST(.how = "late:40000", .then = "late:40000"));
+    start_calls(m, 130, SECOND, POST(.how = "late:1000"));
+    expect(m, c->status == 200 && c->arrived == 2);
+}
+
 static void
 running_on_keeps_the_total_time(struct mesh *m)
 {
@@ -528,6 +541,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(bad_input_weighs_only_its_share, ONLY_THERE, .instances = 1),
     SCENARIO(a_request_loses_two_connections_at_most, ANYWHERE, .instances = 3),
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
+    SCENARIO(a_long_call_is_cut_only_once, ANYWHERE),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),
     SCENARIO(a_stuck_call_is_retried_in_time, ONLY_THERE),
