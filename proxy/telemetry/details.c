@@ -74,16 +74,19 @@ details_of_last_attempt(struct exchange *x, enum reason r, const char *withheld)
     const char *before_node;
     struct gs_slice node;
     unsigned attempts_max;
-    char addr[GS_ADDR_TEXT], text[400];
+    char addr[GS_ADDR_TEXT], attempt[40] = "", text[400];
 
     if (x->route.egress)
         return details_of_egress(x, r);
     node = e->origin ? GS_SLICE("") : e->node;
     attempts_max = exchange_retries(x) ? exchange_retries(x)->count + 1 : ATTEMPTS_MAX;
     before_node = e->origin ? "" : " node ";
-    (void)snprintf(text, sizeof(text), "%s, endpoint %s%s%.*s, attempt %u/%u%s%s",
-                   details_of_reason(x, r), endpoint_address(e, addr), before_node,
-                   GS_SLICE_FMT(node), x->retries.attempts, attempts_max,
+    /* An instance's node sees only one attempt. The caller's node may have made others before. */
+    if (!exchange_is_for_node(x) || exchange_is_at_holder(x))
+        (void)snprintf(attempt, sizeof(attempt), ", attempt %u/%u", x->retries.attempts,
+                       attempts_max);
+    (void)snprintf(text, sizeof(text), "%s, endpoint %s%s%.*s%s%s%s", details_of_reason(x, r),
+                   endpoint_address(e, addr), before_node, GS_SLICE_FMT(node), attempt,
                    withheld ? "; not retried: " : "", withheld ?: "");
     return gs_arena_strdup(&x->arena, gs_slice_str(text));
 }

@@ -142,7 +142,8 @@ a_refused_connection(struct mesh *m)
     expect(m, c->status == 503 && strstr(c->proxy_status, "error=connection_refused"));
     expect(m, node_stat(&m->nodes[0]).reasons[REASON_RETRIES_USED] == 1);
     expect(m, !here || strstr(c->proxy_status, "UF,URX"));
-    expect(m, !here || strstr(c->proxy_status, "attempt 2/3"));
+    expect(m, here ? strstr(c->proxy_status, "attempt 2/3") != NULL
+                   : strstr(c->proxy_status, "attempt") == NULL);
 }
 
 /* An instance is killed and restarted while requests are in flight: no GET fails. */
