@@ -178,7 +178,8 @@ silent_ms(const struct exchange *x, enum reason r, bool is_answered)
                                              : waited_until_ms(x, 0);
 }
 
-/* An error ends the stay, because another holder may have a working key, or room in its limits. */
+/* An error ends the stay, because another holder may have a working key, room in its limits, or an
+ * address that the provider does not block. */
 void
 hang_on_holder_end(struct exchange *x, const struct endpoint *holder, enum reason r,
                    bool is_answered)
@@ -195,7 +196,7 @@ hang_on_holder_end(struct exchange *x, const struct endpoint *holder, enum reaso
         silence_on_holder(all, hang_key(x, evidence), waited_ms, now_ms);
     } else if (!hang_is_possible(evidence, now_ms)) {
         return;
-    } else if (status == 429 || status >= 500 || (status == 0 && r != REASON_CLIENT_LEFT)) {
+    } else if (status >= 400 || (status == 0 && r != REASON_CLIENT_LEFT)) {
         silence_end_stay(all, hang_key(x, evidence));
     } else if (is_answered) {
         silence_on_content(all, hang_key(x, evidence),

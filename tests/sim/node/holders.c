@@ -277,6 +277,10 @@ a_caller_does_not_stay_at_a_broken_holder(struct mesh *m)
     shared.targets[at][0].status = shared.targets[at][1].status = 500;
     expect(m, lost_calls(m, 20, (struct prompt){ LOOPER }) < 10);
     shared_run(m, 3 * 60 * SECOND);
+    at = lose_a_call(m, CODER);
+    shared.targets[at][0].status = shared.targets[at][1].status = 403;
+    expect(m, lost_calls(m, 20, (struct prompt){ CODER }) < 10);
+    shared_run(m, 3 * 60 * SECOND);
     node_kill(&m->nodes[lose_a_call(m, GUEST)]);
     expect(m, lost_calls(m, 20, (struct prompt){ GUEST }) == 0);
     shared_end(m);
