@@ -846,7 +846,10 @@ was_delivered(const struct exchange *x)
 
 /* The prompt is charged only if it was sent completely, and the attempt then timed out, broke, or
  * was given up to try elsewhere (REASON_MOVED). The search for the instance that has a stored
- * response (x->call) also ends its attempts with REASON_MOVED, but those attempts cost nothing. */
+ * response (x->call) also ends its attempts with REASON_MOVED, but those attempts cost nothing.
+ *
+ * A new policy can also end a call that its server has already got. But if it was sent to another
+ * node, that node may never have passed it on. */
 void
 llm_on_failed_attempt(struct exchange *x, enum reason r)
 {
@@ -856,8 +859,9 @@ llm_on_failed_attempt(struct exchange *x, enum reason r)
     bool is_prompt = (l && l->is_model) || x->body.has_prompt;
     bool is_lost = r == REASON_RESPONSE_TIMEOUT || r == REASON_UPSTREAM_BROKE || r == REASON_MEMORY;
     bool is_moved = r == REASON_MOVED && !x->call;
+    bool is_revoked = (r == REASON_DENIED || r == REASON_PLAINTEXT) && !x->attempt.mesh;
 
-    if (!(is_lost || is_moved) || !was_delivered(x))
+    if (!(is_lost || is_moved || is_revoked) || !was_delivered(x))
         return;
     if (x->attempt.is_charged || !is_prompt)
         return;

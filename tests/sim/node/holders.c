@@ -537,6 +537,23 @@ streams_outlast_planned_changes(struct mesh *m)
     shared_end(m);
 }
 
+/* The provider has the prompt already, so this call is no free refusal. */
+static void
+a_call_that_a_new_policy_cuts_is_billed(struct mesh *m)
+{
+    struct answer *a;
+
+    shared_begin(m, "");
+    shared_set_status(HANGS, 0);
+    a = prompt_start(m, (struct prompt){ LOOPER });
+    shared_run(m, SECOND);
+    expect(m, apply(&m->nodes[0], ALLOW("coder")) == 200);
+    expect(m, prompt_wait(m, a)->status == 403 && shared_asked() == 1);
+    expect(m, PROMPT(m, LOOPER)->status == 403);
+    expect(m, billed_calls(m, NULL) == 1);
+    shared_end(m);
+}
+
 /* A holder that stops waits only 30 s for its calls. The provider bills the others all the same. */
 static void
 a_holder_that_stops_bills_the_calls_that_it_cuts(struct mesh *m)
@@ -765,6 +782,7 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_hanging_target_is_learned_once),
     HOLDERS(a_hanging_target_is_learned_once_by_any_timeout),
     HOLDERS(a_caller_does_not_stay_at_a_broken_holder),
+    HOLDERS(a_call_that_a_new_policy_cuts_is_billed),
     HOLDERS(a_holder_that_stops_bills_the_calls_that_it_cuts),
     HOLDERS(a_killed_holder_loses_only_its_open_calls),
     HOLDERS(without_a_live_holder_calls_and_check_fail),
