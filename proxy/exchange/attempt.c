@@ -468,20 +468,6 @@ attempt_pause(struct exchange *x)
     return pause_ms > 0 ? hold_start(x, WAIT_PAUSE, pause_ms, NULL, NULL) : step_then(THEN_NEXT);
 }
 
-/* May the endpoint that has just failed well succeed the next time? That is so after an error
- * status, and after a single reset or timeout, but not if it has refused the connection. A failover
- * always moves on, because it has only one attempt for each target. */
-static bool
-may_be_accident(const struct exchange *x, const struct failure *why)
-{
-    const struct retry_policy *policy = exchange_retries(x);
-
-    if (why->is_listed || (policy && policy == x->route.subset->failover))
-        return false;
-    return why->reason == REASON_NONE ||
-           (x->retries.attempts == 1 && why->progress != REQUEST_UNPROCESSED);
-}
-
 /* Sends the request again if the failure allows that. Returns false if it does not. */
 static bool
 retry(struct exchange *x, const struct failure *why)
@@ -523,7 +509,7 @@ retry(struct exchange *x, const struct failure *why)
         if (r != REASON_NONE && r != REASON_RESPONSE_TIMEOUT)
             x->affinity.session = 0;
         agents_on_retry(x, r);
-        x->retries.tried.may_return = may_be_accident(x, why);
+        x->retries.tried.may_return = retries_may_be_accident(x, why);
         failed = retries_record(x, r);
         exchange_charge(x);
         if (x->trace)

@@ -489,6 +489,10 @@ struct failure {
     bool stale; /* it happened on a reused connection that the server had probably closed already */
     bool is_listed; /* treat the failure as if `retryOn` listed it */
 };
+/* May the endpoint that has just failed well succeed the next time? That is so after an error
+ * status, and after a single reset or timeout, but not if it has refused the connection. A failover
+ * always moves on, because it has only one attempt for each target. */
+bool retries_may_be_accident(const struct exchange *x, const struct failure *why);
 /* Decides whether the request is sent again after this failure, and pays for that retry. */
 struct retry_decision retries_decide(struct exchange *x, const struct failure *why);
 /* Does the policy ask for a retry of this response? A rule's `retries` also wait for a short

@@ -384,6 +384,17 @@ is_lost_connection(const struct failure *why)
            (why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET);
 }
 
+bool
+retries_may_be_accident(const struct exchange *x, const struct failure *why)
+{
+    const struct retry_policy *policy = exchange_retries(x);
+
+    if (why->is_listed || (policy && policy == x->route.subset->failover))
+        return false;
+    return why->reason == REASON_NONE ||
+           (x->retries.attempts == 1 && why->progress != REQUEST_UNPROCESSED);
+}
+
 /* Would a retry give the service more to do? That is not so if the endpoint has not read the
  * request, or has only asked for a short pause. A closed idle connection or a silent node shows
  * nothing about the service, and runs_on_ms() in attempt.c has decided about a timeout already. */
