@@ -136,7 +136,7 @@ waits_at_home(const struct exchange *x)
     const struct service *service;
     const struct subset *newest;
 
-    if (!affinity_is_at_home(x) || affinity_is_given_up(x->root, a->endpoint))
+    if (!affinity_is_at_home(x) || affinity_is_given_up(x->root, x->route.subset, a->endpoint))
         return false;
     newest = retries_newest_subset(x, &service);
     if (newest && !affinity_endpoint(x->root, newest, x->affinity.session))

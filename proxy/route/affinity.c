@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 
+#include <gossamer/base/clock.h>
 #include <gossamer/judgement.h>
 #include <gossamer/route.h>
 #include <gossamer/limits/io.h>
@@ -244,20 +245,31 @@ affinity_on_no_response(const struct exchange *x, const struct subset *s, const 
         evidence->given_up_ms = now_ms;
 }
 
+/* Health checks that ask a shared database time out at all servers while it hangs. If even the
+ * healthy ones have only just returned, a server whose check still times out may be next. */
+static bool
+is_recovering(const struct subset *s)
+{
+    uint64_t now_ms = gs_clock_ns() / 1000000;
+
+    return s->count > 0 && !s->panic &&
+           !GS_ANY(i, s->count, s->endpoints[i]->healthy_since_ms + STREAM_DEAD_MS <= now_ms);
+}
+
 bool
-affinity_is_given_up(const struct snapshot *root, const struct endpoint *e)
+affinity_is_given_up(const struct snapshot *root, const struct subset *s, const struct endpoint *e)
 {
     struct trackers *t = root->trackers;
 
     return tracker_reach(trackers_at(t, e->tracker)) == TRACKER_GONE ||
-           e->found_silent_ms >= responded_ms(t, e) + STREAM_DEAD_MS ||
+           (e->found_silent_ms >= responded_ms(t, e) + STREAM_DEAD_MS && !is_recovering(s)) ||
            trackers_evidence(t, e->tracker)->given_up_ms > responded_ms(t, e);
 }
 
 bool
-affinity_may_respond(const struct snapshot *root, const struct endpoint *e)
+affinity_may_respond(const struct snapshot *root, const struct subset *s, const struct endpoint *e)
 {
-    return e->tier == TIER_HEALTHY || e->tier == TIER_DRAINING || !affinity_is_given_up(root, e);
+    return e->tier == TIER_HEALTHY || e->tier == TIER_DRAINING || !affinity_is_given_up(root, s, e);
 }
 
 bool
@@ -276,7 +288,7 @@ affinity_endpoint(const struct snapshot *root, const struct subset *s, uint64_t 
     for (uint32_t i = 0; i < s->other_count; i++) {
         const struct endpoint *e = s->others[i];
 
-        if (e->hash != session || !affinity_may_respond(root, e))
+        if (e->hash != session || !affinity_may_respond(root, s, e))
             continue;
         if (e->excluded == EXCLUDE_NONE && !(e->maintenance && e->maintenance->closed))
             return e;

@@ -48,7 +48,8 @@ const struct endpoint *affinity_endpoint(const struct snapshot *root, const stru
                                          uint64_t session);
 /* Is it worth sending the endpoint a request that no other one can serve? It is not if the endpoint
  * is reported as down, and affinity_is_given_up() confirms that. */
-bool affinity_may_respond(const struct snapshot *root, const struct endpoint *e);
+bool affinity_may_respond(const struct snapshot *root, const struct subset *s,
+                          const struct endpoint *e);
 /* Records that an attempt at `e` has ended with r, and without a response. The node gives up the
  * sessions there if `e` has refused the connection, or has responded to no attempt for
  * STREAM_DEAD_MS. That time starts anew if a call fails while the other endpoints of the subset
@@ -56,8 +57,10 @@ bool affinity_may_respond(const struct snapshot *root, const struct endpoint *e)
 void affinity_on_no_response(const struct exchange *x, const struct subset *s,
                              const struct endpoint *e, enum reason r);
 /* Has that happened since the endpoint's last response, have its health checks timed out for as
- * long since then, or is its node gone? */
-bool affinity_is_given_up(const struct snapshot *root, const struct endpoint *e);
+ * long since then, or is its node gone? The checks count only once another endpoint of the subset
+ * has been healthy for that long. */
+bool affinity_is_given_up(const struct snapshot *root, const struct subset *s,
+                          const struct endpoint *e);
 /* Does the attempt go to the endpoint that has the request's session or task? */
 bool affinity_is_at_home(const struct exchange *x);
 /* For a subset with sessionAffinity: returns the endpoint that this client had last, or NULL if it

@@ -128,7 +128,7 @@ find_in_services(const struct exchange *x, uint64_t endpoint, struct place *out)
         for (uint32_t k = get_backend(x, i, out) ? out->service->subset_count : 0; k-- > 0;) {
             out->subset = for_caller(x, &out->service->subsets[k]);
             if ((out->endpoint = affinity_endpoint(x->root, out->subset, endpoint)))
-                return affinity_may_respond(x->root, out->endpoint);
+                return affinity_may_respond(x->root, out->subset, out->endpoint);
         }
     }
     return false;
@@ -287,9 +287,11 @@ note_asked(struct search *s, uint64_t endpoint)
 }
 
 static bool
-may_ask(const struct exchange *x, const struct search *s, const struct endpoint *e)
+may_ask(const struct exchange *x, const struct search *s, const struct place *p)
 {
-    return affinity_may_respond(x->root, e) && !was_asked(s, e->hash) &&
+    const struct endpoint *e = p->endpoint;
+
+    return affinity_may_respond(x->root, p->subset, e) && !was_asked(s, e->hash) &&
            !tried_has(&x->retries.tried, e) &&
            tracker_reach(worker_tracker(x->worker, e)) != TRACKER_GONE;
 }
@@ -320,7 +322,7 @@ find_next(const struct exchange *x, const struct search *s, struct place *out)
 
             out->endpoint = at < out->subset->count ? out->subset->endpoints[at]
                                                     : out->subset->others[at - out->subset->count];
-            if (!may_ask(x, s, out->endpoint) ||
+            if (!may_ask(x, s, out) ||
                 !affinity_endpoint(x->root, out->subset, out->endpoint->hash))
                 continue;
             if (seems_up(x, out->endpoint))

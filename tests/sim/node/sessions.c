@@ -227,6 +227,22 @@ a_session_leaves_a_frozen_instance(struct mesh *m)
     expect(m, went_straight_to(ask(m, &call), home));
 }
 
+/* Both checks wait for a database that hangs, and the session makes no call meanwhile. */
+static void
+an_idle_session_outlasts_checks_that_all_hang(struct mesh *m)
+{
+    char field[128];
+    struct instance *home = &m->instances[sessions_begin(m, field)->index];
+    struct instance *other = &m->instances[1 - home->index];
+
+    home->ignores_checks = other->ignores_checks = true;
+    mesh_run(m, 40 * SECOND);
+    other->ignores_checks = false;
+    mesh_run(m, 12 * SECOND);
+    expect(m, served_by(ask(m, &(struct ask){ .method = "POST" })) == other);
+    expect(m, went_straight_to(ask(m, &(struct ask){ .method = "POST", .fields = field }), home));
+}
+
 /* The connection is new, so it cannot have been stale. */
 static void
 a_reset_moves_no_session(struct mesh *m)
@@ -272,6 +288,7 @@ const struct scenario_of_path session_scenarios[] = {
              .http_checks = true),
     SCENARIO(callers_that_leave_long_calls_end_no_session, .instances = 2, .http_checks = true),
     SCENARIO(a_session_leaves_a_frozen_instance, .instances = 2, .http_checks = true),
+    SCENARIO(an_idle_session_outlasts_checks_that_all_hang, .instances = 2, .http_checks = true),
     SCENARIO(a_reset_moves_no_session, .instances = 2),
     SCENARIO(a_conversation_outwaits_a_pause, .instances = 2),
     { NULL },
