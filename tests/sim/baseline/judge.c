@@ -283,8 +283,10 @@ limit_of(const struct run *mesh, const struct run *control, uint32_t call)
     if (has_outage(s) && follows_trouble(mesh, with, RETURN_NS) && cannot_wait(mesh->plan, call))
         return LIMIT_RETURN;
     /* Until the node has seen that a server is back, the others have more calls, which their next
-     * crash takes with it. That does not explain a call which has reached no server at all. */
-    if (s->trouble == CRASHING && s->troubled > 1 && s->slots == 0 && with->arrivals > 0 &&
+     * crash takes with it. That does not explain a call which has reached no server, although one
+     * of them never crashes. */
+    if (s->trouble == CRASHING && s->troubled > 1 && s->slots == 0 &&
+        (with->arrivals > 0 || s->troubled >= s->servers) &&
         mesh->most_crashes <= pow(s->tries, s->services))
         return LIMIT_RETURN;
     if (s->trouble == CRASHING && (s->uses_get || rule == RULE_RETRIES) &&
