@@ -27,8 +27,8 @@ find_called(const struct tree *reports, const char *const *names, unsigned count
     return slow;
 }
 
-static struct gs_slice
-text_of(const struct tree *report, const char *key)
+struct gs_slice
+check_chain_text(const struct tree *report, const char *key)
 {
     return gs_slice_printable(gs_slice_str(tree_text_or(report, key, "")));
 }
@@ -45,16 +45,18 @@ check_chain_behind(const struct tree *reports, const char *name)
         names[++c.length] = tree_text(end, "name");
     }
     if (end && tree_text(end, "slow")) {
-        struct gs_slice node = text_of(end, "at");
+        struct gs_slice node = check_chain_text(end, "at");
 
         (void)snprintf(c.cause, sizeof(c.cause), " The cause may be %.*s, whose %.*s%s%.*s%s.",
-                       GS_SLICE_FMT(text_of(end, "name")), GS_SLICE_FMT(text_of(end, "slow")),
+                       GS_SLICE_FMT(check_chain_text(end, "name")),
+                       GS_SLICE_FMT(check_chain_text(end, "slow")),
                        node.len > 0 ? ", as node " : "", GS_SLICE_FMT(node),
                        node.len > 0 ? " reports" : "");
     } else if (end) {
+        c.only_fails = !tree_text(end, "callers");
         (void)snprintf(c.cause, sizeof(c.cause), " The cause may be %.*s, %s.",
-                       GS_SLICE_FMT(text_of(end, "name")),
-                       tree_text(end, "callers") ? "for which it waits" : "on which it depends");
+                       GS_SLICE_FMT(check_chain_text(end, "name")),
+                       c.only_fails ? "on which it depends" : "for which it waits");
     }
     return c;
 }

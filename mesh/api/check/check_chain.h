@@ -8,7 +8,10 @@
 
 struct check_chain {
     unsigned length; /* the services behind this one that are in trouble or slow; 0: none */
+    bool only_fails; /* the last of them fails, but keeps nobody waiting */
     char cause[512]; /* a space and a sentence that names the last of them, or "" */
 };
 
+/* Returns a text of the report as far as it is printable, or "" if the report lacks it. */
+struct gs_slice check_chain_text(const struct tree *report, const char *key);
 struct check_chain check_chain_behind(const struct tree *reports, const char *name);

@@ -24,21 +24,15 @@ check_overload_write(const struct node *n, struct json_out *j)
     json_arr_end(j);
 }
 
-static struct gs_slice
-text_of(const struct tree *report, const char *key)
-{
-    return gs_slice_printable(gs_slice_str(tree_text_or(report, key, "")));
-}
-
-/* Each node has seen only the answers to its own calls, so their rates add up. A service with
- * a probable cause behind it gets no advice, because more calls at once would only load that. */
+/* Each node has seen only the answers to its own calls, so their rates add up. A service that
+ * waits for another one gets no advice, because more calls at once would only load that. But one
+ * that just fails may be a side call, such as for telemetry, which has always failed. */
 static void
 put_finding(struct check_lines *l, const struct tree *reports, const struct tree *first,
-            const char *cause)
+            const struct check_chain *behind)
 {
     const char *name = tree_text_or(first, "name", "");
     char advice[256] = "";
-    const char *more = cause[0] ? cause : advice;
     double rate = 0, hold_s = 0;
 
     GS_VEC_EACH_POINTER(const struct tree, r, reports) {
@@ -47,7 +41,7 @@ put_finding(struct check_lines *l, const struct tree *reports, const struct tree
             hold_s = fmax(hold_s, tree_number(r, "hold_s"));
         }
     }
-    if (rate * hold_s > 0)
+    if (rate * hold_s > 0 && (behind->length == 0 || behind->only_fails))
         (void)snprintf(
             advice, sizeof(advice),
             " An instance answered at most %.*f calls a second. If it works on a limited "
@@ -55,10 +49,11 @@ put_finding(struct check_lines *l, const struct tree *reports, const struct tree
             (rate < 10) + (rate < 1), rate, ceil(rate * hold_s));
     if (tree_text(first, "callers"))
         check_put(l, "data plane", "service-overloaded", CHECK_WARNING, "gossamer why --open",
-                  "%.*s%s", GS_SLICE_FMT(text_of(first, "trouble")), more);
+                  "%.*s%s%s", GS_SLICE_FMT(check_chain_text(first, "trouble")), behind->cause,
+                  advice);
     else
-        check_put(l, "data plane", "service-failing", CHECK_WARNING, "gossamer why", "%.*s%s",
-                  GS_SLICE_FMT(text_of(first, "trouble")), more);
+        check_put(l, "data plane", "service-failing", CHECK_WARNING, "gossamer why", "%.*s%s%s",
+                  GS_SLICE_FMT(check_chain_text(first, "trouble")), behind->cause, advice);
 }
 
 void
@@ -71,7 +66,7 @@ check_overload_judge(struct check_lines *l, const struct tree *reports)
     GS_VEC_EACH_POINTER(const struct tree, r, reports) {
         const char *name = tree_text(r, "name");
 
-        if (count < FINDINGS_MAX && name && text_of(r, "trouble").len > 0 &&
+        if (count < FINDINGS_MAX && name && check_chain_text(r, "trouble").len > 0 &&
             !GS_ANY(i, count, tree_is(first[i], "name", name)))
             first[count++] = r;
     }
@@ -81,7 +76,7 @@ check_overload_judge(struct check_lines *l, const struct tree *reports)
     for (unsigned length = 0; length <= CHECK_CHAIN_MAX; length++) {
         for (size_t i = 0; i < count; i++) {
             if (behind[i].length == length)
-                put_finding(l, reports, first[i], behind[i].cause);
+                put_finding(l, reports, first[i], &behind[i]);
         }
     }
 }
@@ -96,7 +91,7 @@ add_reports(struct tree *all, const struct survey_answer *from, struct gs_arena 
          i++) {
         struct tree *r = all->items[all->count++] = reports->items[i];
 
-        if (from->is_limited && text_of(r, "trouble").len > 0)
+        if (from->is_limited && check_chain_text(r, "trouble").len > 0)
             tree_find(r, "trouble")->text = GS_ARENA_SLICE(
                 arena, "node %.*s reports: %s", GS_SLICE_FMT(from->node), tree_text(r, "trouble"));
         if (from->is_limited && tree_text(r, "slow"))
