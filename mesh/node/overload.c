@@ -25,17 +25,20 @@
  * service that is called now and then would begin and end its trouble with each pause. */
 #define MISSES_MAX 12
 #define SLOWER 1.5 /* a call is quick if it takes less than this many times the calm latency */
-/* An instance has become slow if its mean latency is this many times the calm one, and this much
- * higher. Less than that is often chance. */
+/* A subset has become slow if its calls take this many times as long as usual, and this much
+ * longer. Less than that is often chance. */
 #define SLOWED_RATIO 2
-#define SLOWED_MIN_MS 100
+#define SLOWED_MIN_S 0.1
+#define USUAL_CALLS_MIN 8   /* fewer do not show what is usual */
+#define USUAL_DOUBLES_S 600 /* a subset that stays slower soon has that as its usual time */
 
 struct calls {
     double all, failed, cancelled, answered, quick;
     double client_errors; /* which include a server's 429 */
 };
 
-/* A subset that has become slow, or that the proxy has lately judged to be in trouble. */
+/* A subset whose calls are long enough to be slow, or that the proxy has lately judged to be in
+ * trouble. */
 struct suspect {
     char ns[NAME_TEXT], service[NAME_TEXT], subset[NAME_TEXT];
     uint16_t port;
@@ -46,19 +49,21 @@ struct suspect {
     double best_rate,
         best_quick_rate;          /* the most answers a second so far, and the most quick ones */
     double open_before;           /* now.open of the previous sample */
+    double usual_s;               /* the lowest typical_s() of the last minutes; 0: not known */
     double instance_rate, hold_s; /* see overload_write() */
     char why[256], callers[CALLERS_TEXT]; /* from the last sample that has found the trouble */
     /* The rest is collected anew for each sample, and `subset` is valid only during that. */
     struct sighting {
         const struct subset *subset; /* NULL: it no longer exists */
         enum judgement judged;
-        bool refuses_calls, has_slowed;
+        bool refuses_calls, has_long_calls;
         double calm_s;             /* of its quickest endpoint */
         double open;               /* this node's calls in flight */
         struct calls steps[STEPS]; /* the newest first */
         struct gs_hist_sum slow;   /* the latencies of the recent calls that were not quick */
+        struct gs_hist_sum recent, earlier; /* those of all recent calls, and of the ones before */
         char callers[CALLERS_TEXT];
-        char slowness[64]; /* "" unless it has slowed, and its recent calls confirm that */
+        char slowness[64]; /* "" unless it has become slow */
     } now;
 };
 
@@ -96,7 +101,7 @@ add_entry(void *overload, const struct history_entry *e)
     uint64_t age = o->step - e->time_s / HISTORY_FINE_S;
 
     GS_VEC_EACH(struct suspect, t, &o->suspects) {
-        struct gs_hist_sum latency;
+        struct gs_hist_sum latency, *period;
         struct calls *c;
 
         if (age >= STEPS || !is_series_of(t, e->key) || !tally_decode(&o->tally, e->tally))
@@ -110,7 +115,10 @@ add_entry(void *overload, const struct history_entry *e)
         c->failed += (double)tally_get(&o->tally, TALLY_FAILED);
         c->cancelled += (double)tally_get(&o->tally, TALLY_CANCELLED);
         c->client_errors += (double)tally_get(&o->tally, TALLY_CLIENT_ERRORS);
+        period = age <= SPAN ? &t->now.recent : &t->now.earlier;
+        period->count += latency.count;
         for (unsigned i = 0; i < HIST_BUCKETS; i++) {
+            period->bucket[i] += latency.bucket[i];
             if ((double)gs_hist_upper_us(i) < SLOWER * t->now.calm_s * 1e6) {
                 c->quick += (double)latency.bucket[i];
             } else if (age <= SPAN) {
@@ -132,25 +140,21 @@ add_open(void *overload, const struct sample *s)
     }
 }
 
-/* Suppose that a database takes five times as long as before. The workers in front of it then fill
- * up, but their number caps the calls at the database, which so never gets a queue. Slowness alone
- * is no trouble, but the views need it to name the cause. */
+/* Only such a subset can have become slow, so the history of the others need not be read. A few
+ * long calls among many quick ones show in the variance. */
 static bool
-has_slowed(const struct node *n, const struct subset *s)
+has_long_calls(const struct node *n, const struct subset *s)
 {
-    uint32_t called = 0, slowed = 0;
-
     for (uint32_t i = 0; i < s->count; i++) {
         const struct pace_record *p =
             &trackers_evidence(n->trackers, s->endpoints[i]->tracker)->pace;
-        double calm_ms = p->calm_ms;
+        double mean_ms = p->mean_ms;
 
-        if (calm_ms == 0 || p->at_ms + (SPAN + 1) * HISTORY_FINE_S * 1000 < n->loop->now_ms)
-            continue;
-        called++;
-        slowed += p->mean_ms > fmax(SLOWED_RATIO * calm_ms, calm_ms + SLOWED_MIN_MS);
+        if (mean_ms > 0 && p->at_ms + (SPAN + 1) * HISTORY_FINE_S * 1000 >= n->loop->now_ms &&
+            mean_ms + p->variance / mean_ms > SLOWED_MIN_S * 1000)
+            return true;
     }
-    return slowed > 0 && 2 * slowed >= called;
+    return false;
 }
 
 static void
@@ -158,7 +162,7 @@ look_at(struct node *n, const struct service *service, const struct subset *s)
 {
     enum judgement judged = judgement_of(n->trackers, s, n->loop->now_ms);
     bool refuses_calls = judgement_refuses_calls(n->trackers, s, n->loop->now_ms);
-    bool slowed = has_slowed(n, s);
+    bool is_long = has_long_calls(n, s);
     const struct history_key key = { { service->ns, service->name, s->name },
                                      service->port,
                                      STAT_OUTBOUND };
@@ -169,9 +173,9 @@ look_at(struct node *n, const struct service *service, const struct subset *s)
         judged = JUDGED_OVERLOADED;
     GS_VEC_EACH(struct suspect, known, &o->suspects)
         t = is_series_of(known, &key) ? known : t;
-    if (!t && judged == JUDGED_FINE && !slowed)
+    if (!t && judged == JUDGED_FINE && !is_long)
         return;
-    /* Subsets that are only slow leave room for those in trouble. */
+    /* Subsets that only have long calls leave room for those in trouble. */
     if (!t && o->suspects.count >= (judged == JUDGED_FINE ? SUSPECTS_MAX / 2 : SUSPECTS_MAX))
         return;
     if (!t)
@@ -179,7 +183,7 @@ look_at(struct node *n, const struct service *service, const struct subset *s)
     (void)snprintf(t->ns, NAME_TEXT, "%.*s", GS_SLICE_FMT(service->ns));
     (void)snprintf(t->service, NAME_TEXT, "%.*s", GS_SLICE_FMT(service->name));
     (void)snprintf(t->subset, NAME_TEXT, "%.*s", GS_SLICE_FMT(s->name));
-    t->now = (struct sighting){ s, judged, refuses_calls, slowed, .callers = "," };
+    t->now = (struct sighting){ s, judged, refuses_calls, is_long, .callers = "," };
     for (uint32_t i = 0; i < s->count; i++) {
         double calm_s = judgement_pace(n->trackers, s->endpoints[i]).calm_s;
 
@@ -282,14 +286,46 @@ seconds_text(double s, char out[static 16])
 
 /* Returns the length of the text. */
 static size_t
-describe_latency(const struct suspect *t, char *out, size_t size)
+describe_latency(double slow_s, double calm_s, char *out, size_t size)
 {
     char slow[16], calm[16];
 
-    return (size_t)snprintf(
-        out, size, "calls take %s instead of %s",
-        seconds_text((double)gs_hist_quantile_us(&t->now.slow, 0.5) / 1e6, slow),
-        seconds_text(t->now.calm_s, calm));
+    return (size_t)snprintf(out, size, "calls take %s instead of %s", seconds_text(slow_s, slow),
+                            seconds_text(calm_s, calm));
+}
+
+/* Returns the length of the calls in which the callers spend most of their time: the median, with
+ * each call weighted by its length. So neither many quick polls nor one long call decide it. */
+static double
+typical_s(const struct gs_hist_sum *calls)
+{
+    double total_us = 0, below_us = 0;
+
+    for (unsigned i = 0; i < HIST_BUCKETS; i++)
+        total_us += (double)calls->bucket[i] * (double)gs_hist_upper_us(i);
+    for (unsigned i = 0; total_us > 0 && i < HIST_BUCKETS; i++) {
+        below_us += (double)calls->bucket[i] * (double)gs_hist_upper_us(i);
+        if (2 * below_us >= total_us)
+            return (double)gs_hist_upper_us(i) / 1e6;
+    }
+    return 0;
+}
+
+/* Suppose that a database takes five times as long as before. The workers in front of it then fill
+ * up, but their number caps the calls at the database, which so never gets a queue. Slowness alone
+ * is no trouble, but the views need it to name the cause. It is measured against the service's
+ * history, because a slow release has only new instances. */
+static void
+find_slowness(struct suspect *t)
+{
+    double recent_s = typical_s(&t->now.recent), earlier_s = typical_s(&t->now.earlier);
+
+    t->usual_s *= exp2((double)HISTORY_FINE_S / USUAL_DOUBLES_S);
+    if (t->now.earlier.count >= USUAL_CALLS_MIN && (t->usual_s == 0 || earlier_s < t->usual_s))
+        t->usual_s = earlier_s;
+    if (t->now.has_long_calls && t->usual_s > 0 &&
+        recent_s > fmax(SLOWED_RATIO * t->usual_s, t->usual_s + SLOWED_MIN_S))
+        (void)describe_latency(recent_s, t->usual_s, t->now.slowness, sizeof(t->now.slowness));
 }
 
 static void
@@ -297,7 +333,8 @@ describe_queue(struct suspect *t, struct instances instances)
 {
     const struct endpoint *e = instances.failing;
     char address[GS_ADDR_TEXT];
-    size_t len = describe_latency(t, t->why, sizeof(t->why));
+    size_t len = describe_latency((double)gs_hist_quantile_us(&t->now.slow, 0.5) / 1e6,
+                                  t->now.calm_s, t->why, sizeof(t->why));
 
     if (e)
         (void)snprintf(t->why + len, sizeof(t->why) - len,
@@ -327,8 +364,7 @@ examine(const struct node *n, struct suspect *t)
     t->hold_s = 20 * recent.cancelled > recent.all && !instances.have_slots
                     ? fmax(patience_s / 3, t->now.calm_s)
                     : 0;
-    if (t->now.has_slowed && t->now.slow.count > 0 && 2 * recent.quick < recent.answered)
-        (void)describe_latency(t, t->now.slowness, sizeof(t->now.slowness));
+    find_slowness(t);
     if (t->now.judged == JUDGED_OVERLOADED && (sheds_calls(t) || has_queue(t, recent, instances)))
         return JUDGED_OVERLOADED;
     return t->now.judged != JUDGED_FINE && 2 * latest.failed > latest.all ? JUDGED_FAILING
@@ -399,10 +435,12 @@ overload_sample(struct node *n)
             look_at(n, service, s);
     }
     for (size_t i = o->suspects.count; i-- > 0;) {
-        const struct suspect *t = &o->suspects.items[i];
+        struct suspect *t = &o->suspects.items[i];
         bool is_fine = t->now.judged == JUDGED_FINE && t->logged == JUDGED_FINE;
 
-        if (!t->now.subset || (is_fine && !t->now.has_slowed))
+        if (is_fine) /* it may have had more instances an hour ago */
+            t->best_rate = t->best_quick_rate = 0;
+        if (!t->now.subset || (is_fine && !t->now.has_long_calls))
             GS_VEC_REMOVE(&o->suspects, i);
     }
     if (o->suspects.count == 0)
@@ -471,13 +509,15 @@ write_suspect(const struct suspect *t, struct json_out *j)
 }
 
 /* Those that are shown come first, and then the slow ones, so that the others cannot take their
- * room. */
+ * room. A subset that only has long calls gets a rank that is not written. */
 static int
 rank_of(const struct suspect *t)
 {
     if (shown(t) != JUDGED_FINE)
         return 0;
-    return t->now.slowness[0] ? 1 : 2;
+    if (t->now.slowness[0])
+        return 1;
+    return t->now.judged != JUDGED_FINE || t->logged != JUDGED_FINE ? 2 : 3;
 }
 
 void

@@ -433,6 +433,21 @@ reports_after_calls(struct mesh *m, unsigned seconds, uint64_t takes_ms)
     return operator_get(&m->nodes[2], "/api/v1/why?open=true&overdue=true");
 }
 
+/* Four quick polls beside each call hide the slow ones from any mean, and the node has seen too few
+ * calls to know the pace of each instance. */
+static void
+polls_hide_no_slow_service(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    for (unsigned i = 0; i < 5 * 40; i++) {
+        uint64_t takes_ms = i < 5 * 20 ? 1000 : 5000;
+
+        start_call(m, 1, i % 5 == 0 ? takes_ms : 1, 30000);
+        mesh_run(m, 500 * MS);
+    }
+    expect(m, strstr(reports_after_calls(m, 0, 0), "\"slow\":\"calls take 5"));
+}
+
 /* A service that takes 2.5 times as long has no late calls, but can fill its caller's places. */
 static void
 a_slow_service_is_only_a_possible_cause(struct mesh *m)
@@ -707,6 +722,7 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(a_hang_is_no_overload),
     CASE(refused_calls_are_an_overload),
     CASE(a_slow_service_is_only_a_possible_cause),
+    CASE(polls_hide_no_slow_service),
     { "diagnosis.all_instances_fail", all_instances_fail, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     CASE(refusals_are_no_success),
