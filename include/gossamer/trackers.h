@@ -75,7 +75,9 @@ struct judgement_record {
      * long. */
     _Atomic uint64_t collapsed_ms, patience_ms;
     _Atomic uint64_t lost_call_ms; /* when the first of the calls began that were lost lately */
-    _Atomic uint64_t down_ms;      /* when nearly all its calls last failed; 0: never */
+    /* When the endpoint began to close the connections of late calls; 0: never. */
+    _Atomic uint64_t closed_late_ms;
+    _Atomic uint64_t down_ms; /* when nearly all its calls last failed; 0: never */
     /* The highest load at which a call has begun, and was then answered on time. */
     _Atomic uint32_t proven_load;
 };

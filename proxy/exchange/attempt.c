@@ -567,9 +567,13 @@ void
 attempt_failed(struct exchange *x, enum reason reported)
 {
     enum reason r = retries_credible_reason(x, reported);
-    bool stale =
-        gs_fsm_is(&x->fsm, X_SENT) && x->attempt.reused &&
-        (r == REASON_UPSTREAM_UNREAD || (r == REASON_UPSTREAM_CLOSED && !trouble_is_hang_up(x)));
+    bool is_sent = gs_fsm_is(&x->fsm, X_SENT);
+    /* Another node responds if its instance hangs up, so here only the link can have been lost. */
+    bool is_hang_up = is_sent && !x->attempt.mesh &&
+                      (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET) &&
+                      trouble_on_lost_connection(x);
+    bool stale = is_sent && x->attempt.reused && !is_hang_up &&
+                 (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
     if (!GS_HOLDS(r != REASON_NONE)) {
         fail_exchange(x, REASON_OWN_FAULT);
@@ -592,7 +596,7 @@ attempt_failed(struct exchange *x, enum reason reported)
     if (!hold_may_cause(x, r) &&
         (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x))))
         result_failure(x, r);
-    if (!retry(x, &(struct failure){ r, retries_progress(x, r), stale }))
+    if (!retry(x, &(struct failure){ r, retries_progress(x, r), stale, .is_hang_up = is_hang_up }))
         fail_exchange(x, r);
 }
 
@@ -714,7 +718,9 @@ slot_refused(struct exchange *x, enum reason r)
 static bool
 node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcome)
 {
-    bool stale = outcome == OUTCOME_STALE && !trouble_is_hang_up(x);
+    bool is_hang_up =
+        (outcome == OUTCOME_STALE || outcome == OUTCOME_UNKNOWN) && trouble_on_lost_connection(x);
+    bool stale = outcome == OUTCOME_STALE && !is_hang_up;
     enum reason r;
 
     details_from_node(x, h);
@@ -735,7 +741,8 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
             result_failure(x, REASON_PEER_REFUSED);
         else if (!stale || !result_forgive_stale(x))
             result_failure(x, REASON_UPSTREAM_CLOSED);
-        return retry(x, &(struct failure){ REASON_UPSTREAM_CLOSED, REQUEST_SENT, stale });
+        return retry(x, &(struct failure){ REASON_UPSTREAM_CLOSED, REQUEST_SENT, stale,
+                                           .is_hang_up = is_hang_up });
     case OUTCOME_PROCESSED:
     case OUTCOME_NONE:
         break;

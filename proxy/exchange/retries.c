@@ -415,7 +415,8 @@ pay_for_retry(struct exchange *x, const struct failure *why)
         retries_count_withheld(x);
         return RETRY_SUSPECT;
     }
-    if (repeats_work(x, why) && !trouble_take_repeat(x, why->reason == REASON_NONE)) {
+    if (why->is_hang_up ||
+        (repeats_work(x, why) && !trouble_take_repeat(x, why->reason == REASON_NONE))) {
         retries_count_withheld(x);
         return RETRY_IN_TROUBLE;
     }

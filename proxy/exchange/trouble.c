@@ -12,6 +12,8 @@
 #define SAMPLE_EVERY_MS 10     /* of an endpoint's answers, at most one in this time is measured */
 #define ANSWER_STREAM_MS 60000 /* streams to a GET that usually last longer only listen */
 #define PATIENCE_MIN_MS 100    /* a caller that leaves sooner has probably changed its mind */
+#define SAME_MOMENT_MS 100     /* a crash has closed all its connections within this time */
+#define HANG_UPS_MS 60000      /* after this time, a lost connection may be a new crash */
 #define SILENT_RATIO 3         /* a queue lets some call through within so many of its timeouts */
 #define SLOW_ERROR_RATIO 1.5   /* an error is late after this many times the time of a calm call */
 
@@ -213,13 +215,30 @@ trouble_on_queue_timeout(struct exchange *x, struct tracker_evidence *endpoint)
     return true;
 }
 
-bool
-trouble_is_hang_up(const struct exchange *x)
+/* Has the endpoint answered another call since this attempt began? It then probably still works on
+ * this one. */
+static bool
+answers_others(const struct exchange *x)
 {
-    const struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
+    return worker_endpoint(x->worker, x->attempt.endpoint)->evidence->answered_ms >
+           x->attempt.started_ns / 1000000;
+}
 
-    return trouble_is_judged(x) && judgement_covers(x->attempt.endpoint) && x->attempt.load > 1 &&
-           e->pace.last_ms > SLOW_ERROR_RATIO * e->pace.calm_ms && is_late_error(x, e);
+/* A crash takes all open calls at the same moment, whereas a server's own timeout ends each one in
+ * its turn. So the calls of the first such moment are retried. That does not hold if the instance
+ * had a queue, or if the call was far too late although the instance did not hang. */
+bool
+trouble_on_lost_connection(struct exchange *x)
+{
+    struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
+    uint64_t now_ms = x->worker->loop->now_ms, first_ms = e->judgement.closed_late_ms;
+
+    if (!trouble_is_judged(x) || !judgement_covers(x->attempt.endpoint) || !is_late_error(x, e))
+        return false;
+    if (first_ms == 0 || now_ms >= first_ms + HANG_UPS_MS)
+        e->judgement.closed_late_ms = first_ms = now_ms;
+    return now_ms > first_ms + SAME_MOMENT_MS || judgement_has_queue(e) ||
+           (is_late_call(x, e) && answers_others(x));
 }
 
 void
@@ -397,15 +416,6 @@ take_repeat(struct exchange *x, bool is_costly)
     return false;
 }
 
-/* Has the endpoint answered another call since this attempt began? It then probably still works on
- * this one. */
-static bool
-answers_others(const struct exchange *x)
-{
-    return worker_endpoint(x->worker, x->attempt.endpoint)->evidence->answered_ms >
-           x->attempt.started_ns / 1000000;
-}
-
 /* A retry helps a call that is stuck. But one that is only slow would begin again, at the end of
  * another queue, while its instance may well go on with the first copy. Suppose that calls take
  * 16 s, and perTryTimeout is 30 s. A few are then cut, and their copies delay others beyond 30 s,
@@ -472,14 +482,13 @@ trouble_take_repeat(struct exchange *x, bool has_response)
     const struct endpoint *e = x->attempt.endpoint;
     const struct tracker_evidence *evidence;
     uint64_t now_ms = x->worker->loop->now_ms;
-    bool is_slow, is_hang_up = !has_response && trouble_is_hang_up(x);
+    bool is_slow;
 
-    if (!(has_response || is_hang_up) || !trouble_is_judged(x) || !judgement_covers(e))
+    if (!has_response || !trouble_is_judged(x) || !judgement_covers(e))
         return take_repeat(x, false);
     evidence = worker_endpoint(x->worker, e)->evidence;
     is_slow = is_late_error(x, evidence);
-    if (is_hang_up || (x->result.status == 504 && exceeds(x, evidence, 1, PATIENCE_MIN_MS) &&
-                       may_only_be_slow(x)))
+    if (x->result.status == 504 && exceeds(x, evidence, 1, PATIENCE_MIN_MS) && may_only_be_slow(x))
         return false;
     if (judgement_is_saturated(all, x->route.subset, now_ms) ||
         (is_slow && judgement_peers_reach(all, x->route.subset, e, PEERS_WERE_LATE, now_ms)))

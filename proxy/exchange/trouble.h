@@ -36,9 +36,9 @@ void trouble_on_retry_failed(struct exchange *x, const struct subset *s);
 bool trouble_outlasts_waits(const struct exchange *x);
 /* Call it when the attempt's connection is lost without a response. Some servers end an overdue
  * call that way, as Go's do after WriteTimeout. Returns true if that is the likely cause, because
- * both this call and the endpoint's last answer were slow. The connection was then not just stale,
- * and the instance has not crashed, so a retry would only do the work again in another queue. */
-bool trouble_is_hang_up(const struct exchange *x);
+ * the call is late, and the endpoint has ended another late one like that before. The connection
+ * was then not just stale, and a retry would only do the work again in another queue. */
+bool trouble_on_lost_connection(struct exchange *x);
 /* May the request repeat work that an instance has been given already? It always may while some
  * instance does well. Otherwise this takes one repeat from the subset's small budget, and returns
  * false if that is empty. `has_response`: the attempt has ended with an error status. */

@@ -227,6 +227,26 @@ a_request_loses_two_connections_at_most(struct mesh *m)
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/why"), "has lost two connections"));
 }
 
+/* One call in ten always needs longer than the server allows, which then closes its connection. */
+static void
+only_the_first_hang_up_is_retried(struct mesh *m)
+{
+    const struct ask usual = { .how = "late:200" }, hard = { .how = "hold", .then = "late:200" };
+
+    converge_within(m, 10 * SECOND);
+    start_calls(m, 20, SECOND, &usual);
+    for (int i = 0; i < 3; i++) {
+        struct call *c = ask_start(m, &hard);
+
+        mesh_run(m, 500 * MS);
+        instance_listen(&m->instances[0], false);
+        instance_listen(&m->instances[0], true);
+        mesh_until(m, c->over);
+        expect(m, c->status == (i == 0 ? 200 : 503));
+        start_calls(m, 9, SECOND, &usual);
+    }
+}
+
 /* Calls usually take 16 s. One of 40 s is only slow, but one that is still open after 60 s is
  * stuck. */
 static void
@@ -540,6 +560,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(retries_that_work_cost_nothing, ONLY_THERE),
     SCENARIO(bad_input_weighs_only_its_share, ONLY_THERE, .instances = 1),
     SCENARIO(a_request_loses_two_connections_at_most, ANYWHERE, .instances = 3),
+    SCENARIO(only_the_first_hang_up_is_retried, ANYWHERE, .instances = 1),
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
     SCENARIO(a_long_call_is_cut_only_once, ANYWHERE),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
