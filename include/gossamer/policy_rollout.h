@@ -81,6 +81,9 @@ struct rollout_decision {
      * `trigger` is the value of ROLLOUT_RUN, if a user has set that annotation. */
     struct policy_text trigger;
     struct policy_bool aborting;
+    /* The marks of rules that the run steers (mesh/model/admin/rollout_ends.c). Unlike the fields
+     * above, they are not repeated, so the marks of all decisions count. */
+    POLICY_LIST(struct policy_text) rules;
 };
 
 /* ---- WeightOverride: other weights for routes (mesh/model/catalog/overrides.h) ---- */

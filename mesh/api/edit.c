@@ -249,7 +249,7 @@ check_change(struct edit *e)
     if (e->dry_run && e->node->config->kubernetes.enabled)
         rollout_warn_unrouted(e->node->model, &change, &e->problems);
     return e->plan ? model_check_change(e->node->model, &change, &e->problems)
-                   : change_check_files(e->node->model, &e->in_effect, &e->problems);
+                   : change_check_files(e->node->model, &e->in_effect, &change, &e->problems);
 }
 
 /* Refuses a change of policy that Kubernetes owns: it sends 409, frees the edit and returns false.

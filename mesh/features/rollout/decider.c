@@ -554,7 +554,7 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
              !runs_await_upgrade(of, r))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
-    else if (is_informed && progress_lacks_labels(d->node->model, r))
+    else if (is_informed && (f.lacks_marks || progress_lacks_labels(d->node->model, r)))
         move = (struct rollout_move){ ROLLOUT_RUNNING };
     else if (r->state == ROLLOUT_RUNNING && f.is_in_effect)
         decide_running(d, r, c, is_informed);

@@ -512,10 +512,10 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
     gs_free(claims.items);
 }
 
-/* `compare` is a further check of the two sets, or NULL. */
+/* If c comes from files, `written` is the same change without overrides. Otherwise it is NULL. */
 static gs_err
 check_change(const struct model *m, const struct model_change *c,
-             typeof(rollout_warn_of_ends) *compare, struct gs_problems *problems)
+             const struct model_change *written, struct gs_problems *problems)
 {
     size_t errors = problems->errors;
     struct analyze_work work = { APPLY_CHECK_STEPS_MAX, problems };
@@ -534,8 +534,8 @@ check_change(const struct model *m, const struct model_change *c,
         check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
-    if (compare)
-        compare(&before, &after, problems);
+    if (written)
+        rollout_warn_of_ends(&before, &after, written, problems);
     analyze_run(&after, problems);
     analyze_work_end(&work, c->force ? GS_SEV_WARNING : GS_SEV_ERROR);
     analyze_fini(&before);
@@ -555,7 +555,7 @@ model_check_change(const struct model *m, const struct model_change *c,
 
 gs_err
 change_check_files(const struct model *m, const struct model_change *c,
-                   struct gs_problems *problems)
+                   const struct model_change *written, struct gs_problems *problems)
 {
-    return check_change(m, c, rollout_warn_of_ends, problems);
+    return check_change(m, c, written, problems);
 }

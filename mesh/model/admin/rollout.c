@@ -208,7 +208,13 @@ rollout_facts(const struct model *m, const struct rollout *r)
     }
     f.needs_settling = f.is_in_effect && progress_is_unsettled(r) &&
                        (r->promotions > 0 || r->last->canary_weight.n > 0);
-    f.is_in_effect = f.is_in_effect && !rollout_is_overruled(m, r, of);
+    if (f.is_in_effect && r->state == ROLLOUT_RUNNING) {
+        GS_ARENA_LOCAL(a, 4096);
+        struct rollout_marks marks = rollout_read_marks(m, r, of.items[0], &a);
+
+        f.is_in_effect = !marks.has_changed_rule;
+        f.lacks_marks = f.is_in_effect && marks.count > 0;
+    }
     for (enum rollout_role k = 0; k < ROLLOUT_ROLES && stable.len > 0; k++)
         f.health[k] = health_of(m, of, (struct gs_slice[]){ stable, canary }, k);
     return f;
@@ -898,6 +904,8 @@ rollout_plan(const struct model *m, const struct rollout *r, const struct rollou
             *out = (struct model_change){ .force = out->force };
     }
     add_labels(m, r, d, a);
+    if (move->state == ROLLOUT_RUNNING)
+        rollout_add_marks(m, *r, d, a);
     if (e == GS_E_OK &&
         (move->reason || move->settled > 0 || move->state == ROLLOUT_RUNNING || move->is_outdated))
         add_decision(r, o, a, out);

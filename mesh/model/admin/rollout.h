@@ -21,8 +21,9 @@ struct rollout_facts {
     bool has_service;
     bool has_route;      /* some rule is for that service. Valid once the rollout has started */
     bool awaits_subsets; /* new labels for its subsets have arrived, and will apply in a moment */
-    /* The rollout sets the weights of some rule, and the main rule has not got other weights. */
+    /* The rollout sets the weights of some rule, and no operator has changed such a rule. */
     bool is_in_effect;
+    bool lacks_marks;      /* it steers a rule that none of its decisions records yet */
     bool routes_to_canary; /* the route's own weights give the canary a share */
     /* The rollout is rolled back, and the weights in the stored route must still be changed to
      * match. */
@@ -68,9 +69,10 @@ const char *rollout_why_unsafe(const struct model *m, const struct rollout *r,
 void rollout_check_change(const struct model *m, const struct model_change *c,
                           struct gs_problems *problems);
 struct analyze_set;
-/* Warns of each running rollout that would end if the objects `before` became those `after`. */
+/* Warns of each running rollout that would end if the objects `before` became those `after`. Those
+ * have the weights of overrides, so `written` is the same change with the weights of its files. */
 void rollout_warn_of_ends(const struct analyze_set *before, const struct analyze_set *after,
-                          struct gs_problems *problems);
+                          const struct model_change *written, struct gs_problems *problems);
 /* For a dry run on Kubernetes. Warns of each Rollout that would wait for a route if kubectl applied
  * it, although `gossamer apply` would create that route. */
 void rollout_warn_unrouted(const struct model *m, const struct model_change *c,

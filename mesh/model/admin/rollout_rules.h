@@ -28,9 +28,19 @@ is_steered(const struct route_rule *rule)
     return rule->rollout && !rule->rollout->is_pending;
 }
 
-/* Has an operator given the main rule other weights? Any other rule with weights of its own, such
- * as a new one for testers, is only left out of the run. So is the route of another namespace. */
-bool rollout_is_overruled(const struct model *m, const struct rollout *r, struct service_range of);
+struct rollout_marks {     /* rollout_ends.c explains the marks */
+    bool has_changed_rule; /* an operator has changed a rule that the run has steered */
+    /* The marks of the rules that the run steers, as far as none of its decisions has them yet. */
+    struct policy_text *items;
+    size_t count;
+};
+/* Compares the active routes with the marks of a run that is running, or is about to start with the
+ * versions in r->last. The items are in the arena. */
+struct rollout_marks rollout_read_marks(const struct model *m, const struct rollout *r,
+                                        const struct catalog_service *of, struct gs_arena *a);
+/* Stores those marks in d, which is the next decision of r. */
+void rollout_add_marks(const struct model *m, struct rollout r, struct rollout_decision *d,
+                       struct gs_arena *a);
 
 struct rule_cursor { /* zeroed to start */
     size_t port, rule;

@@ -265,8 +265,8 @@ is_down(const struct routing *r, const struct route_share *to)
     return health == UNHEALTHY || (health == NO_INSTANCE && !has_entry(r->set, to->host));
 }
 
-static size_t
-count_rules(const struct policy_object *o)
+size_t
+shares_count_rules(const struct policy_object *o)
 {
     size_t count = 0;
 
@@ -318,7 +318,7 @@ static const struct route_share *
 find_harmful(const struct routing *was, const struct routing *is, struct moves *moves,
              struct gs_arena *a)
 {
-    size_t rule_count = was->o ? count_rules(was->o) : 1;
+    size_t rule_count = was->o ? shares_count_rules(was->o) : 1;
     const double *failed = failing_parts(was, rule_count, a);
     double failing = 0;
 

@@ -20,6 +20,7 @@ struct route_shares { /* a vector, for the macros of vec.h */
 
 /* Appends the destinations of a route. Other objects have none. The hosts are in the arena. */
 void shares_add(struct route_shares *out, const struct policy_object *o, struct gs_arena *a);
+size_t shares_count_rules(const struct policy_object *route);
 bool shares_same_target(const struct route_share *a, const struct route_share *b);
 /* "VirtualService default/web http[0]", in the arena. */
 const char *shares_rule_text(const struct policy_object *o, size_t rule, struct gs_arena *a);

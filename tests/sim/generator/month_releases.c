@@ -459,9 +459,6 @@ commit(const char *what, struct files next, bool has_rollout)
 {
     bool keeps = keeps_decision(&next);
     bool starts = !has_empty_version(&next) && (has_rollout || restarts_rollout(&next));
-    /* A rollout goes on if the weights are only written in another way, or were so by a split. */
-    bool may_go_on = !keeps && team.is_rolling_out &&
-                     memcmp(next.versions, team.files.versions, sizeof(next.versions)) == 0;
     uint32_t now[RELEASES] = { 0 };
 
     begin_change(keeps && !starts);
@@ -469,7 +466,7 @@ commit(const char *what, struct files next, bool has_rollout)
         allow_half_a_commit(&next);
     release_counts.commits++;
     release_counts.harmless += keeps && (is_overridden() || team.is_rolling_out);
-    if (!keeps && !may_go_on)
+    if (!keeps)
         forget_decision();
     team.former = team.files;
     team.files = next;
@@ -481,8 +478,6 @@ commit(const char *what, struct files next, bool has_rollout)
     (team.uses_kubectl ? sync_with_kubectl : sync_with_apply)(has_rollout);
     end_change();
     read_weights(now);
-    if (may_go_on && now[next.versions[CANARY]] != team.step_percent)
-        forget_decision();
     if (!starts)
         return;
     team.step_percent = now[next.versions[CANARY]];
@@ -593,10 +588,9 @@ try_own_weights(void)
 }
 
 static void
-start_rollout(void)
+start_run(bool relabels)
 {
     uint32_t now[RELEASES] = { 0 };
-    bool relabels = below(2) == 0;
 
     read_weights(now);
     if (team.is_rolling_out || (!relabels && now[team.files.versions[STABLE]] == 0))
@@ -611,6 +605,12 @@ start_rollout(void)
     expect(team.mesh, now[team.files.versions[CANARY]] == team.step_percent);
     if (team.adds_rules)
         try_own_weights();
+}
+
+static void
+start_rollout(void)
+{
+    start_run(below(2) == 0);
 }
 
 /* The canary has all requests, so the new run has nothing to release, now or after a later
@@ -683,6 +683,22 @@ static void
 split(void)
 {
     split_to(50 * below(3));
+}
+
+/* A pipeline pins the stable version before it starts a run. So the last commit sets the weights
+ * that an override has already set. Random deeds rarely come in this order. */
+static void
+withdraw_a_canary(void)
+{
+    struct files next = team.files;
+
+    next.stable_weight = 90;
+    next.lists_canary = true;
+    commit("changes the weights", next, false);
+    split_to(0);
+    start_run(false);
+    next.stable_weight = 100;
+    commit("withdraws the canary", next, false);
 }
 
 /* The commit changes both the labels and the weights, so kubectl delivers it in halves. Those can
@@ -865,6 +881,8 @@ month(struct mesh *m)
     end_change();
     for (uint32_t i = 0, wait_at = below(DEEDS); i < DEEDS && !m->failed; i++)
         (i == wait_at ? wait_a_while : deeds[below(GS_COUNT(deeds))])();
+    if (!m->failed)
+        withdraw_a_canary();
     if (team.uses_kubectl)
         apiserver_fini();
 }

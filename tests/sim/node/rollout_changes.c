@@ -486,6 +486,8 @@ a_new_rule_ends_no_run(struct mesh *m)
     static const char *const routes[] = {
         ROUTE(RULE(FOR_PATH("/admin"), 100, 0) RULE("", 90, 10)),
         ROUTE(RULE(FOR_PATH("/"), 90, 10) RULE(FOR_PATH("/admin"), 50, 50)),
+        ROUTE(RULE("match: [{ port: 9999 }], ", 50, 50) RULE("", 90, 10)),
+        ROUTE(RULE("", 90, 10) RULE("", 50, 50)),
         ROUTE(RULE(FOR_TESTERS, 0, 100) RULE("", 90, 10)),
     };
 
@@ -531,6 +533,68 @@ a_change_that_ends_a_run_gets_a_warning(struct mesh *m)
     expect(m, !warns("a Rollout overrides its weights"));
     mesh_run(m, 15 * SECOND);
     expect(m, are_all(m, ALL, "ended"));
+}
+
+#define ONLY_V1(match) "{ " match "route: [{ destination: { host: tools, subset: v1 } }] }, "
+#define API FOR_PATH("/api")
+#define REPORT FOR_PATH("/report")
+
+static void
+expect_end_by(struct mesh *m, const char *path, const char *route)
+{
+    expect(m, post(m, 0, path, route) == 200 && warns(ENDS));
+    mesh_run(m, 15 * SECOND);
+    expect(m, are_all(m, ALL, "ended"));
+}
+
+/* The run starts from 100/0, which a split or the start itself has put over the file's 90/10. So
+ * the last commit changes no weight that is in effect. */
+static void
+a_file_that_drops_the_canary_ends_the_run(struct mesh *m)
+{
+    const char *path = m->setup.seed % 2 ? "/api/v1/apply?applyset=git" : "/api/v1/apply";
+    bool has_testers = m->setup.seed / 2 % 2;
+    const char *route =
+        has_testers ? ROUTE(RULE(FOR_TESTERS, 0, 100) RULE("", 90, 10)) : ROUTE(RULE("", 90, 10));
+
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    expect(m, post(m, 0, path, route) == 200);
+    expect(m, has_testers || SPLIT(m, "v1") == 200);
+    start_rollout(m, ONE_STEP);
+    expect(m, post(m, 0, path, route) == 200 && !warns(ENDS));
+    mesh_run(m, 10 * SECOND);
+    expect(m, are_all(m, ALL, "running"));
+    expect_end_by(m, path,
+                  has_testers ? ROUTE(RULE(FOR_TESTERS, 0, 100) RULE("", 100, 0))
+                              : ROUTE(RULE("", 100, 0)));
+    expect_version(m, 1);
+}
+
+/* The run could go on in the other rule, but its promotion would move the edited one too. In the
+ * last case, the edited rule is younger than the run. */
+static void
+a_rule_that_drops_the_canary_ends_the_run(struct mesh *m)
+{
+    static const char *const routes[][3] = {
+        { ROUTE(RULE(REPORT, 90, 10) RULE("", 90, 10)), NULL,
+          ROUTE(RULE(REPORT, 90, 10) ONLY_V1("")) },
+        { ROUTE(RULE(REPORT, 90, 10) RULE(API, 90, 10)), NULL,
+          ROUTE(RULE(REPORT, 90, 10) RULE(API, 100, 0)) },
+        { ROUTE(RULE("", 90, 10)), ROUTE(RULE(API, 90, 10) RULE("", 90, 10)),
+          ROUTE(ONLY_V1(API) RULE("", 90, 10)) },
+    };
+    const char *const *route = routes[m->setup.seed % GS_COUNT(routes)];
+
+    converge_within(m, 10 * SECOND);
+    expect(m, apply(&m->nodes[0], whole_split(90, 10)) == 200);
+    expect(m, apply(&m->nodes[0], route[0]) == 200);
+    start_rollout(m, ONE_STEP);
+    if (route[1]) {
+        expect(m, post(m, 0, "/api/v1/apply", route[1]) == 200 && !warns(ENDS));
+        mesh_run(m, 10 * SECOND);
+    }
+    expect_end_by(m, "/api/v1/apply", route[2]);
 }
 
 static void
@@ -584,6 +648,10 @@ const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_new_rule_ends_no_run", a_new_rule_ends_no_run, FIVE },
     { "rollout.a_change_that_ends_a_run_gets_a_warning", a_change_that_ends_a_run_gets_a_warning,
       FIVE, .seeds = 4 },
+    { "rollout.a_file_that_drops_the_canary_ends_the_run",
+      a_file_that_drops_the_canary_ends_the_run, FIVE, .seeds = 4 },
+    { "rollout.a_rule_that_drops_the_canary_ends_the_run",
+      a_rule_that_drops_the_canary_ends_the_run, FIVE, .seeds = 3 },
     { "rollout.deleting_the_route_warns_of_the_version_that_returns",
       deleting_the_route_warns_of_the_version_that_returns, FIVE },
     { NULL },
