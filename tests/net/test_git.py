@@ -125,6 +125,16 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
     def encrypting(name, **spec):
         return manifest("DestinationRule", name, {"host": "api.test", **spec})
 
+    def leading(name, **destination):
+        rule = {"route": [{"destination": {"host": "tools", **destination}}]}
+        return manifest("VirtualService", name, {"hosts": ["tools"], "http": [rule]})
+
+    def child(name, backend):
+        parent = {"group": "", "kind": "Service", "name": "tools"}
+        rule = {"backendRefs": [{"name": backend, "port": 80}]}
+        spec = {"parentRefs": [parent], "rules": [rule]}
+        return manifest("HTTPRoute", name, spec) | {"apiVersion": "gateway.networking.k8s.io/v1"}
+
     def in_dry_run(o):
         return o | {"metadata": o["metadata"] | {"annotations": {"istio.io/dry-run": "true"}}}
 
@@ -185,6 +195,12 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         (closed("route", "/admin"), [closed("renamed", "/other")], "its directResponse refuses"),
         (closed("route", "/admin"), [closed("renamed", "/admin", timeout="5s")], None),
         (routes("tools", plain), [], None),
+        (leading("port", port={"number": 80}), [], None),
+        (leading("host", host="tools-v2"), [], "the last route of its host"),
+        (leading("host", host="tools-v2"), [leading("renamed", host="tools-v2")], None),
+        (child("child", "tools-v2"), [], "the last route of its host"),
+        (child("child", "tools-v2"), [child("renamed", "tools-v2")], None),
+        (child("child", "tools"), [], None),
         (entry, [budget("host", "api.test")], "opens the service api.test"),
         (entry, [], None),
         (encrypting("tls", trafficPolicy=tls), [], "without TLS"),
@@ -202,6 +218,17 @@ def test_a_pruning_that_opens_a_service_needs_force(mesh):
         out = tree.sync(code=1 if error else 0)
         assert error is None or error in out, out
         assert (pruned["metadata"]["name"] in names(n, pruned["kind"])) == bool(error)
+
+    ports = [{"number": port, "name": f"http-{port}", "protocol": "HTTP"} for port in (80, 443)]
+    to_443 = {"route": [{"destination": {"host": "api.test", "port": {"number": 443}}}]}
+    for kept, pruned in (
+        (subsets("tools", "v1", "v2"), leading("subset", subset="v1")),
+        (entry | {"spec": entry["spec"] | {"ports": ports}}, routes("api.test", to_443)),
+    ):
+        tree.put("a.yaml", kept, pruned)
+        tree.sync("--force")
+        tree.put("a.yaml", kept)
+        assert "the last route of its host" in tree.sync(code=1)
 
     guard = authorization("guard", "ALLOW", "/a", **api)
     tree.put("a.yaml", guard, entry)
@@ -290,7 +317,8 @@ def test_a_split_lasts_until_the_weights_of_its_rule_change(mesh):
     assert "nodes write this kind" in tree.sync(code=1)
     exported.unlink()
     tree.put("route.yaml", subsets("tools", "v1", "v2"))
-    assert "returns within ten minutes" in tree.sync()
+    assert "the last route of its host" in tree.sync(code=1)
+    assert "returns within ten minutes" in tree.sync("--force")
     assert not names(n, "vs")
     put(first, first)
     assert versions() == [b"v2", b"v2"]

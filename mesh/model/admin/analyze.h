@@ -153,6 +153,8 @@ const struct policy_object *analyze_find_http_route(const struct analyze_set *s,
  * NULL. *at starts at 0. */
 const struct policy_object *analyze_next_http_route(const struct analyze_set *s,
                                                     struct gs_slice host, size_t *at);
+/* Does the set have a route of any kind in the namespace ns for this canonical host? */
+bool analyze_has_route(const struct analyze_set *s, struct gs_slice ns, struct gs_slice host);
 /* These warn about settings that undo other settings, in a rule or in a DestinationRule. They are
  * in analyze_settings.c. */
 void analyze_rule_settings(struct reader *r, const struct vs_rule *rule);

@@ -53,6 +53,19 @@ analyze_find_http_route(const struct analyze_set *s, struct gs_slice host)
     return analyze_next_http_route(s, host, &(size_t){ 0 });
 }
 
+bool
+analyze_has_route(const struct analyze_set *s, struct gs_slice ns, struct gs_slice host)
+{
+    ANALYZE_EACH_OF(i, s, host) {
+        const struct analyze_object *a = &s->items[i];
+
+        if (policy_kind_is_route(a->o->kind) && gs_slice_eq(a->o->ns, ns) &&
+            routes_host(a, a->o->kind, host))
+            return true;
+    }
+    return false;
+}
+
 struct analyzing {
     const struct analyze_set *s;
     const struct analyze_object *a;

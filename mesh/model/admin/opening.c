@@ -13,7 +13,8 @@
  *
  * RateLimits and routes refuse requests too. They are not in a ruleset, so for them we only look
  * for the same text under another name. The same holds for a DestinationRule that adds TLS, without
- * which requests and their keys would cross the network in plaintext. */
+ * which requests and their keys would cross the network in plaintext. And the last route of a host
+ * may be all that leads its requests to the port with TLS, or to the instances with a policy. */
 #include <gossamer/authn.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
@@ -21,6 +22,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/model/admin/sets.h"
+#include "mesh/model/admin/shares.h"
 #include "mesh/model/compile/build.h"
 #include "mesh/model/compile/compare.h"
 #include "mesh/model/records/codes.h"
@@ -38,6 +40,7 @@ struct pruning {
     const struct model_change *change;
     /* The policy after the change, with and without the deleted objects. NULL: as it is now. */
     struct model_trial *kept, *pruned;
+    const struct analyze_set *routes;    /* those that are left after the change */
     const struct policy_object *deleted; /* the one that is being checked */
     const char *name;                    /* of that object, as in authz_name.policy */
 };
@@ -313,15 +316,85 @@ has_rule(const struct policy_object *o, struct policy_object wanted)
 }
 
 static const char *
-find_route_loss(const struct pruning *p)
+find_refusal_loss(const struct pruning *p)
 {
-    for (size_t i = 0; i < p->deleted->vs.rules.count; i++) {
+    for (size_t i = 0; p->deleted->kind == POLICY_VIRTUAL_SERVICE && i < p->deleted->vs.rules.count;
+         i++) {
         if (refuses(&p->deleted->vs.rules.items[i]) &&
             !GS_ANY(k, p->change->object_count,
                     has_rule(p->change->objects[k], with_only_rule(p->deleted, i))))
             return "the requests that its directResponse refuses may then be served";
     }
     return NULL;
+}
+
+/* ---- routes that choose where requests go ---- */
+
+static bool
+is_pruned(const struct model_change *c, const struct object *o)
+{
+    return GS_ANY(i, c->delete_count,
+                  c->deletes[i].kind == o->kind && gs_slice_eq(c->deletes[i].ns, o->ns) &&
+                      gs_slice_eq(c->deletes[i].name, o->name));
+}
+
+static bool
+is_replaced(const struct model_change *c, const struct object *o)
+{
+    return GS_ANY(i, c->object_count,
+                  c->objects[i]->kind == o->kind && gs_slice_eq(c->objects[i]->ns, o->ns) &&
+                      gs_slice_eq(c->objects[i]->name, o->name));
+}
+
+static void
+add_remaining_routes(struct analyze_set *out, const struct model_change *c)
+{
+    GS_VEC_EACH_POINTER(const struct object, o, &out->m->objects) {
+        gs_pulse_beat();
+        if (policy_kind_is_route(o->kind) && object_exists(o) && !is_pruned(c, o) &&
+            !is_replaced(c, o))
+            analyze_add_object(out, o);
+    }
+    for (size_t i = 0; i < c->object_count; i++) {
+        if (policy_kind_is_route(c->objects[i]->kind))
+            analyze_add(out, c->objects[i], UINT64_MAX, false);
+    }
+}
+
+/* Would the requests for the host go to the same place without a route? */
+static bool
+is_plain(const struct pruning *p, const struct route_share *to, struct gs_slice host)
+{
+    struct service_range ports = catalog_host(&p->m->catalog, host, p->deleted->ns);
+
+    return to->subset.len == 0 && gs_slice_eq(to->host, host) &&
+           (to->port == 0 || (ports.count == 1 && ports.items[0]->port == to->port));
+}
+
+/* Whether the new destinations have the same policy and TLS may depend on instances that this node
+ * cannot see. So we refuse any such move, which also protects a version that was rolled back. */
+static const char *
+find_destination_loss(const struct pruning *p)
+{
+    struct route_shares all = { 0 };
+    struct analyze_set own;
+    bool moves = false;
+
+    analyze_init(&own, p->m);
+    analyze_add(&own, p->deleted, UINT64_MAX, false);
+    shares_add(&all, p->deleted, &own.arena);
+    for (size_t i = 0; own.count > 0 && i < own.items->own_count && !moves; i++) {
+        struct gs_slice host = own.items->hosts[i];
+
+        gs_pulse_beat();
+        moves = !analyze_has_route(p->routes, p->deleted->ns, host) &&
+                !GS_ALL(k, all.count, is_plain(p, &all.items[k], host));
+    }
+    gs_free(all.items);
+    analyze_fini(&own);
+    return moves ? "it is the last route of its host, so requests then go to other instances or "
+                   "ports, which may lack the policy or the TLS of its destinations"
+                 : NULL;
 }
 
 /* ---- DestinationRules that add TLS ---- */
@@ -481,8 +554,8 @@ check_deleted(const struct pruning *p, struct gs_problems *problems)
         loss = find_entry_loss(p, &opened);
     else if (p->deleted->kind == POLICY_RATE_LIMIT)
         loss = find_limit_loss(p);
-    else if (p->deleted->kind == POLICY_VIRTUAL_SERVICE)
-        loss = find_route_loss(p);
+    else if (policy_kind_is_route(p->deleted->kind))
+        loss = find_refusal_loss(p) ?: find_destination_loss(p);
     else if (p->deleted->kind == POLICY_DESTINATION_RULE)
         loss = find_tls_loss(p);
     else
@@ -509,16 +582,20 @@ static bool
 may_refuse(enum policy_kind kind)
 {
     return policy_kind_is_security(kind) || kind == POLICY_SERVICE_ENTRY ||
-           kind == POLICY_RATE_LIMIT || kind == POLICY_VIRTUAL_SERVICE ||
+           kind == POLICY_RATE_LIMIT || policy_kind_is_route(kind) ||
            kind == POLICY_DESTINATION_RULE;
 }
 
 void
 opening_check(const struct model *m, const struct model_change *c, struct gs_problems *problems)
 {
-    struct pruning p = { m, c };
+    struct analyze_set routes;
+    struct pruning p = { m, c, .routes = &routes };
     GS_ARENA_LOCAL(a, 1024);
 
+    analyze_init(&routes, m);
+    if (GS_ANY(i, c->delete_count, policy_kind_is_route(c->deletes[i].kind)))
+        add_remaining_routes(&routes, c);
     p.kept = model_trial_new(m, &(struct model_change){ c->objects, c->object_count });
     p.pruned = model_trial_new(m, c);
     GS_EACH(const struct model_key, k, c->deletes, c->delete_count) {
@@ -531,6 +608,7 @@ opening_check(const struct model *m, const struct model_change *c, struct gs_pro
         p.name = gs_arena_printf(&a, "%.*s/%.*s", GS_SLICE_FMT(k->ns), GS_SLICE_FMT(k->name));
         check_deleted(&p, problems);
     }
+    analyze_fini(&routes);
     model_trial_free(p.kept);
     model_trial_free(p.pruned);
 }

@@ -8,6 +8,7 @@ struct route_share {
     /* The index of the rule. The rules of a VirtualService are numbered as for vs_rule_at(). */
     size_t rule;
     struct gs_slice host, subset; /* canonical; the subset may be empty */
+    uint16_t port;                /* 0: the one that the caller has named */
     struct policy_text name;      /* the subset, or else the host as it is written */
     uint32_t weight;              /* as it is written, or its default */
     double part;                  /* of the rule's requests, from 0 to 1 */
