@@ -421,6 +421,18 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
     }
 }
 
+static void
+check_deleted_routes(const struct model_change *c, const struct analyze_set *before,
+                     const struct analyze_set *after, struct gs_problems *problems)
+{
+    GS_VEC_EACH(const struct analyze_object, a, before) {
+        const struct model_object o = { .kind = a->o->kind, .ns = a->o->ns, .name = a->o->name };
+
+        if (policy_kind_is_route(o.kind) && is_deleted(c, &o))
+            shares_warn_unrouted(before, after, a, problems);
+    }
+}
+
 /* ---- limits for all objects together ---- */
 
 /* Returns the object as other nodes would receive it. The caller releases its `latest`. */
@@ -534,6 +546,7 @@ check_change(const struct model *m, const struct model_change *c,
         check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
+    check_deleted_routes(c, &before, &after, problems);
     if (written)
         rollout_warn_of_ends(&before, &after, written, problems);
     analyze_run(&after, problems);

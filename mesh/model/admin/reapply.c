@@ -567,23 +567,6 @@ find_copy(const struct planning *p, const struct override_entry *e)
     return NULL;
 }
 
-/* Without a route, all versions get requests, also one that was rolled back. */
-static void
-warn_if_unrouted(const struct routes *all, const struct override_entry *e,
-                 struct gs_problems *problems)
-{
-    struct override_destination any = { .host = policy_text(e->service), .weight = policy_int(1) };
-    const struct override_split plain = { .destinations = { .items = &any, .count = 1 } };
-    const struct override_destination *back = overrides_find_returned(&plain, e->split);
-
-    if (!back || GS_ANY(i, all->count, gs_slice_eq(all->items[i].service, e->service)))
-        return;
-    GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_RETURNS,
-               "%.*s gets requests again, because this change deletes the route of %.*s",
-               GS_SLICE_FMT(back->subset.text), GS_SLICE_FMT(e->service));
-    gs_problem_hint(problems, "keep the route, or stop that version first");
-}
-
 /* Marks each entry of the planned table as in effect, unused or ended, and reports the ends. A
  * split whose rule has only been removed stays, because its route may be on its way to a new
  * name. */
@@ -607,7 +590,6 @@ decide_states(struct planning *p, const struct routes *all, struct gs_problems *
         if (report_successor(p, all, e, has_ended, problems) && has_ended && copy) {
             copy->state = OVERRIDE_ENDED;
         } else if (has_ended && copy && e->state == OVERRIDE_IN_EFFECT) {
-            warn_if_unrouted(all, e, problems);
             GS_PROBLEM(problems, GS_SEV_NOTE, CODE_POLICY_OVERRIDE,
                        "WeightOverride %.*s/%.*s loses its rule. It applies again if such a rule "
                        "returns within ten minutes",

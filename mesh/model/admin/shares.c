@@ -385,3 +385,39 @@ shares_check_health(const struct model_change *c, const struct analyze_set *befo
     gs_free(unrouted.shares.items);
     gs_free(is.shares.items);
 }
+
+/* ---- versions that return with the deletion of a route ---- */
+
+static const struct route_share *
+find_idle(const struct routing *r, struct gs_slice host)
+{
+    for (size_t i = 0; i < r->shares.count && analyze_spend(r->set, 1); i++) {
+        const struct route_share *to = &r->shares.items[i];
+
+        if (to->part == 0 && gs_slice_eq(to->host, host) && health_of(r, to) <= UNHEALTHY)
+            return to;
+    }
+    return NULL;
+}
+
+void
+shares_warn_unrouted(const struct analyze_set *before, const struct analyze_set *after,
+                     const struct analyze_object *route, struct gs_problems *problems)
+{
+    struct routing was = { before, route->o->ns, route->o };
+    GS_ARENA_LOCAL(a, 1024);
+
+    shares_add(&was.shares, route->o, &a);
+    GS_EACH(const struct gs_slice, host, route->hosts, route->own_count) {
+        const struct route_share *idle =
+            analyze_has_route(after, was.ns, *host) ? NULL : find_idle(&was, *host);
+
+        if (!idle)
+            continue;
+        GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_RETURNS,
+                   "%.*s gets requests again, because this change deletes the route of %.*s",
+                   GS_SLICE_FMT(idle->name.text), GS_SLICE_FMT(*host));
+        gs_problem_hint(problems, "keep the route, or stop that version first");
+    }
+    gs_free(was.shares.items);
+}

@@ -31,3 +31,7 @@ const char *shares_rule_text(const struct policy_object *o, size_t rule, struct 
 void shares_check_health(const struct model_change *c, const struct analyze_set *before,
                          const struct analyze_set *after, const struct analyze_object *route,
                          struct gs_problems *problems);
+/* `route` is an object of the set `before` that the change deletes. If a host then has no route,
+ * all of its versions get requests. This warns of one that had weight 0, as after a rollback. */
+void shares_warn_unrouted(const struct analyze_set *before, const struct analyze_set *after,
+                          const struct analyze_object *route, struct gs_problems *problems);

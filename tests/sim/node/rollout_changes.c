@@ -605,6 +605,20 @@ deleting_the_route_warns_of_the_version_that_returns(struct mesh *m)
     expect(m, warns("v1 gets requests again"));
 }
 
+/* Neither the file's 100/0 nor a generated route needs an override for the rollback. */
+static void
+deleting_the_route_warns_of_a_rolled_back_version(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m,
+           (m->setup.seed % 2 ? apply(&m->nodes[0], whole_split(100, 0)) : SPLIT(m, "v1")) == 200);
+    start_rollout(m, BY_COMMAND);
+    expect(m, COMMAND(m, 0, "abort") == 200);
+    mesh_run(m, 5 * SECOND);
+    expect(m, post(m, 0, "/api/v1/delete", ROUTE(RULE("", 100, 0))) == 200);
+    expect(m, warns("v2 gets requests again"));
+}
+
 const struct scenario_of_path rollout_change_scenarios[] = {
     { "rollout.a_replaced_canary_is_judged_again", a_replaced_canary_is_judged_again, FIVE,
       .seeds = 2 },
@@ -654,5 +668,7 @@ const struct scenario_of_path rollout_change_scenarios[] = {
       a_rule_that_drops_the_canary_ends_the_run, FIVE, .seeds = 3 },
     { "rollout.deleting_the_route_warns_of_the_version_that_returns",
       deleting_the_route_warns_of_the_version_that_returns, FIVE },
+    { "rollout.deleting_the_route_warns_of_a_rolled_back_version",
+      deleting_the_route_warns_of_a_rolled_back_version, FIVE, .seeds = 2 },
     { NULL },
 };
