@@ -729,6 +729,7 @@ analyze_run(const struct analyze_set *s, struct gs_problems *problems)
             return;
         analyze_reader(&r, a->o, problems);
         analyze_claim_headers(s, &r, a);
+        analyze_guards(s, &r, a);
         if (a->o->kind == POLICY_VIRTUAL_SERVICE)
             check_vs(s, &r, a);
         else if (policy_kind_has_parents(a->o->kind))

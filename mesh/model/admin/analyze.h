@@ -172,6 +172,9 @@ void analyze_services(const struct model *m, struct gs_problems *problems);
  * RequestAuthentication. It is in analyze_security.c. */
 void analyze_security(const struct analyze_set *s, struct reader *r,
                       const struct analyze_object *a);
+/* Warns if a route leads past a policy that targets its host. `a` may be the route, the policy, or
+ * any other object. It is in analyze_guards.c. */
+void analyze_guards(const struct analyze_set *s, struct reader *r, const struct analyze_object *a);
 /* Warns if a route, a rate limit or a hash key reads a header that a RequestAuthentication fills
  * from a claim of a token, because they never see that header. */
 void analyze_claim_headers(const struct analyze_set *s, struct reader *r,

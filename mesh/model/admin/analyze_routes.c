@@ -8,7 +8,6 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/http_route.h"
 #include "mesh/model/records/kinds.h"
-#include "mesh/model/records/security.h"
 
 /* Is it an object of this kind with rules for the canonical host? */
 static bool
@@ -69,7 +68,6 @@ analyze_has_route(const struct analyze_set *s, struct gs_slice ns, struct gs_sli
 struct analyzing {
     const struct analyze_set *s;
     const struct analyze_object *a;
-    const struct policy_object *guard; /* a result of find_guard() for a parent of the route */
 };
 
 static void
@@ -326,48 +324,6 @@ check_rule(const struct analyzing *z, struct reader *r, const struct hr_rule *ru
                                 http_route_host(&rule->backends.items[0].to, z->a->o->ns, text));
 }
 
-/* Returns an enforced AuthorizationPolicy whose targetRefs name the service with this canonical
- * host, or NULL. */
-static const struct policy_object *
-find_guard(const struct analyze_set *s, struct gs_slice host)
-{
-    struct gs_slice ns = host, name;
-
-    if (!gs_slice_cut(&ns, '.', &name) || !analyze_spend(s, s->count))
-        return NULL;
-    GS_VEC_EACH(const struct analyze_object, b, s) {
-        const struct az_target *targets;
-        size_t count;
-
-        if (b->o->kind != POLICY_AUTHORIZATION || !gs_slice_eq(b->o->ns, ns))
-            continue;
-        targets = security_targets(&b->o->authz, &count);
-        if (analyze_spend(s, count) && GS_ANY(i, count, gs_slice_eq(targets[i].name.text, name)) &&
-            !security_is_dry_run(b->o) && !gs_slice_among(b->o->authz.action.text, "AUDIT"))
-            return b->o;
-    }
-    return NULL;
-}
-
-/* The node of an instance applies the policy of that instance's own service, whichever host the
- * caller has named. So a new backend is open, even if the route's parent is closed. */
-static void
-check_guard(const struct analyzing *z, struct reader *r, const struct hr_ref *to)
-{
-    char text[HOST_TEXT];
-    struct gs_slice host = http_route_host(to, z->a->o->ns, text);
-
-    if (!z->guard || host.len == 0 || find_guard(z->s, host))
-        return;
-    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_PARTLY, to->name.place,
-                   "AuthorizationPolicy %.*s/%.*s targets the parent of this route, but does not "
-                   "apply to the calls that the route sends to %.*s",
-                   GS_SLICE_FMT(z->guard->ns), GS_SLICE_FMT(z->guard->name),
-                   GS_SLICE_FMT(to->name.text));
-    gs_problem_hint(r->problems,
-                    "add that Service to the policy's targetRefs, or give it a policy");
-}
-
 static const char *
 effect_of_bad_reference(enum field_type type)
 {
@@ -388,8 +344,6 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
         analyze_removal(r, edits->remove.items, edits->remove.count, edits->set.items[i].name.text);
     if (field_base(type) == TYPE_hr_rule)
         check_rule(arg, r, message);
-    if (to && type != TYPE_hr_ref) /* a mirror's responses do not reach the caller */
-        check_guard(arg, r, to);
     if (to)
         check_reference(arg, r, to, effect_of_bad_reference(type));
     else if (type == TYPE_hr_parent && http_route_is_service(message))
@@ -409,8 +363,6 @@ analyze_http_route(const struct analyze_set *s, struct reader *r, const struct a
 
     if (!http_route_is_for_mesh(route))
         return;
-    for (size_t i = 0; i < a->host_count && !z.guard; i++)
-        z.guard = find_guard(s, a->hosts[i]);
     field_visit(r, kind_get(a->o->kind)->spec, route, check_part, &z);
     if (route->rules.count == 0 && !route->rules.place.reported)
         reader_warning(r, "rules", CODE_POLICY_WEIGHT, route->place,

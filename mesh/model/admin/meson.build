@@ -1,6 +1,7 @@
 # Listings, analysis and commands for operators. Uses the other parts of mesh/model.
 model_admin_lib = static_library('model_admin', files(
     'analyze.c',
+    'analyze_guards.c',
     'analyze_maint.c',
     'analyze_match.c',
     'analyze_routes.c',
@@ -24,6 +25,7 @@ model_admin_lib = static_library('model_admin', files(
     'rollout_revisions.c',
     'sets.c',
     'shares.c',
+    'shares_read.c',
     'split.c',
     'split_applied.c',
     'split_rules.c',

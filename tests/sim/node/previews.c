@@ -687,6 +687,31 @@ a_backend_without_the_policy_gets_a_warning(struct mesh *m)
     expect(m, !preview_says(m, TO_NEXT_RELEASE, warning));
 }
 
+#define BY_VIRTUAL_SERVICE                                                                         \
+    "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: tools }\n"        \
+    "spec: { hosts: [tools], http: [{ route: [{ destination: { host: tools }, weight: 100 }, "     \
+    "{ destination: { host: tools-v2 }, weight: 0 }] }] }\n"
+#define AT(name) "targetRefs: [" TARGET(name) "], "
+#define DENY(name, at, who) POLICY(name, AT(at) "action: DENY, " ONLY(who))
+#define LOGIN(at)                                                                                  \
+    OBJECT("RequestAuthentication", at,                                                            \
+           AT(at) "jwtRules: [{ issuer: a, jwksUri: 'https://a.test/k', presence: REQUIRED }]")
+
+static void
+a_backend_needs_each_kind_of_policy(struct mesh *m)
+{
+    const char *warning = "does not apply to the calls that the route sends to tools-v2";
+
+    set_up(m, 0);
+    expect(m, preview_says(m, BY_VIRTUAL_SERVICE POLICY("a", AT("tools") ONLY("ann")), warning));
+    put(m, BY_VIRTUAL_SERVICE DENY("b", "tools-v2", "eve"));
+    expect(m, preview_says(m, POLICY("a", AT("tools") ONLY("ann")), warning));
+    expect(m, preview_says(m, DENY("a", "tools", "bob"), warning));
+    expect(m, !preview_says(m, DENY("a", "tools", "eve"), warning));
+    expect(m, preview_says(m, LOGIN("tools"), warning));
+    expect(m, !preview_says(m, LOGIN("tools") LOGIN("tools-v2"), warning));
+}
+
 /* Each decision takes 1 ms, and the service "big" needs 2,000 of them. */
 static void
 a_suggestion_has_a_deadline(struct mesh *m)
@@ -782,6 +807,7 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_suggestion_names_a_wider_allow, .instances = 2),
     SCENARIO(a_suggestion_leaves_a_standby_open, .instances = 2),
     SCENARIO(a_backend_without_the_policy_gets_a_warning, .instances = 2),
+    SCENARIO(a_backend_needs_each_kind_of_policy, .instances = 2),
     SCENARIO(a_suggestion_has_a_deadline, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
