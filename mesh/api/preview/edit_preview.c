@@ -15,6 +15,7 @@
 #include "mesh/api/preview/present.h"
 #include "mesh/api/preview/seen_calls.h"
 #include "mesh/config/config.h"
+#include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/endpoints.h"
 
@@ -117,6 +118,7 @@ add_row(struct edit_preview *p, struct row r)
     if (r.is_next) {
         struct seen_call *copy = memcpy(gs_arena_alloc(a, sizeof(*copy)), r.call, sizeof(*copy));
 
+        copy->texts[SEEN_SERVICE] = gs_arena_copy(a, copy->texts[SEEN_SERVICE]);
         copy->texts[SEEN_PORT] = gs_arena_copy(a, copy->texts[SEEN_PORT]);
         copy->texts[SEEN_LABELS] = gs_arena_copy(a, copy->texts[SEEN_LABELS]);
         r.call = copy;
@@ -141,6 +143,24 @@ is_exhausted(void *arg)
     return d->is_exhausted;
 }
 
+/* A sync has all routes, but usually changes none of them. */
+static bool
+changes_routes(const struct edit *e)
+{
+    GS_EACH(const struct edit_outcome, o, e->outcomes, e->object_count + e->delete_count) {
+        const struct object *stored =
+            objects_named(&e->node->model->objects, o->key.kind, o->key.ns, o->key.name);
+        const struct object_version *v = stored ? stored->active : NULL;
+
+        if (!policy_kind_is_route(o->key.kind) && o->key.kind != POLICY_DESTINATION_RULE &&
+            o->key.kind != POLICY_WEIGHT_OVERRIDE)
+            continue;
+        if (!v || !gs_slice_eq(v->overridden ? v->overridden->value : v->value, o->value))
+            return true;
+    }
+    return false;
+}
+
 static void
 decide_all(struct edit_preview *p)
 {
@@ -148,7 +168,8 @@ decide_all(struct edit_preview *p)
     uint64_t limit_ms = p->edit->dry_run ? DRY_RUN_DECIDE_MS : DECIDE_MS;
     struct deciding d = { .until_ns = gs_clock_ns() + limit_ms * UINT64_C(1000000) };
     struct model_trial *trial = new_trial(p->edit);
-    struct present present = { &d.predictor, snapshot_current(s->node->hub), is_exhausted, &d };
+    struct present present = { &d.predictor, snapshot_current(s->node->hub), is_exhausted, &d,
+                               changes_routes(p->edit) };
 
     predict_init(&d.predictor, p->edit->node->model, trial, s->domain);
     for (size_t i = 0; trial && i < s->all.count; i++) {

@@ -712,6 +712,48 @@ a_backend_needs_each_kind_of_policy(struct mesh *m)
     expect(m, !preview_says(m, LOGIN("tools") LOGIN("tools-v2"), warning));
 }
 
+#define IS_UNKNOWN "\"preview\":{\"result\":\"unknown\""
+#define IS_ALLOWED "\"preview\":{\"result\":\"allowed\""
+#define V1_ON_REQUEST                                                                              \
+    "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: tools }\n"        \
+    "spec: { hosts: [tools], http: [{ match: [{ headers: { x-version: { exact: v1 } } }], " TO(    \
+        "v1") " }, { " TO("v2") " }] }\n"
+
+/* Bob's only call went to v1. The route leads to v2 with the same change, or before it. */
+static void
+a_preview_doubts_what_a_route_may_lead_to(struct mesh *m)
+{
+    set_up(m, 0);
+    expect(m, get_as(m, BOB) == 200);
+    put(m, V2_FOR_TESTERS);
+    expect(m, preview_says(m, V2_FOR_TESTERS ONLY_ANN_AT_V2, IS_ALLOWED));
+    expect(m, preview_says(m, V1_ON_REQUEST ONLY_ANN_AT_V2, IS_UNKNOWN));
+    put(m, V1_ON_REQUEST);
+    expect(m, preview_says(m, V1_ON_REQUEST ONLY_ANN_AT_V2, IS_UNKNOWN));
+}
+
+#define BETWEEN(old, new)                                                                          \
+    "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: { name: both }\n"         \
+    "spec: { hosts: [both], http: [{ route: [{ destination: { host: tools }, weight: " #old " }, " \
+    "{ destination: { host: spare }, weight: " #new " }] }] }\n"
+
+static void
+a_preview_follows_a_route_to_another_service(struct mesh *m)
+{
+    set_up(m, 0);
+    expect(m, get_as(m, BOB) == 200);
+    m->more_services = "- { name: spare, port: 80, instances: [{ address: '127.0.0.1:9100', "
+                       "health: { enabled: false } }] }\n";
+    node_publish(&m->nodes[1]);
+    mesh_run(m, SECOND);
+    put(m, BETWEEN(100, 0));
+    expect(m, preview_says(m, POLICY("a", AT("spare") ONLY("ann")), IS_ALLOWED));
+    put(m, BETWEEN(0, 100));
+    expect(m, preview_says(m, POLICY("a", AT("spare") ONLY("ann")), IS_UNKNOWN));
+    expect(m, says("1 call of default/bob to default/spare:80"));
+    expect(m, preview_says(m, POLICY("a", AT("spare") ONLY("bob")), IS_ALLOWED));
+}
+
 /* Each decision takes 1 ms, and the service "big" needs 2,000 of them. */
 static void
 a_suggestion_has_a_deadline(struct mesh *m)
@@ -808,6 +850,8 @@ const struct scenario_of_path preview_scenarios[] = {
     SCENARIO(a_suggestion_leaves_a_standby_open, .instances = 2),
     SCENARIO(a_backend_without_the_policy_gets_a_warning, .instances = 2),
     SCENARIO(a_backend_needs_each_kind_of_policy, .instances = 2),
+    SCENARIO(a_preview_doubts_what_a_route_may_lead_to, .instances = 2),
+    SCENARIO(a_preview_follows_a_route_to_another_service, .instances = 2),
     SCENARIO(a_suggestion_has_a_deadline, .instances = 2),
     SCENARIO(invented_tools_are_bounded, .instances = 2),
     SCENARIO(a_limited_node_speaks_only_of_its_services, .instances = 1, .limited = 1),
