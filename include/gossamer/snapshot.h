@@ -533,8 +533,10 @@ struct route_rollout {                   /* a Rollout has set the weights of a r
      * (proxy/exchange/canary.h). */
     uint32_t braked[ROLLOUT_ROLES];
     bool has_fallback; /* while a version has no usable endpoint, the other gets its requests */
-    /* The run has not started. The weights are the route's own, and only the canary falls back. */
-    bool is_pending;
+    bool is_pending;   /* the run has not started, so the weights are the route's own */
+    /* No run has approved the canary, and none is judging it yet. So it must not get the requests
+     * of the stable version, even if `has_fallback` is set. */
+    bool is_unproven;
     /* The rollout was rolled back, so even the sessions that were tied to the canary go to the
      * stable version. */
     bool is_rolled_back;

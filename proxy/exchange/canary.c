@@ -227,7 +227,7 @@ canary_divert(struct worker *w, const struct route_rule *rule, const struct rout
     bool is_held =
         is_canary && (has_left(w, r, key) || (is_braked(w, r) && !passes_brake(w, chosen, key)));
 
-    if (r->is_pending && !is_canary)
+    if (r->is_unproven && !is_canary)
         return NULL;
     return r->has_fallback && (is_held || !is_usable(w, chosen, key)) && is_usable(w, other, key)
                ? other

@@ -803,6 +803,29 @@ def test_a_new_selector_of_either_service_starts_the_next_run(mesh, api):
     assert {node.ask(target="/", host="web").body for _ in range(20)} == {b"v3"}
 
 
+def test_the_promoted_version_serves_while_a_revert_starts_its_pods(mesh, api):
+    def release(name, version, *pods):
+        return kube_service(name, selector={"version": version}), endpoint_slice(name, *pods)
+
+    def runs(state):
+        return [r for r in node.api("GET", "rollouts")["rollouts"] if r["state"] == state]
+
+    v1, v2, v3 = ((mesh.app(v).host, "far") for v in ("v1", "v2", "v3"))
+    api.put(kube_node("n1"), *release("web", "v1", v1), backends_of("web", stable=9, canary=1))
+    api.put(*release("web-stable", "v1", v1), *release("web-canary", "v2", v2))
+    api.put(manifest("Rollout", "web", {"host": "web", "to": "canary", "steps": [50], "stepTime": "1h"}))
+    node = mesh.node(kubernetes=api.config())
+    wait_for("the run", lambda: runs("running"))
+    node.cli("rollout", "promote", "web")
+    api.put(*release("web-stable", "v2", v2), *release("web-canary", "v3", v3))
+    wait_for("the next run", lambda: runs("running"))
+    wait_for("the end of the promotion", lambda: "WeightOverride" not in node.cli("get")[0])
+    node.cli("rollout", "abort", "web")
+    api.put(*release("web-canary", "v2", v2), *release("web-stable", "v1"))
+    wait_for("the revert", lambda: node.ask(target="/", host="web-stable").status == 503 and runs("pending"))
+    wait_for("only v2", lambda: {node.ask(target="/", host="web").body for _ in range(40)} == {b"v2"})
+
+
 def test_a_split_waits_for_the_labels_that_kubectl_has_written(mesh, api):
     def release(stable, canary):
         named = [{"name": n, "labels": {"version": v}} for n, v in (("stable", stable), ("canary", canary))]

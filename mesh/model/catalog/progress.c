@@ -376,6 +376,31 @@ progress_is_relabeled(const struct model *m, const struct rollout *r)
 }
 
 bool
+progress_has_proven_canary(const struct model *m, const struct rollout *r)
+{
+    const struct rollout_decision *d;
+    const struct policy_labels *labels;
+    const struct dr_subset *canary;
+    struct gs_slice selector;
+    struct rollout before;
+    bool was_promoted;
+    GS_ARENA_LOCAL(a, 512);
+
+    if (r->release == 0)
+        return false;
+    read_release(m, r->stored, r->release - 1, &before);
+    if (!(d = before.labeled))
+        return false;
+    was_promoted = before.state == ROLLOUT_PROMOTED || before.state == ROLLOUT_KEPT;
+    selector = was_promoted ? d->canary_selector.text : d->stable_selector.text;
+    if (selector.len > 0)
+        return gs_slice_eq(selector, progress_selector(m, r, d->canary.text, &a));
+    labels = was_promoted ? &d->canary_labels : &d->stable_labels;
+    canary = progress_subset(m, r, d->canary.text);
+    return canary && labels->place.given && policy_labels_equal(&canary->labels, labels);
+}
+
+bool
 progress_are_alike(const struct model *m, const struct rollout *r, struct gs_slice stable,
                    struct gs_slice canary)
 {

@@ -66,6 +66,9 @@ bool progress_are_alike(const struct model *m, const struct rollout *r, struct g
 bool progress_is_idle(const struct model *m, const struct rollout *r);
 /* Like progress_is_relabeled(), but only for the canary. */
 bool progress_has_other_canary(const struct model *m, const struct rollout *r);
+/* Is the canary of the pending run r the version that the run before it has promoted, or else has
+ * kept as the stable one? That is so after a revert of the last release. */
+bool progress_has_proven_canary(const struct model *m, const struct rollout *r);
 /* Has a run of another Rollout ended, whose versions were the same as those of the pending run r?
  * That other Rollout is usually r's own under a former name, whose decisions stay for ten minutes.
  * Returns false if a command or a new value of ROLLOUT_RUN has asked for r. */

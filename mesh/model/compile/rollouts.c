@@ -40,18 +40,25 @@ rollouts_current(const struct model *m, const struct catalog_service *s, struct 
     return found;
 }
 
-/* Returns the `to` of a run that has not started yet, as it is written, or an empty text. */
-static struct gs_slice
+struct pending_canary { /* of a run that has not started yet */
+    struct gs_slice to; /* as the Rollout writes it; empty if there is no such run */
+    bool is_proven;
+};
+
+static struct pending_canary
 pending_canary(const struct model *m, const struct catalog_service *s)
 {
     struct object_list all = { 0 };
-    struct gs_slice canary = GS_SLICE_NONE;
+    struct pending_canary canary = { GS_SLICE_NONE };
     struct rollout r;
 
     rollouts_of(m, s, &all);
-    for (size_t i = 0; i < all.count && canary.len == 0; i++) {
+    for (size_t i = 0; i < all.count && canary.to.len == 0; i++) {
         progress_read(m, all.items[i], &r);
-        canary = r.state == ROLLOUT_PENDING ? r.object->rollout.to.text : canary;
+        if (r.state != ROLLOUT_PENDING)
+            continue;
+        canary.to = r.object->rollout.to.text;
+        canary.is_proven = progress_has_proven_canary(m, &r);
     }
     gs_free(all.items);
     return canary;
@@ -60,10 +67,11 @@ pending_canary(const struct model *m, const struct catalog_service *s)
 void
 rollouts_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
+    struct pending_canary pending = pending_canary(m, s);
     char series[ROLLOUT_SERIES_TEXT];
     struct rollout r;
 
-    (void)gs_buf_printf(out, "%.*s ", GS_SLICE_FMT(pending_canary(m, s)));
+    (void)gs_buf_printf(out, "%.*s %d ", GS_SLICE_FMT(pending.to), pending.is_proven);
     if (rollouts_current(m, s, &r) && !progress_is_relabeled(m, &r))
         (void)gs_buf_printf(out, "%s %d %u %u %u %u %u %.*s %.*s", progress_series(&r, series),
                             r.state, r.step, r.settled, r.promotions, r.last->stable_weight.n,
@@ -176,11 +184,17 @@ copy_rules(const struct route_table *tables, uint32_t count, struct gs_arena *a)
 }
 
 /* A run waits until its canary is healthy, which one with a bad image never is. Meanwhile the route
- * may give it a tenth of the requests, so the rule's other version stands in for it. */
+ * may give it a tenth of the requests, so the rule's other version stands in for it.
+ *
+ * After a revert, it is the stable version whose instances must start first, while the canary is
+ * the version that has had the requests so far. Such a canary stands in too, even if its weight is
+ * 0. Any other canary does not, because it would get all requests while nothing judges it. */
 static void
-guard_pending(const struct catalog_service *s, struct gs_slice version, struct gs_arena *a,
+guard_pending(const struct catalog_service *s, struct pending_canary pending, struct gs_arena *a,
               struct virtual_host *out)
 {
+    struct gs_slice version = subsets_name_of(pending.to, a);
+
     copy_rules(out->tables, out->table_count, a);
     copy_rules(out->connection_tables, out->connection_table_count, a);
     for (size_t i = 0; rollouts_rule_at(out, i); i++) {
@@ -189,10 +203,12 @@ guard_pending(const struct catalog_service *s, struct gs_slice version, struct g
         struct route_rollout with = { .stats = { NO_ID, NO_ID },
                                       .braked = { NO_ID, NO_ID },
                                       .has_fallback = true,
-                                      .is_pending = true };
+                                      .is_pending = true,
+                                      .is_unproven = !pending.is_proven };
 
         if (rule->rollout || rule->backend_count != 2 || canary == UINT32_MAX ||
-            rule->backends[0].weight == 0 || rule->backends[1].weight == 0)
+            rule->backends[1 - canary].weight == 0 ||
+            (rule->backends[canary].weight == 0 && with.is_unproven))
             continue;
         with.backends[ROLLOUT_CANARY] = canary;
         with.backends[ROLLOUT_STABLE] = 1 - canary;
@@ -239,9 +255,9 @@ void
 rollouts_apply(const struct model *m, const struct catalog_service *s, struct gs_arena *a,
                struct virtual_host *out)
 {
-    struct gs_slice canary = pending_canary(m, s);
+    struct pending_canary canary = pending_canary(m, s);
 
     set_weights(m, s, a, out);
-    if (canary.len > 0)
-        guard_pending(s, subsets_name_of(canary, a), a, out);
+    if (canary.to.len > 0)
+        guard_pending(s, canary, a, out);
 }

@@ -615,6 +615,68 @@ each_rollback_gets_an_event(struct mesh *m)
     apiserver_fini();
 }
 
+/* Returns how many of 60 requests succeed. */
+static unsigned
+count_served(struct mesh *m)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < 60; i++)
+        count += ask(m, &(struct ask){ .node = &m->nodes[i % NODES] })->status == 200;
+    return count;
+}
+
+static void
+await_pending(struct mesh *m, const char *subsets)
+{
+    put(POLICY_DESTINATION_RULE, subsets);
+    cluster_run(m, 15 * SECOND);
+    expect(m, has_status(POLICY_ROLLOUT, "Pending", "Reconciling"));
+}
+
+/* v0 is a former stable version, whose pods are gone. First a commit returns to it from a release
+ * that has failed, and then from one that never started. A canary that was rolled back, or was
+ * never judged, gets no further requests. */
+static void
+revert_to_a_missing_version(struct mesh *m, const char *route)
+{
+    start(m);
+    m->has_rollout = true;
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v2"));
+    put(POLICY_VIRTUAL_SERVICE, route);
+    put(POLICY_ROLLOUT, ROLLOUT("25,50"));
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    request_end(ROLLOUT_ABORT);
+    await_status(m, POLICY_ROLLOUT, "RolledBack", "Stalled");
+    await_pending(m, SUBSETS("v0", "v2"));
+    expect(m, count_served(m) < 20);
+    await_pending(m, SUBSETS("v0", "v1"));
+    expect(m, count_served(m) == 60);
+
+    put(POLICY_DESTINATION_RULE, SUBSETS("v1", "v2"));
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    request_end(ROLLOUT_PROMOTE);
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    await_pending(m, SUBSETS("v2", "v3"));
+    await_pending(m, SUBSETS("v0", "v2"));
+    expect(m, count_served(m) == 60);
+    await_pending(m, SUBSETS("v0", "v1"));
+    expect(m, count_served(m) < 20);
+    apiserver_fini();
+}
+
+static void
+a_revert_fails_no_request(struct mesh *m)
+{
+    revert_to_a_missing_version(m, ROUTE(90, 10));
+}
+
+static void
+a_revert_uses_a_canary_without_weight(struct mesh *m)
+{
+    revert_to_a_missing_version(m, ROUTE(100, 0));
+}
+
 #define PRICES "\"spec\":{\"models\":[{\"names\":[\"a\"],\"input\":1,\"output\":1}]}"
 
 static void
@@ -740,6 +802,8 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(a_finished_release_stays_ready),
     SCENARIO(a_refused_release_is_no_success),
     SCENARIO(a_revert_ends_the_failure),
+    SCENARIO(a_revert_fails_no_request),
+    SCENARIO(a_revert_uses_a_canary_without_weight),
     SCENARIO(a_promoted_version_becomes_the_stable_one),
     SCENARIO(an_edit_before_tidying_up_stalls_nothing),
     SCENARIO(no_version_is_compared_with_itself),
