@@ -258,6 +258,9 @@ find_conflicts(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSE
                            : 0;
 
         for (size_t i = 0; i < count && !core_view_is_settled(&r, wall_ms); i++) {
+            /* Two nodes may delete one record at once, and both then have what they wanted. */
+            if (r.tombstone && former[i].record.tombstone)
+                continue;
             if (former[i].conflict && site_strip(a->own.site, &former[i].record.key))
                 report_conflict(&a->problems, &r, &former[i].record);
         }

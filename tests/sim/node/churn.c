@@ -781,11 +781,30 @@ a_deletion_ends_its_conflict(struct mesh *m)
     end(m);
 }
 
+static void
+two_deletions_are_no_conflict(struct mesh *m)
+{
+    struct node *n;
+
+    begin(m);
+    edit_objects(n = draw_node(m, NULL), 1, 1);
+    converge_within(m, 10 * SECOND);
+    trouble_cut_off(m, n->machine->index, true);
+    edit_objects(n, 1, 0);
+    edit_objects(draw_node(m, n), 1, 0);
+    trouble_cut_off(m, n->machine->index, false);
+    converge_within(m, 90 * SECOND);
+    expect(m, strstr(operator_get(n, "/api/v1/analyze"), "lost against") == NULL);
+    end(m);
+}
+
 const struct scenario_of_path churn_scenarios[] = {
     { "node.churn", churn, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
     { "node.return_after_too_many_deletions", return_after_too_many_deletions,
       .where = ONLY_EVERYWHERE,
+      .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
+    { "node.two_deletions_are_no_conflict", two_deletions_are_no_conflict, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
     { "node.a_deletion_ends_its_conflict", a_deletion_ends_its_conflict, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = PLACES_MAX, .instances = 1, .put_config = put_config } },
