@@ -184,6 +184,7 @@ add_end(struct overrides *all, const struct override_entry *e, const struct obje
         .name = gs_slice_dup(e->name),
         .route = route ? gs_slice_dup(route->key) : NULL,
         .route_generation = route ? route->active->version.generation : 0,
+        .route_born_hlc = route ? route->active->born_hlc : 0,
         .text = gs_slice_dup(gs_slice_str(text)),
     };
 }

@@ -153,7 +153,8 @@ struct override_end { /* a split that has ceased to apply */
     uint64_t at_ms;
     char *ns, *name; /* of the WeightOverride */
     char *route;     /* the key of the route whose rule has taken its place, or NULL */
-    uint64_t route_generation;
+    /* The version of that route. A route that is created again starts at generation 1 too. */
+    uint64_t route_generation, route_born_hlc;
     char *text; /* which version gets how much now */
 };
 

@@ -677,6 +677,30 @@ a_revert_uses_a_canary_without_weight(struct mesh *m)
     revert_to_a_missing_version(m, ROUTE(100, 0));
 }
 
+/* The second release ends the override of the first, and its promotion writes the next one. */
+static void
+a_new_route_repeats_no_event(struct mesh *m)
+{
+    static char now[GS_TIME_TEXT];
+
+    start_rollout(m);
+    request_end(ROLLOUT_PROMOTE);
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    put(POLICY_DESTINATION_RULE, SUBSETS("v2", "v1"));
+    await_status(m, POLICY_ROLLOUT, "Running", "Reconciling");
+    cluster_run(m, 10 * SECOND);
+    request_end(ROLLOUT_PROMOTE);
+    await_status(m, POLICY_ROLLOUT, "Promoted", "Ready");
+    expect(m, events_with("\"reason\":\"OverrideEnded\"") == 1);
+    apiserver_delete(kind_of(POLICY_VIRTUAL_SERVICE), "tools");
+    api.now = gs_time_text(gs_clock_wall_ms() / 1000 * 1000, now);
+    put(POLICY_VIRTUAL_SERVICE, ROUTE(100, 0));
+    api.now = NULL;
+    cluster_run(m, 15 * SECOND);
+    expect(m, events_with("\"reason\":\"OverrideEnded\"") == 1);
+    apiserver_fini();
+}
+
 #define PRICES "\"spec\":{\"models\":[{\"names\":[\"a\"],\"input\":1,\"output\":1}]}"
 
 static void
@@ -821,6 +845,7 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(removing_an_annotation_changes_no_run),
     SCENARIO(a_waiting_request_outlives_its_annotation),
     SCENARIO(each_rollback_gets_an_event),
+    SCENARIO(a_new_route_repeats_no_event),
     SCENARIO(a_budget_in_money_needs_prices),
     SCENARIO(a_rollout_claims_only_what_callers_get),
     SCENARIO(some_services_pass_no_limit),

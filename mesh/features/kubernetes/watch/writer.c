@@ -291,7 +291,7 @@ override_event(const struct kube *k, const struct kube_policy *p, struct gs_aren
         if (e->route && gs_slice_eq(gs_slice_str(e->route), p->key))
             last = e;
     }
-    if (!last || last->route_generation != p->generation ||
+    if (!last || last->route_generation != p->generation || last->route_born_hlc != p->born_hlc ||
         kube_now_ms(k) >= last->at_ms + EVENT_AGAIN_MS)
         return (struct event){ NULL };
     return (struct event){ "OverrideEnded",
