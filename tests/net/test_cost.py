@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from lib.gossamer import manifest, write_key
+from lib.gossamer import manifest, service, write_key
 from lib.wait import wait_for
 from test_providers import JSON, response
 from test_usage import external, provider
@@ -50,6 +50,16 @@ def ask(node, model, *fields, host="llm"):
 
 def used(node):
     return [row["used"] for row in node.api("GET", "limits")["limits"]]
+
+
+def test_a_free_call_needs_no_prices(mesh):
+    targets = [f"http://{billing(mesh).address}"]
+    n = mesh.node([service("web", v1=mesh.app("one"))], external=[{"name": "llm", "targets": targets}])
+    mesh.apply(n, *(budgets({"name": "all", "cost": 1}, host=host) for host in ("web", "llm")))
+    wait_for("a response", lambda: n.ask(target="/", host="web").status != 503)
+    assert n.ask(target="/", host="web").status == 200
+    counts_tokens = {"target": "/v1/messages/count_tokens", "fields": JSON, "body": b'{"model":"small"}'}
+    assert [n.ask("POST", host=host, **counts_tokens).status for host in ("llm", "web")] == [200, 403]
 
 
 def test_a_budget_of_money_stops_a_caller(mesh):

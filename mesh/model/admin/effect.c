@@ -439,7 +439,7 @@ effect_why_unpriced(const struct model *m, enum policy_kind kind, struct gs_slic
         if (m->objects.items[i]->active && !object_is_of_tenant(m->objects.items[i]))
             return NULL;
     }
-    return "there are no prices, so all model calls under its budget in money are refused";
+    return "there are no prices, so its budget in money refuses every call that might cost tokens";
 }
 
 static bool

@@ -131,6 +131,15 @@ find_uncounted(const struct exchange *x, const struct prompt_facts *facts, unsig
     return chooses_format(&x->head) ? "a request that selects the fields of its response" : NULL;
 }
 
+/* A request that only reads has no prompt, whatever the service is. One with a body is free only if
+ * the service has the paths of a provider. */
+static bool
+needs_prices(const struct exchange *x)
+{
+    return head_has_body(&x->head) ? !billing_is_free(&x->head, x->route.service)
+                                   : billing_of(&x->head) != BILLING_FREE;
+}
+
 /* If the node cannot count the tokens of a call, the budget refuses the call if it leaves the
  * mesh. A CONNECT tunnel is admitted even then, because the node adds no API key to it. `gossamer
  * analyze` warns about a budget on a port with such tunnels. */
@@ -150,7 +159,7 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
                             what, budget, uncounted_name(kind));
         return REASON_DENIED;
     }
-    if (billing_check_prices(x, details) != REASON_NONE)
+    if (needs_prices(x) && billing_check_prices(x, details) != REASON_NONE)
         return REASON_DENIED;
     if (!head_has_body(&x->head))
         return REASON_NONE;
