@@ -24,16 +24,16 @@ struct cluster_subnet {
     uint8_t bits;
 };
 
-struct cluster_name { /* of a Service */
+struct cluster_name { /* of a Service without a ClusterIP */
     struct gs_slice ns, name;
+    bool is_alias; /* it is an ExternalName, and not headless */
 };
 
 struct cluster_table {                        /* immutable once it is published */
     GS_VEC(struct cluster_address) addresses; /* sorted by cluster_seal() */
     GS_VEC(struct cluster_subnet) subnets;    /* ranges inside the cluster, such as those of pods */
     GS_VEC(struct gs_addr) own; /* this node's addresses; kubelet's probes come from them */
-    GS_VEC(struct cluster_name)
-    headless; /* Services without a ClusterIP; sorted by cluster_seal() */
+    GS_VEC(struct cluster_name) without_ip; /* sorted by cluster_seal() */
     /* The setting kubernetes.network_policy. Before a pod's request goes through the mesh, a TCP
      * handshake (a knock) from that pod to the endpoint tests whether NetworkPolicy allows it. */
     bool knocks;
@@ -46,7 +46,8 @@ struct cluster_table *cluster_new(void); /* with one reference */
  * Service, and is copied. For any other address, such as that of a node or of an endpoint, `host`
  * is NULL. If an address is added both with and without a host, the host is kept. */
 void cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host);
-void cluster_add_headless(struct cluster_table *t, const char *ns, const char *name);
+void cluster_add_without_ip(struct cluster_table *t, const char *ns, const char *name,
+                            bool is_alias);
 void cluster_seal(struct cluster_table *t); /* call it after the last change */
 /* Both functions accept NULL. */
 struct cluster_table *cluster_ref(struct cluster_table *t);
@@ -57,6 +58,7 @@ const char *cluster_host(const struct cluster_table *t, const struct gs_addr *a)
 bool cluster_has_subnet_of(const struct cluster_table *t, const struct gs_addr *a);
 bool cluster_contains(const struct cluster_table *t, const struct gs_addr *a);
 bool cluster_is_headless(const struct cluster_table *t, const struct service *s);
+bool cluster_is_alias(const struct cluster_table *t, const struct service *s);
 
 /* ---- meshed pods ---- */
 

@@ -42,18 +42,18 @@ cluster_add(struct cluster_table *t, const struct gs_addr *ip, const char *host)
 }
 
 void
-cluster_add_headless(struct cluster_table *t, const char *ns, const char *name)
+cluster_add_without_ip(struct cluster_table *t, const char *ns, const char *name, bool is_alias)
 {
-    *GS_VEC_PUSH(&t->headless) =
+    *GS_VEC_PUSH(&t->without_ip) =
         (struct cluster_name){ gs_arena_copy(&t->arena, gs_slice_str(ns)),
-                               gs_arena_copy(&t->arena, gs_slice_str(name)) };
+                               gs_arena_copy(&t->arena, gs_slice_str(name)), is_alias };
 }
 
 void
 cluster_seal(struct cluster_table *t)
 {
     GS_VEC_SORT(&t->addresses, compare_addresses);
-    GS_VEC_SORT(&t->headless, compare_names);
+    GS_VEC_SORT(&t->without_ip, compare_names);
 }
 
 struct cluster_table *
@@ -72,7 +72,7 @@ cluster_unref(struct cluster_table *t)
     gs_free(t->addresses.items);
     gs_free(t->subnets.items);
     gs_free(t->own.items);
-    gs_free(t->headless.items);
+    gs_free(t->without_ip.items);
     gs_arena_fini(&t->arena);
     gs_free(t);
 }
@@ -108,14 +108,32 @@ cluster_contains(const struct cluster_table *t, const struct gs_addr *a)
     return cluster_has_subnet_of(t, a) || (t && find(t, a));
 }
 
-bool
-cluster_is_headless(const struct cluster_table *t, const struct service *s)
+static const struct cluster_name *
+find_without_ip(const struct cluster_table *t, const struct service *s)
 {
     const struct cluster_name key = { s->ns, s->name };
     size_t at;
 
     if (!t)
-        return false;
-    at = GS_VEC_LOWER_BOUND(&t->headless, e, compare_names(e, &key) < 0);
-    return at < t->headless.count && compare_names(&t->headless.items[at], &key) == 0;
+        return NULL;
+    at = GS_VEC_LOWER_BOUND(&t->without_ip, e, compare_names(e, &key) < 0);
+    return at < t->without_ip.count && compare_names(&t->without_ip.items[at], &key) == 0
+               ? &t->without_ip.items[at]
+               : NULL;
+}
+
+bool
+cluster_is_headless(const struct cluster_table *t, const struct service *s)
+{
+    const struct cluster_name *found = find_without_ip(t, s);
+
+    return found && !found->is_alias;
+}
+
+bool
+cluster_is_alias(const struct cluster_table *t, const struct service *s)
+{
+    const struct cluster_name *found = find_without_ip(t, s);
+
+    return found && found->is_alias;
 }

@@ -52,14 +52,41 @@ is_in(const struct subject *j, struct object_list *list)
     return found;
 }
 
-/* A pod calls such a Service at the address of one of its pods, so no route or limit applies. */
 static bool
-is_headless(const struct subject *j, const struct catalog_service *s)
+is_destination(const struct snapshot *root, const struct catalog_service *s)
+{
+    const struct route_rule *rule;
+
+    for (uint32_t v = 0; v < root->vhost_count; v++) {
+        if (!root->vhosts[v] || v == s->vhost)
+            continue;
+        for (size_t i = 0; (rule = rollouts_rule_at(root->vhosts[v], i)); i++) {
+            if (GS_ANY(k, rule->backend_count, rule->backends[k].service == s->id))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* A pod calls a Service without a ClusterIP at another address, so no route or limit of that
+ * Service applies. But the route of another host may lead to it. Its DestinationRule and its
+ * budgets apply to those calls. */
+static const char *
+why_bypassed(const struct subject *j, const struct catalog_service *s)
 {
     const struct snapshot *root = snapshot_current(j->m->o.hub);
     const struct service *compiled = s ? snapshot_service(root, s->id) : NULL;
+    bool is_budget =
+        j->o->kind == POLICY_RATE_LIMIT && gs_slice_eq(j->o->rate.scope.text, GS_SLICE("mesh"));
+    const char *why = NULL;
 
-    return compiled && cluster_is_headless(root->cluster, compiled);
+    if (!compiled || j->o->kind == POLICY_DESTINATION_RULE)
+        return NULL;
+    if (cluster_is_headless(root->cluster, compiled))
+        why = EFFECT_HEADLESS;
+    else if (cluster_is_alias(root->cluster, compiled))
+        why = EFFECT_ALIAS;
+    return why && is_budget && is_destination(root, s) ? NULL : why;
 }
 
 /* Returns why the object has no effect on the service s, or on `host` if s is NULL. */
@@ -73,8 +100,6 @@ why_hosts(const struct subject *j, const struct object_index *index, size_t coun
 {
     const struct catalog *c = &j->m->catalog;
     const char *why = "it names no service";
-    /* A DestinationRule also applies if the route of another Service leads to a headless one. */
-    bool needs_cluster_ip = j->o->kind != POLICY_DESTINATION_RULE;
 
     for (size_t h = 0; h < count && why; h++) {
         struct gs_slice host = j->stored->active->hosts[h];
@@ -89,9 +114,7 @@ why_hosts(const struct subject *j, const struct object_index *index, size_t coun
 
             resolve_objects(j->m, index, range.items[i], host, &list);
             if (is_in(j, &list))
-                why = needs_cluster_ip && is_headless(j, range.items[i])
-                          ? EFFECT_HEADLESS
-                          : why_of(j, range.items[i], host);
+                why = why_bypassed(j, range.items[i]) ?: why_of(j, range.items[i], host);
         }
     }
     return why;

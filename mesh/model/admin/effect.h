@@ -6,6 +6,7 @@
 
 #define EFFECT_UNSELECTED "it selects no instance"
 #define EFFECT_HEADLESS "its Service is headless, so calls from pods pass no route and no limit"
+#define EFFECT_ALIAS "its Service is an ExternalName, so pods call the target of that name instead"
 
 struct effect {
     const char *state; /* model_state_text(), or "inactive" */

@@ -744,6 +744,26 @@ some_services_pass_no_limit(struct mesh *m)
 }
 
 static void
+an_external_name_has_only_the_calls_of_routes(struct mesh *m)
+{
+    start(m);
+    apiserver_put(KUBE_SERVICE, "llm", "",
+                  "\"spec\":{\"type\":\"ExternalName\",\"externalName\":\"tools.default.svc\","
+                  "\"ports\":[{\"port\":80,\"name\":\"http\"}]}");
+    put(POLICY_RATE_LIMIT, "\"spec\":{\"host\":\"llm\",\"scope\":\"mesh\",\"limits\":["
+                           "{\"name\":\"all\",\"requests\":2,\"reset\":\"monthly\"}]}");
+    cluster_run(m, 40 * SECOND);
+    expect(m, has_status(POLICY_RATE_LIMIT, "Inactive", "Reconciling"));
+    expect(m, events_with("its Service is an ExternalName") == 1);
+    put(POLICY_VIRTUAL_SERVICE, "\"spec\":{\"hosts\":[\"tools\"],\"http\":[{\"route\":[{"
+                                "\"destination\":{\"host\":\"llm\"}}]}]}");
+    await_status(m, POLICY_RATE_LIMIT, "Active", "Ready");
+    put(POLICY_RATE_LIMIT, LIMIT("llm", ""));
+    await_status(m, POLICY_RATE_LIMIT, "Inactive", "Reconciling");
+    apiserver_fini();
+}
+
+static void
 a_rollout_claims_only_what_callers_get(struct mesh *m)
 {
     start_rollout(m);
@@ -849,6 +869,7 @@ const struct scenario_of_path status_scenarios[] = {
     SCENARIO(a_budget_in_money_needs_prices),
     SCENARIO(a_rollout_claims_only_what_callers_get),
     SCENARIO(some_services_pass_no_limit),
+    SCENARIO(an_external_name_has_only_the_calls_of_routes),
     SCENARIO(a_policy_for_a_pod_without_a_service_is_not_inactive),
     SCENARIO(a_used_up_budget_gets_an_event),
     SCENARIO(users_share_an_event_without_their_names),

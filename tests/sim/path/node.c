@@ -292,7 +292,7 @@ publish_workloads(struct node *n)
             all[count++] = pod_of(n, ports);
         cluster_add(c, &CLUSTER_IP, "tools.default");
         if (n->mesh->setup.headless)
-            cluster_add_headless(c, "default", "tools");
+            cluster_add_without_ip(c, "default", "tools", false);
         c->knocks = true;
         (void)snapshot_set_cluster(n->hub, c);
         cluster_unref(c);

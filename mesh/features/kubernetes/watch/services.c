@@ -199,8 +199,8 @@ add_service(struct cluster_table *t, const struct kube_object *o, const struct c
     (void)snprintf(host, sizeof(host), "%s.%s.svc", o->name, o->ns);
     for (size_t i = 0; i < GS_COUNT(o->service.ips) && o->service.ips[i].family != 0; i++)
         cluster_add(t, &o->service.ips[i], host);
-    if (o->service.ips[0].family == 0 && !o->service.external_name[0])
-        cluster_add_headless(t, o->ns, o->name);
+    if (o->service.ips[0].family == 0)
+        cluster_add_without_ip(t, o->ns, o->name, o->service.external_name[0] != '\0');
     /* As with kube-proxy, a call from inside the cluster to a load balancer's address goes straight
      * to the Service. That does not apply to ipMode Proxy, nor to a node-local Service. */
     GS_VEC_EACH(const struct kube_balancer, b, &o->service.balancers) {

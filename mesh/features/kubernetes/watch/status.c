@@ -64,6 +64,8 @@ kube_inactive_advice(const struct kube *k, const struct kube_policy *p, const ch
         return gs_arena_printf(a, "Move the object to the namespace %s.", k->client.ns);
     if (why && strcmp(why, EFFECT_HEADLESS) == 0)
         return "The object applies only to callers on VMs, until the Service has a ClusterIP.";
+    if (why && strcmp(why, EFFECT_ALIAS) == 0)
+        return "Name the target's Service or ServiceEntry as the host.";
     return "The object has no effect in the mesh until that changes.";
 }
 
