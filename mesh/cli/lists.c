@@ -268,6 +268,7 @@ const struct command cmd_endpoints = {
     .summary = "list the instances of services, and their states",
     .help = "List the instances of services: their addresses, states and requests in flight. The\n"
             "state of an unhealthy instance includes the last failure of its health check.\n\n"
+            "Each node ejects instances by itself. For other nodes, see events --all-nodes.\n"
             "ACTIVE counts the requests of this node. FAILING and LATE are shares of about its\n"
             "last eight calls to the instance, and appear if one is above 0. A call is late if it\n"
             "takes over a second, and three times as long as when the instance is not busy.\n\n"

@@ -162,10 +162,20 @@ def test_a_preview_has_limits_on_memory_and_work(node, tmp_path):
 KUBECTL = """#!/bin/sh
 case $* in
 config*) echo shop ;;
-*" get pods "*) echo 'viewer-1 True' ;;
+*" get pods "*) printf '%s\\n' 'starting/n0 False' 'viewer-1/n1 True' 'viewer-2/n2 True' ;;
+*" exec $BROKEN "*) exit 3 ;;
 *) echo "$*" | sed 's/.* -- gossamer //' ;;
 esac
 """
+
+
+def run_plugin(typed, folder, broken="none"):
+    """Its output is the command that the viewer has got."""
+    (folder / "kubectl").write_text(KUBECTL)
+    (folder / "kubectl").chmod(0o755)
+    plugin = [ROOT / "examples/kubernetes/kubectl-gossamer", *typed.split()]
+    env = {"PATH": f"{folder}:{os.environ['PATH']}", "BROKEN": broken}
+    return subprocess.run(plugin, env=env, text=True, timeout=DEADLINE_S, capture_output=True, check=True)
 
 
 @pytest.mark.parametrize(
@@ -184,8 +194,21 @@ esac
     ],
 )
 def test_the_plugin_of_kubectl_adds_the_namespace_where_it_belongs(typed, run, tmp_path):
-    (tmp_path / "kubectl").write_text(KUBECTL)
-    (tmp_path / "kubectl").chmod(0o755)
-    plugin = [ROOT / "examples/kubernetes/kubectl-gossamer", *typed.split()]
-    env = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    assert subprocess.check_output(plugin, env=env, text=True, timeout=DEADLINE_S).strip() == run
+    assert run_plugin(typed, tmp_path).stdout.strip() == run
+
+
+@pytest.mark.parametrize("typed", ["events", "events -A", "events --all-nodes"])
+def test_the_plugin_asks_all_nodes_for_events(typed, tmp_path):
+    done = run_plugin(typed, tmp_path)
+    assert (done.stdout, done.stderr) == ("events --all-nodes\n", "")
+
+
+@pytest.mark.parametrize("typed", ["endpoints", "endpoints -A", "explain GET http://web/", "check", "events -f"])
+def test_the_plugin_names_the_node_whose_view_it_shows(typed, tmp_path):
+    done = run_plugin(typed, tmp_path)
+    assert "the Node n1" in done.stderr and "events" in done.stderr and "--all-nodes" not in done.stdout
+
+
+def test_the_plugin_passes_over_a_viewer_that_does_not_respond(tmp_path):
+    done = run_plugin("check", tmp_path, broken="viewer-1")
+    assert done.stdout == "check\n" and "the Node n2" in done.stderr

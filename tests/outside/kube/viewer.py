@@ -59,6 +59,13 @@ def check_commands(developer, ns):
     expect("stat shows the context's namespace", lambda: developer.gossamer("stat"), rf"^web +{ns} .* 10 ")
     expect("-n chooses another", lambda: "web" in developer.gossamer("-n", "default", "services"), False, 0)
     expect("explain finds a short name", lambda: developer.gossamer("explain", "GET", "http://web/"), ns, 0)
+    expect("endpoints names its Node", lambda: developer.gossamer("endpoints"), r"view of the Node n\d", 0)
+    expect(
+        "events are from all Nodes",
+        lambda: developer.gossamer("events", "-o", "wide"),
+        r"(?s)(?=.*at=n1)(?=.*at=n2)",
+        0,
+    )
     expect("-A shows all", lambda: developer.gossamer("services", "-A"), "kube-dns", 0)
     for command in (
         "edges",
