@@ -172,12 +172,13 @@ void
 api_events(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     struct choice k;
-    const struct gather g = { "events", gather_path(r, "journal?"), write_events, .arg = &k,
-                              .node_key = "at" };
+    struct gather g = { "events", gather_path(r, "journal?"), write_events, .arg = &k,
+                        .node_key = "at" };
     struct gs_slice value;
 
     if (!read_choice(n, c, r, &k))
         return;
+    g.since_ms = gather_since(k.period.since_ms);
     if (admin_query(r, "follow", &value) && !gs_slice_eq(value, GS_SLICE("0")))
         follow(n, c, &k);
     else if (k.names_node)

@@ -209,31 +209,35 @@ write_part(struct gs_timer *t)
     gs_free(g);
 }
 
+/* A list of the present moment lacks nothing of a node that has left. But a node that counts as
+ * dead may only be cut off, and still have items. */
 static void
-put_departure(void *j, const struct departure *d)
+put_departure(void *arg, const struct departure *d)
 {
-    survey_put_missing(j, d->name, departure_why(d));
+    struct gathering *g = arg;
+
+    if ((g->o.since_ms > 0 || d->is_member) && !(g->o.only_own_site && d->is_in_other_site))
+        survey_put_missing(g->response, d->name, departure_why(d));
 }
 
 static void
 on_answers(void *arg)
 {
     struct gathering *g = arg;
-    struct json_out *j = admin_json(g->admin);
+    struct json_out *j = g->response = admin_json(g->admin);
 
     json_karr(j, "missing");
     if (g->is_local_cut)
         survey_put_missing(j, gs_slice_str(g->node->config->node), "has too many items");
     survey_put_failed(g->survey, j);
-    if (g->o.since_ms > 0 && !terms_are_limited(&g->node->config->invite))
-        features_each_departure(g->node, g->o.since_ms, put_departure, j);
+    if (!g->o.is_asked && !terms_are_limited(&g->node->config->invite))
+        features_each_departure(g->node, g->o.since_ms, put_departure, g);
     json_arr_end(j);
     if (survey_unasked(g->survey) > 0)
         json_ku64(j, "unasked", survey_unasked(g->survey));
     if (terms_are_limited(&g->node->config->invite))
         json_kbool(j, "only_this_node", true);
     survey_free(g->survey);
-    g->response = j;
     gs_timer_init(&g->turn, write_part);
     write_part(&g->turn);
 }

@@ -36,18 +36,27 @@ struct gather {
     /* If this is set, a list that is too long keeps its oldest items instead of the newest, and
      * first loses those that have this key. */
     const char *minor_key;
-    /* If the list covers a period, when that begins, since 1970. "missing" then also has the nodes
-     * that have stopped or left since, because their items are gone. 0: it covers none. */
+    /* If the list covers the past, gather_since() of its period. "missing" then also has the nodes
+     * that have stopped or left since, because their items are gone. If this is 0, the list is
+     * about the present, and "missing" has only the members that are not running. */
     uint64_t since_ms;
     size_t nodes_max;   /* the most nodes to ask; 0: SURVEY_NODES_MAX */
     bool only_own_site; /* for questions about policy and budgets (site.h) */
     bool is_post;       /* the request changes the other nodes, so it must not be a GET */
-    /* Selects the nodes to ask. If it is NULL, all nodes are asked. */
+    /* Selects the nodes to ask. If it is NULL, all nodes are asked. Otherwise "missing" has only
+     * nodes that were asked. */
     bool (*is_asked)(const struct node *n, const struct roster_node *r);
     /* Optional, to write a long list in parts. It is called before finish(), once in each turn of
      * the loop, until it returns false. */
     bool (*write_some)(void *arg, struct json_out *j);
 };
+
+/* Returns gather.since_ms for a period that begins at since_ms, which is 0 if it has no start. */
+static inline uint64_t
+gather_since(uint64_t since_ms)
+{
+    return since_ms > 0 ? since_ms : 1;
+}
 
 /* Responds with {LIST: [...], "missing": [{"node", "why"}]}. Items are sorted by "time", if they
  * have it. "left_out" counts those that do not fit: first the items of limited nodes, then the

@@ -77,10 +77,13 @@ write_requests(struct node *n, void *arg, struct json_out *j)
 static void
 respond(struct question *q)
 {
-    const struct gather g = {
-        "why",    q->path,          write_requests,
-        .arg = q, .node_key = "at", .minor_key = q->is_only_open ? "only_listens" : NULL
-    };
+    const struct gather g = { .list = "why",
+                              .path = q->path,
+                              .local = write_requests,
+                              .arg = q,
+                              .node_key = "at",
+                              .minor_key = q->is_only_open ? "only_listens" : NULL,
+                              .since_ms = q->is_only_open ? 0 : gather_since(q->filter.since_ms) };
 
     q->node->open_questions -= q->open != NULL;
     admin_on_left(q->call, NULL, NULL);

@@ -217,6 +217,28 @@ a_slow_client_needs_no_tcp(struct mesh *m)
                            "\"result\":\"allowed\",\"tested\":{\"calls\":1,"));
 }
 
+static const char *const views_of_the_past[] = { "/api/v1/why",
+                                                 "/api/v1/why?since=5m",
+                                                 "/api/v1/why?slow=true",
+                                                 "/api/v1/why?id=8df1f354",
+                                                 "/api/v1/events?mesh=true",
+                                                 "/api/v1/stat?mesh=true&until=1s",
+                                                 NULL };
+static const char *const views_of_the_present[] = { "/api/v1/why?open=true", "/api/v1/tap?id=1",
+                                                    NULL };
+
+/* Each view must name n1 as missing for this reason. If `why` is NULL, it must name no node. */
+static void
+expect_named(struct mesh *m, const char *const *views, const char *why)
+{
+    char text[64] = "\"missing\":[]";
+
+    if (why)
+        (void)snprintf(text, sizeof(text), "\"n1\",\"why\":\"%s", why);
+    for (; *views; views++)
+        expect(m, strstr(operator_get(&m->nodes[0], *views), text));
+}
+
 static void
 a_silent_node_delays_no_change(struct mesh *m)
 {
@@ -237,6 +259,8 @@ a_silent_node_delays_no_change(struct mesh *m)
     expect(m, preview_says(m, STRICT, "n1 (it is not running)"));
     (void)operator_get(&m->nodes[0], "/api/v1/authz/suggest");
     expect(m, says("Missing: the calls to instances on node n1") && says("\"objects\":0"));
+    expect_named(m, views_of_the_past, "is not running");
+    expect_named(m, views_of_the_present, "is not running");
     node_start(&m->nodes[1]);
 }
 
@@ -310,6 +334,8 @@ a_node_that_leaves_hands_over_its_calls(struct mesh *m)
     pass_hours(m, 10);
     replace(m, &m->nodes[1]);
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/edges"), "\"n1\",\"why\":\"has left"));
+    expect_named(m, views_of_the_past, "has left");
+    expect_named(m, views_of_the_present, NULL);
     pass_hours(m, 2);
     for (uint32_t i = 0; i < m->node_count; i++)
         replace(m, &m->nodes[i]);
