@@ -127,6 +127,9 @@ exchange_done(struct exchange *x)
     agents_on_done(x);
     if (x->trace)
         trace_end(x);
+    /* The client has not sent a byte through this tunnel. Its call is the exchange that follows. */
+    if (x->result.reason == REASON_DETECTED)
+        result_ignore(x);
     if (!x->route.to_own_pod)
         access_log_add(w->access, x);
     result_count(x);

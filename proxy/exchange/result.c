@@ -510,7 +510,8 @@ result_count(struct exchange *x)
     if (!x->cell)
         result_use_cell(x);
     if (!x->cell) {
-        counter_add(&w->counters.refused[x->result.reason], x->result.reason != REASON_NONE);
+        if (x->result.reason != REASON_NONE && x->result.reason != REASON_DETECTED)
+            counter_add(&w->counters.refused[x->result.reason], 1);
         return;
     }
     result = stat_cell_response(x->cell, status, r, latency_us, total_us);
@@ -876,9 +877,10 @@ result_end(struct exchange *x, enum reason r)
         return;
     r = agents_reason(x, r);
     count_http(a->cell, x, r, false);
-    (void)stat_cell_response(a->cell, counted_status(x, r), r,
-                             ((x->time.answered_ns ?: now_ns) - a->started_ns) / 1000,
-                             (now_ns - a->started_ns) / 1000);
+    if (r != REASON_DETECTED) /* as in exchange_done() */
+        (void)stat_cell_response(a->cell, counted_status(x, r), r,
+                                 ((x->time.answered_ns ?: now_ns) - a->started_ns) / 1000,
+                                 (now_ns - a->started_ns) / 1000);
     stat_active(a->cell, -1);
     a->cell = NULL;
 }

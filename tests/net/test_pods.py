@@ -1233,6 +1233,27 @@ def test_policy_reaches_open_connections_to_a_pod(machine):
     assert old.wait(DEADLINE_S) == 0
 
 
+def test_a_call_to_a_port_without_a_service_counts_once(machine):
+    """The node connects before it has found that the client speaks HTTP."""
+    client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
+    machine.run()
+    with web.inside(socket.create_server, ("", 9090)) as listener, connect(client, (web.ip, 9090)) as s:
+        listener.settimeout(DEADLINE_S)
+        with listener.accept()[0]:
+            s.sendall(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")
+            with listener.accept()[0] as server:
+                server.recv(1000)
+                server.sendall(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")
+                assert s.recv(100).startswith(b"HTTP/1.1 404")
+    kept = wait_for("the call", lambda: [r for r in machine.node.api("GET", "why")["why"] if r["status"] == 404])
+    assert machine.node.api("GET", "why")["why"] == kept
+
+    def counts():
+        return {r["direction"]: r["requests"] for r in machine.node.api("GET", "stat")["stat"] if r["requests"]}
+
+    wait_for("one request on each side", lambda: counts() == {"outbound": 1, "inbound": 1})
+
+
 def test_a_port_scan_of_a_pod_leaves_room_for_other_records(machine):
     scanner, web = Pod(machine, "scanner").run(), Pod(machine, "web").run()
     machine.api.put(manifest("AuthorizationPolicy", "closed", {}))

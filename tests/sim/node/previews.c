@@ -205,7 +205,6 @@ a_slow_client_needs_no_tcp(struct mesh *m)
     char text[128];
 
     set_up(m, 0);
-    m->nodes[0].raw_requests++; /* the dropped connection */
     l = line_open_from(m, &m->nodes[0], &m->nodes[0].outbounds[1]);
     mesh_run(m, 5 * SECOND);
     (void)snprintf(text, sizeof(text), "GET / HTTP/1.1\r\nhost: tools\r\nx-call: %llu\r\n\r\n",
