@@ -94,6 +94,7 @@ mesh_sources = files(
     'features/capture/process/setup.c',
     'features/capture/real_names.c',
     'features/capture/refusals.c',
+    'features/capture/outages.c',
     'features/capture/unserved.c',
     'cli/analyze.c',
     'cli/apply.c',

@@ -86,6 +86,8 @@ static const struct {
     { "policy.conflict", "{key} was changed on two nodes at once" },
     { "process.started", "A process started" },
     { "record.arrived", NULL },
+    { "refusal.ended", "{ns}/{service} had no ready endpoint for {for_ms}: any calls were refused, "
+                       "and not counted" },
     { "rollout.ended", "The rollout of {service} to {version} ended: {why}" },
     { "rollout.paused", "The rollout of {service} to {version} was paused" },
     { "rollout.promoted", "The rollout of {service} to {version} was promoted: {why}" },

@@ -284,24 +284,24 @@ fetch(struct ask *a, const char *view, const char *service, struct tree *rows)
 /* ---- calls that no node counts ---- */
 
 static bool
-has_service(const struct tree *list, const struct tree *row)
+is_same_service(const struct tree *a, const struct tree *b)
 {
-    return GS_ANY(i, list->count,
-                  tree_is(list->items[i], "service", tree_text_or(row, "service", "")) &&
-                      tree_is(list->items[i], "namespace", tree_text_or(row, "namespace", "")));
+    return tree_is(a, "service", tree_text_or(b, "service", "")) &&
+           tree_is(a, "namespace", tree_text_or(b, "namespace", ""));
 }
 
-struct tree
-traffic_fetch_refused(struct ask *a, const char *service, const char *ns)
+static bool
+has_service(const struct tree *list, const struct tree *row)
 {
-    struct tree *root = a->root, refused = { .kind = TREE_SEQ };
-    const struct tree *all = &refused;
-    struct gs_slice body = a->body;
-    unsigned status = a->status;
-    struct gs_why why;
+    return GS_ANY(i, list->count, is_same_service(list->items[i], row));
+}
 
-    if (ask_try(a, "GET", "/api/v1/refused", GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK)
-        all = tree_list(a->root, "refused");
+/* Returns one item of the list for each service that passes the filters. */
+static struct tree
+select_services(struct ask *a, const struct tree *all, const char *service, const char *ns)
+{
+    struct tree refused = { .kind = TREE_SEQ };
+
     refused.items = gs_arena_alloc(&a->arena, (all->count + 1) * sizeof(*refused.items));
     GS_VEC_EACH_POINTER(struct tree, row, all) {
         const char *name = tree_text_or(row, "service", ""),
@@ -314,24 +314,99 @@ traffic_fetch_refused(struct ask *a, const char *service, const char *ns)
         if (is_named && (!ns || strcmp(ns, in) == 0) && !has_service(&refused, row))
             refused.items[refused.count++] = row;
     }
+    return refused;
+}
+
+struct traffic_refused
+traffic_fetch_refused(struct ask *a, const char *service, const char *ns,
+                      const struct list_period *period)
+{
+    struct traffic_refused refused = { { .kind = TREE_SEQ }, { .kind = TREE_SEQ } };
+    const char *path =
+        list_period_path(a, "/api/v1/refused?mesh=true",
+                         period->since || period->until ? period : &(struct list_period){ "24h" });
+    struct tree *root = a->root;
+    struct gs_slice body = a->body;
+    unsigned status = a->status;
+    struct gs_why why;
+
+    if (ask_try(a, "GET", path, GS_SLICE_NONE, ASK_MS, &why) == GS_E_OK) {
+        refused.now = select_services(a, tree_list(a->root, "refused"), service, ns);
+        refused.earlier = select_services(a, tree_list(a->root, "outages"), service, ns);
+    }
     a->root = root;
     a->body = body;
     a->status = status;
     return refused;
 }
 
-void
-traffic_print_refused(const struct tree *refused)
+static void
+print_outage(const struct tree *o)
 {
+    GS_ARENA_LOCAL(arena, 512);
+    double count = tree_number(o, "count");
+
+    (void)fprintf(stderr,
+                  "%s.%s had no ready endpoint %s %s %s %s:\n"
+                  "  any calls at such a time were refused, and not counted\n",
+                  tree_text_or(o, "service", "?"), tree_text_or(o, "namespace", "?"),
+                  count > 1 ? gs_arena_printf(&arena, "%.0f times between", count) : "from",
+                  list_time_text(&arena, tree_number(o, "from"), LIST_DATE_TIME),
+                  count > 1 ? "and" : "to",
+                  list_time_text(&arena, tree_number(o, "to"), LIST_DATE_TIME));
+}
+
+void
+traffic_print_refused(const struct traffic_refused *refused)
+{
+    const struct tree *now = &refused->now, *earlier = &refused->earlier;
+
     (void)fflush(stdout);
-    for (size_t i = 0; i < refused->count && i < REFUSED_SHOWN_MAX; i++)
+    for (size_t i = 0; i < now->count && i < REFUSED_SHOWN_MAX; i++)
         (void)fprintf(stderr,
                       "%s.%s has no ready endpoint: its calls are refused, and not counted\n",
-                      tree_text_or(refused->items[i], "service", "?"),
-                      tree_text_or(refused->items[i], "namespace", "?"));
-    if (refused->count > REFUSED_SHOWN_MAX)
+                      tree_text_or(now->items[i], "service", "?"),
+                      tree_text_or(now->items[i], "namespace", "?"));
+    if (now->count > REFUSED_SHOWN_MAX)
         (void)fprintf(stderr, "so are the calls to %zu more services\n",
-                      refused->count - REFUSED_SHOWN_MAX);
+                      now->count - REFUSED_SHOWN_MAX);
+    for (size_t i = 0; i < earlier->count && i < REFUSED_SHOWN_MAX; i++)
+        print_outage(earlier->items[i]);
+    if (earlier->count > REFUSED_SHOWN_MAX)
+        (void)fprintf(stderr,
+                      "%zu more services had no ready endpoint for a time: see gossamer events\n",
+                      earlier->count - REFUSED_SHOWN_MAX);
+}
+
+/* In a table without a period, each row has its own. Returns true if the outage has ended before
+ * all rows of its service begin. Without a row, the table claims that nobody has called all day. */
+static bool
+is_before_rows(const struct tree *outage, const struct tree *rows, double now_s)
+{
+    double longest_s = 0;
+
+    GS_VEC_EACH_POINTER(const struct tree, row, rows) {
+        double row_s = tree_is(row, "period", "1m")   ? 60
+                       : tree_is(row, "period", "1h") ? 3600
+                                                      : 86400;
+
+        if (is_same_service(row, outage))
+            longest_s = GS_MAX(longest_s, row_s);
+    }
+    /* The nodes widen a period to whole steps of their history, so we allow half as much again. */
+    return longest_s > 0 && tree_number(outage, "to") < now_s - 1.5 * longest_s;
+}
+
+static void
+drop_older_outages(struct tree *outages, const struct tree *rows, double now_s)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < outages->count; i++) {
+        if (!is_before_rows(outages->items[i], rows, now_s))
+            outages->items[kept++] = outages->items[i];
+    }
+    outages->count = kept;
 }
 
 /* ---- what a default table leaves out ---- */
@@ -614,18 +689,21 @@ static int
 show(struct invocation *in, const char *view)
 {
     struct ask *a = &in->ask;
-    struct tree fetched, *rows = &fetched, refused;
+    struct tree fetched, *rows = &fetched;
+    struct traffic_refused refused;
     int code = fetch(a, view, in->operands[0], rows);
     bool has_quiet;
 
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list_print_missing(a->root);
-    refused = traffic_fetch_refused(a, in->operands[0], given.ns);
+    refused = traffic_fetch_refused(a, in->operands[0], given.ns, &given.period);
+    if (!given.period.since && !given.period.until)
+        drop_older_outages(&refused.earlier, rows, tree_number(a->root, "until"));
     traffic_print_refused(&refused);
     /* A period that reaches to now lacks the refused calls, so its success rate would mislead. */
     for (size_t i = 0; i < rows->count && !given.period.until; i++) {
-        if (has_service(&refused, rows->items[i]))
+        if (has_service(&refused.now, rows->items[i]))
             remove_field(&(struct tree){ .items = &rows->items[i], .count = 1 }, "success_rate");
     }
     if (rows->count == 0) {

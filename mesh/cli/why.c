@@ -592,7 +592,9 @@ run(struct invocation *in)
     list = tree_list(a->root, "why");
     list_print_missing(a->root);
     if (!id && !given.slow && !given.open) {
-        struct tree refused = traffic_fetch_refused(a, given.service, given.ns);
+        struct traffic_refused refused =
+            traffic_fetch_refused(a, given.service, given.ns,
+                                  is_recent ? &(struct list_period){ RECENT } : &given.period);
 
         traffic_print_refused(&refused);
     }

@@ -115,9 +115,25 @@ def test_ports_and_refusals_are_not_hidden(stub, command):
 )
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
-    assert all(path.endswith(end) for path, end in zip(stub.paths[1:], [*longer, "refused"], strict=True))
+    assert all(
+        path.endswith(end) for path, end in zip(stub.paths[1:], [*longer, "refused?mesh=true&since=24h"], strict=True)
+    )
     cli(command, "--since", "20m", *stub({command: []}))
-    assert stub.paths[1:] == ["/api/v1/refused"] and "since=20m" in stub.paths[0]
+    assert stub.paths[1:] == ["/api/v1/refused?mesh=true&since=20m"] and "since=20m" in stub.paths[0]
+
+
+@pytest.mark.parametrize("command", ["stat", "edges"])
+def test_an_outage_is_named_if_it_falls_into_the_rows_of_its_service(stub, command):
+    now = 1800000000
+    minute = {command: [traffic(name, "outbound", 5) for name in ("recent", "old")], "until": now}
+    hour = {command: [traffic("quiet", "outbound", 5)]}
+    ages = {"recent": 30, "old": 600, "quiet": 600, "uncalled": 7200}
+    outages = [
+        {"service": name, "namespace": "default", "from": now - age - 8, "to": now - age, "count": 1}
+        for name, age in ages.items()
+    ]
+    remarks = cli(command, *stub(minute, hour, {command: []}, {"outages": outages}))[1]
+    assert [name for name in ages if f"{name}.default had no ready" in remarks] == ["recent", "quiet", "uncalled"]
 
 
 @pytest.mark.parametrize("command", ["stat", "edges"])

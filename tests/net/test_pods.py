@@ -1874,6 +1874,26 @@ def test_a_service_without_endpoints_refuses_connections(machine):
     wait_for("the route", lambda: reaches(client, DB_IPS[0], 80))
 
 
+def test_the_views_name_an_outage_after_it_has_ended(machine, mesh):
+    client, db = empty_db(machine), Pod(machine, "db").run()
+    machine.run()
+    wait_for("the endpoint", lambda: reaches(client, DB_IPS[0], 80))
+    before = f"{time.time():.3f}"
+    set_ready(db, False)
+    wait_for("the refusal", lambda: is_refused(client))
+    set_ready(db, True)
+    wait_for("the end of the outage", lambda: reaches(client, DB_IPS[0], 80))
+    after = f"{time.time() + 0.001:.3f}"
+    later = mesh.node()  # it has not seen the outage
+    for node in machine.node, later:
+        for args in (["stat"], ["edges", "db"], ["why"], ["stat", "--since", before]):
+            wait_for(f"the note of {args}", lambda: "db.default had no ready endpoint" in node.cli(*args)[1])
+    assert "no ready endpoint from" in machine.node.cli("stat", "--since", before)[1]  # once for both addresses
+    assert "no ready endpoint" not in machine.node.cli("why", "--since", after)[1]
+    assert "no ready endpoint" not in machine.node.cli("stat", "-n", "plain")[1]
+    assert "default/db had no ready endpoint for" in machine.node.cli("events")[0]
+
+
 def test_refusals_outlast_an_update_but_not_their_node(machine):
     client = empty_db(machine)
     old, new = machine.run(), machine.start()

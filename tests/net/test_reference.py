@@ -159,7 +159,7 @@ def examples(mesh):
         "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
         f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}",
     )
-    yield from get(b, "failed-checks own-load decisions seen caller?from=web")
+    yield from get(b, "failed-checks own-load own-outages decisions seen caller?from=web")
     yield (
         a,
         "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"),

@@ -44,6 +44,7 @@ FORBIDDEN = (
     "members",
     "load",
     "own-load",
+    "own-outages",
     "lost?list={versions}",
     "confirm?wait=0&list={versions}",
     "keys/export",

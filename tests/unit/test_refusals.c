@@ -153,7 +153,7 @@ a_namespace_leaves_room_for_others(void **state)
     u = find(*state, UNSERVED_PODS);
     assert_int_equal(u->count, REFUSED_MAX);
     assert_int_equal(u->omitted, GS_COUNT(ports) + 2);
-    assert_true(unserved_has(u, &last));
+    assert_non_null(unserved_at(u, &last));
     unserved_free(u);
 }
 

@@ -41,6 +41,7 @@ const KNOWN = new Map(Object.entries({
   'service.not_overloaded': (e) => ['ok', `${subsetOf(e)} is no longer overloaded`],
   'service.failing': (e) => ['failing', `${subsetOf(e)} fails at all instances, ${e.why}`],
   'service.not_failing': (e) => ['idle', `${subsetOf(e)} is no longer seen to fail at all instances`],
+  'refusal.ended': (e) => ['degraded', `${e.service} had no ready endpoint, so any calls were refused, and not counted`],
   'override.ended': (e) => ['idle', `WeightOverride ${e.ns}/${e.name} has ended, so ${e.now}`],
   'rollout.started': (e) => ['idle', `${rolloutOf(e)} started with ${e.percent}%`],
   'rollout.step': (e) => ['idle', `${rolloutOf(e)} went on to ${e.percent}%: ${e.why}`],

@@ -4,18 +4,21 @@
  *
  *     POST /api/v1/capture   the capture process connects; then the messages of plan.h follow
  *     GET /api/v1/capture    {"capture": [hosts], "range", "process", "refused", ...}
- *     GET /api/v1/refused    {"refused": [{"service", "namespace", "address", "why"}]} */
+ *     GET /api/v1/refused    {"refused": [{"service", "namespace", "address", "why"}], "outages"}
+ *     GET /api/v1/own-outages    {"outages": [...]}; see outages.h */
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/hidden.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/api/check/check_parts.h"
+#include "mesh/api/params.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/features/capture/capture.h"
 #include "mesh/features/capture/direct.h"
+#include "mesh/features/capture/outages.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 #include "mesh/features/capture/refusals.h"
@@ -150,20 +153,33 @@ find_for_pods(const struct node *n)
     return list;
 }
 
-/* The kernel refuses these connections, so no node counts them. The commands that show requests
- * name these services, because they would otherwise look healthy. */
-void
-api_refused(struct node *n, struct admin_call *call, const struct admin_request *r GS_UNUSED)
+static void
+put_present(const struct node *n, struct json_out *j)
 {
     struct unserved *pods = find_for_pods(n);
-    struct json_out *j = admin_json(call);
 
     json_karr(j, "refused");
     put_ports(j, pods);
     put_ports(j, refusals_of(n, UNSERVED_CAPTURE)->list);
     json_arr_end(j);
     unserved_free(pods);
-    admin_json_send(call);
+}
+
+/* The kernel refuses these connections, so no node counts them. The commands that show requests
+ * name these services, because they would otherwise look healthy. */
+void
+api_refused(struct node *n, struct admin_call *call, const struct admin_request *r)
+{
+    bool mesh = false;
+
+    if (params_switch(call, r, "mesh", &mesh))
+        outages_reply(n, call, r, mesh, put_present);
+}
+
+void
+api_own_outages(struct node *n, struct admin_call *call, const struct admin_request *r)
+{
+    outages_reply(n, call, r, false, NULL);
 }
 
 void

@@ -2,7 +2,9 @@
 #include "mesh/features/capture/refusals.h"
 
 #include <gossamer/base/log.h>
+#include <gossamer/base/map.h>
 
+#include "mesh/features/capture/outages.h"
 #include "mesh/features/capture/process/refused.h"
 #include "mesh/config/config.h"
 #include "mesh/instances/health.h"
@@ -13,25 +15,50 @@
 /* The pause between tries to send the list, while this process is paused because a new process may
  * take over from it. */
 #define PAUSED_MS 20
+/* A node that has just started lists the Services of its own pods until it has captured those. If
+ * that takes less than this time, it is not reported as an outage. */
+#define CAPTURING_MS 1000
 
-/* Logs the ports that are in `u` but not in `other`. Returns whether there were any. */
+/* Sets the time at which the refusal of each port began, and logs the new ones. Returns whether
+ * there were any. */
 static bool
-log_difference(const struct unserved *u, const struct unserved *other, bool is_refused)
+note_started(struct refusals *r, const struct unserved *former)
 {
     bool differs = false;
 
-    GS_VEC_EACH(const struct unserved_port, p, u) {
-        if (unserved_has(other, &p->address))
+    GS_VEC_EACH(struct unserved_port, p, r->list) {
+        const struct unserved_port *known = unserved_at(former, &p->address);
+
+        p->since_ms = known ? known->since_ms : r->node->loop->now_ms;
+        if (known)
             continue;
         differs = true;
-        if (is_refused)
-            GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "refusal.started",
-                           "service=%.*s/%.*s address=%s why=\"%s\"", GS_SLICE_FMT(p->ns),
-                           GS_SLICE_FMT(p->name), GS_ADDR_TEXT_OF(&p->address), p->why);
-        else
-            GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "refusal.ended",
-                           "service=%.*s/%.*s address=%s", GS_SLICE_FMT(p->ns),
-                           GS_SLICE_FMT(p->name), GS_ADDR_TEXT_OF(&p->address));
+        GS_LOG_AT_MOST(GS_LOG_MANY, GS_LOG_INFO, "refusal.started",
+                       "service=%.*s/%.*s address=%s why=\"%s\"", GS_SLICE_FMT(p->ns),
+                       GS_SLICE_FMT(p->name), GS_ADDR_TEXT_OF(&p->address), p->why);
+    }
+    return differs;
+}
+
+/* Records an event for each service whose refusal has ended (outages.h). Returns whether there were
+ * any. */
+static bool
+note_ended(struct refusals *r, const struct unserved *former)
+{
+    GS_ARENA_LOCAL(arena, 1024);
+    GS_MAP_LOCAL(noted, 0);
+    bool differs = false;
+
+    GS_VEC_EACH(const struct unserved_port, p, former) {
+        if (unserved_at(r->list, &p->address))
+            continue;
+        differs = true;
+        if (p->since_ms == r->first_list_ms && r->node->loop->now_ms < p->since_ms + CAPTURING_MS)
+            continue;
+        if (!gs_map_put(
+                &noted,
+                GS_ARENA_SLICE(&arena, "%.*s/%.*s", GS_SLICE_FMT(p->ns), GS_SLICE_FMT(p->name)), r))
+            outages_record(r->node, p->ns, p->name, r->node->loop->now_ms - p->since_ms);
     }
     return differs;
 }
@@ -59,12 +86,14 @@ renew_list(struct refusals *r)
 
     if (seq == r->seq)
         return false;
+    if (r->seq == 0)
+        r->first_list_ms = r->node->loop->now_ms;
     r->seq = seq;
     r->list = unserved_new();
     if (seq > 0)
         unserved_find(r->list, root, r->scope, gs_slice_str(r->node->config->ns));
-    differs = log_difference(former, r->list, false);
-    differs = log_difference(r->list, former, true) || differs;
+    differs = note_ended(r, former);
+    differs = note_started(r, former) || differs;
     unserved_free(former);
     return differs;
 }

@@ -42,6 +42,7 @@ struct refusals { /* zeroed: stopped */
     struct unserved *list;
     /* The snapshot from which `list` was built, or 0 if the node may not refuse anything yet. */
     uint64_t seq;
+    uint64_t first_list_ms; /* when `seq` last rose from 0 */
     /* The sequence number of the last snapshot whose refused addresses are known to be in the
      * kernel. */
     uint64_t applied_seq;

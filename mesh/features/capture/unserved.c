@@ -191,12 +191,12 @@ unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_sco
     gs_map_fini(&z.by_host);
 }
 
-bool
-unserved_has(const struct unserved *u, const struct gs_addr *a)
+const struct unserved_port *
+unserved_at(const struct unserved *u, const struct gs_addr *a)
 {
     size_t at = GS_VEC_LOWER_BOUND(u, p, gs_addr_cmp(&p->address, a) < 0);
 
-    return at < u->count && gs_addr_cmp(&u->items[at].address, a) == 0;
+    return at < u->count && gs_addr_cmp(&u->items[at].address, a) == 0 ? &u->items[at] : NULL;
 }
 
 struct unserved *

@@ -18,6 +18,7 @@ struct unserved_port {
     struct gs_addr address;
     struct gs_slice ns, name; /* of the service */
     const char *why;
+    uint64_t since_ms; /* when its refusal began, by the loop's clock; refusals.c sets it */
     /* The port's position among the ports of its namespace. If the list is too long, shorten()
      * drops the highest ranks. */
     size_t rank;
@@ -36,4 +37,5 @@ void unserved_free(struct unserved *u); /* accepts NULL */
  * namespace. */
 void unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_scope scope,
                    struct gs_slice ns);
-bool unserved_has(const struct unserved *u, const struct gs_addr *a);
+/* Returns the port with this address, or NULL if the list has none. */
+const struct unserved_port *unserved_at(const struct unserved *u, const struct gs_addr *a);
