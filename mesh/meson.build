@@ -52,6 +52,7 @@ mesh_sources = files(
     'api/preview/predict.c',
     'api/preview/present.c',
     'api/preview/seen_calls.c',
+    'api/preview/siblings.c',
     'api/preview/suggest.c',
     'api/routes.c',
     'api/server.c',

@@ -10,7 +10,9 @@
  *                           "authz" | "problem" | "try", "text": ...}, ...],
  *      "route": explain_json() of the service and rule,
  *      "answers": [{"percent": 90, "status": null},
- *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]} */
+ *                  {"percent": 10, "status": 503, "flag": "UH", "why": ...}]}
+ *
+ * "answers" is empty if the response cannot be predicted. A step then has the reason. */
 #include <gossamer/authn.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/path.h>
@@ -26,6 +28,7 @@
 
 #include "mesh/api/check/check_parts.h"
 #include "mesh/api/explain_caller.h"
+#include "mesh/api/preview/siblings.h"
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/instances/services.h"
@@ -663,6 +666,52 @@ explain_rulesets(struct report *t, const struct service *s, const struct subset 
     t->percents[REASON_NO_ENDPOINT] += count == 0 ? percent : 0;
 }
 
+/* ---- calls to the address of a pod ---- */
+
+#define NOT_PREDICTED "so the response cannot be predicted"
+
+/* Returns true if the host is an address in the cluster, or a name such as db-0.db-headless, which
+ * the cluster's DNS resolves to a pod. */
+static bool
+names_a_pod(const struct report *t)
+{
+    struct gs_slice rest = t->a->host_text, first;
+    struct gs_addr ip;
+
+    if (t->decision.to.service || t->routes || t->decision.refused == REASON_NO_POLICY)
+        return false;
+    if (gs_addr_parse_ip(&ip, rest))
+        return cluster_contains(t->root->cluster, &ip);
+    if (!gs_slice_cut(&rest, '.', &first) || rest.len == 0)
+        return false;
+    SNAPSHOT_EACH_SERVICE(s, t->root) {
+        if (cluster_is_headless(t->root->cluster, s) &&
+            snapshot_find(t->root, rest, s->port, t->from->ns).service == s)
+            return true;
+    }
+    return false;
+}
+
+/* The clients of a headless Service call the address of a pod, so another Service of that pod may
+ * decide about their calls (siblings.h). Returns true if that is so, after it has added a step. */
+static bool
+explain_sibling(struct report *t)
+{
+    const struct service *s = t->decision.to.service;
+    const struct service *other = s && cluster_is_headless(t->root->cluster, s)
+                                      ? siblings_find_other_policy(t->node->model, t->root, s)
+                                      : NULL;
+
+    if (other)
+        step(t, "authz",
+             gs_arena_printf(
+                 t->a->arena,
+                 "clients call the address of a pod, which is also in the Service %.*s. "
+                 "The two Services have different policies, and either may apply, " NOT_PREDICTED,
+                 GS_SLICE_FMT(other->name)));
+    return other != NULL;
+}
+
 /* ---- the responses ---- */
 
 /* Adds the outcome of `percent` of the requests, which are forwarded, to t->percents. The order is
@@ -718,6 +767,15 @@ predict(struct report *t, const struct route_decision *d, double percent)
         t->percents[REASON_NONE] += percent;
         break;
     }
+}
+
+static void
+predict_all(struct report *t)
+{
+    if (explain_limits(t, t->decision.to))
+        predict(t, &t->decision, 100);
+    else
+        t->percents[REASON_BUDGET] = 100;
 }
 
 /* Without an endpoint or a route, the kernel refuses the connection, and the proxy never gets the
@@ -817,7 +875,7 @@ write_report(void *arg, struct json_out *j)
                         .a = a };
     struct model_runtime runtime = node_runtime(n);
     const struct route_decision *d = &t.decision;
-    bool has_claims;
+    bool has_claims, is_pod;
 
     runtime.from = t.from = q->from.caller.name ? &q->from.caller : t.from;
     runtime.subset_for = route_subset_for;
@@ -838,7 +896,13 @@ write_report(void *arg, struct json_out *j)
     json_karr(&t.j, "explain");
     if (q->from.is_elsewhere)
         step(&t, "caller", explain_caller_text(&q->from));
-    explain_host(&t);
+    is_pod = names_a_pod(&t);
+    if (is_pod)
+        step(&t, "host",
+             "this is an address in the cluster, or the name of a pod. Its policies depend on "
+             "that address, " NOT_PREDICTED ": use the name of a Service");
+    else
+        explain_host(&t);
     if (has_claims)
         step(&t, "token",
              "the node drops the headers that a RequestAuthentication makes from claims, so rules "
@@ -847,10 +911,8 @@ write_report(void *arg, struct json_out *j)
         explain_rules(&t, t.routes, d->rule_index, d->match_index);
     read_source(&t);
     t.tokens = authn_cache_new(0);
-    if (explain_limits(&t, d->to))
-        predict(&t, d, 100);
-    else
-        t.percents[REASON_BUDGET] = 100;
+    if (!is_pod && !explain_sibling(&t))
+        predict_all(&t);
     authn_cache_free(t.tokens);
     explain_refusal(&t);
     if (d->to.service || d->to.routes)

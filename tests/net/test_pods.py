@@ -1254,6 +1254,30 @@ def test_a_call_to_a_port_without_a_service_counts_once(machine):
     wait_for("one request on each side", lambda: counts() == {"outbound": 1, "inbound": 1})
 
 
+def test_nothing_is_promised_for_the_address_of_a_pod_with_two_services(machine):
+    def explain(url):
+        return machine.node.cli("explain", "GET", url)[0]
+
+    client, db = Pod(machine, "client").run(), Pod(machine, "db").run()
+    headless = {"port": PORT, "target": PORT, "port_name": "tcp", "clusterIPs": ["None"], "selector": {"app": "db"}}
+    machine.api.put(kube.kube_service("db", target=PORT, port_name="tcp"), kube.kube_service("db-headless", **headless))
+    machine.run()
+    wait_for("the Services", lambda: machine.node.states("db") and machine.node.states("db-headless"))
+    assert reaches(client, db.ip)
+    assert "\nresponse " in explain(f"http://db-headless:{PORT}/")
+    for name in "db", "db-headless":  # the call is recorded under only one of them
+        closed = manifest("AuthorizationPolicy", "p", {"targetRefs": [{"group": "", "kind": "Service", "name": name}]})
+        (machine.folder / "closed.json").write_text(json.dumps(closed))
+        args = "apply", "--dry-run", "-f", str(machine.folder / "closed.json"), "-o", "json"
+        wait_for("a warning", lambda: json.loads(machine.node.cli(*args)[0])["preview"]["result"] != "allowed")
+    closed["spec"]["targetRefs"][0]["name"] = "db"
+    machine.api.put(closed)
+    wait_for("the policy", lambda: not reaches(client, db.ip))
+    for host in "db-headless", "db-0.db-headless", "db-0.db-headless.default.svc.cluster.local", db.ip:
+        text = explain(f"http://{host}:{PORT}/")
+        assert "cannot be predicted" in text and "\nresponse " not in text and "leaves the mesh" not in text, text
+
+
 def test_a_port_scan_of_a_pod_leaves_room_for_other_records(machine):
     scanner, web = Pod(machine, "scanner").run(), Pod(machine, "web").run()
     machine.api.put(manifest("AuthorizationPolicy", "closed", {}))

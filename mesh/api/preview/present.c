@@ -11,6 +11,7 @@
 #include <gossamer/cluster.h>
 #include <gossamer/limits/access.h>
 
+#include "mesh/api/preview/siblings.h"
 #include "mesh/model/compile/build.h"
 #include "mesh/model/records/endpoints.h"
 
@@ -40,6 +41,9 @@ present_move(struct seen_call c, const struct seen_call *at)
 
 #define BY_RULE "paths and headers, by which the route picks a version"
 #define BY_HOST "hosts, so it cannot show whether they use a route that leads there"
+#define BY_ADDRESS                                                                                 \
+    "destinations, so it cannot show whether they call the address of a pod, to which the "        \
+    "policies of its other Services can apply"
 #define BY_CHANGE "calls under the routes and subsets of this change"
 
 static bool
@@ -168,6 +172,17 @@ add_other_services(struct present *p, const struct service *s)
     }
 }
 
+/* ---- the other Services of a pod ---- */
+
+static void
+add_sibling(void *arg, const struct service *s GS_UNUSED, const struct endpoint *e)
+{
+    struct present *p = arg;
+
+    if (!p->is_exhausted(p->arg))
+        add_instance(p, e, 0, BY_ADDRESS);
+}
+
 /* ---- all instances that a call may reach ---- */
 
 /* Unhealthy instances count too, because they may be back for the next call. */
@@ -199,6 +214,7 @@ read_service(struct present *p, struct gs_slice service)
     if (p->is_rerouted && s->subset_count > 0)
         add_subset(p, s, 0, 0, BY_CHANGE);
     add_other_services(p, s);
+    siblings_each(p->root, s, add_sibling, p);
 }
 
 void
