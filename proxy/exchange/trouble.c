@@ -14,6 +14,7 @@
 #define PATIENCE_MIN_MS 100    /* a caller that leaves sooner has probably changed its mind */
 #define SAME_MOMENT_MS 100     /* a crash has closed all its connections within this time */
 #define HANG_UPS_MS 60000      /* after this time, a lost connection may be a new crash */
+#define STUCK_RATIO 2          /* a call may take this many times as long as the longest one */
 #define SILENT_RATIO 3         /* a queue lets some call through within so many of its timeouts */
 #define SLOW_ERROR_RATIO 1.5   /* an error is late after this many times the time of a calm call */
 
@@ -420,7 +421,8 @@ take_repeat(struct exchange *x, bool is_costly)
  * another queue, while its instance may well go on with the first copy. Suppose that calls take
  * 16 s, and perTryTimeout is 30 s. A few are then cut, and their copies delay others beyond 30 s,
  * until all are cut. So at an instance that answers other calls, a call counts as stuck only after
- * several times the usual latency, or that of the last answer. */
+ * several times the usual latency, or that of the last answer. Some kinds of call take two seconds
+ * or a minute, as a model's answers do. So it must also have outlasted the longest recent one. */
 static bool
 may_only_be_slow(const struct exchange *x)
 {
@@ -430,7 +432,8 @@ may_only_be_slow(const struct exchange *x)
     if (pace->calm_ms == 0)
         pace = &e->pace;
     return answers_others(x) &&
-           waited_ms(x) < JUDGEMENT_LATE_RATIO * fmax(pace->mean_ms, pace->last_ms);
+           waited_ms(x) < fmax(JUDGEMENT_LATE_RATIO * fmax(pace->mean_ms, pace->last_ms),
+                               STUCK_RATIO * (double)overdue_longest_ms(x));
 }
 
 /* If the other instances are late too, even the few retries of the budget would keep the queues

@@ -62,6 +62,12 @@ longest_ms(const struct worker *w, uint64_t kind)
     return a.kind == kind >> 48 && a.until_s > w->loop->now_ms / 1000 ? a.took_s * 1000ULL : 0;
 }
 
+uint64_t
+overdue_longest_ms(const struct exchange *x)
+{
+    return GS_MAX(longest_ms(x->worker, key_of(x)), UINT64_C(1000)) - 1000;
+}
+
 /* An answer that is nearly as long as the longest one keeps that from being forgotten. */
 static void
 remember(struct worker *w, uint64_t kind, uint64_t took_ms)

@@ -15,6 +15,9 @@
  * path that have digits are left out, because they are probably ids. The seed must
  * differ between services. */
 uint64_t overdue_kind(const struct exchange *x, uint64_t seed);
+/* Returns the time of the longest recent answer to a call of this kind, rounded down to a second.
+ * It is 0 if there was none. */
+uint64_t overdue_longest_ms(const struct exchange *x);
 /* Does the request show that it waits for events, as /v1/pods?watch=1 and /Queue/PollTask do? */
 bool overdue_seems_to_poll(const struct head *h);
 /* Decides whether an open call is overdue, and counts it so. waited_ms is the time for which it has

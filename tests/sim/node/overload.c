@@ -277,6 +277,20 @@ a_long_call_is_cut_only_once(struct mesh *m)
     expect(m, c->status == 200 && c->arrived == 2);
 }
 
+/* Most calls take a second, but one has taken 25 s. So one of 40 s need not be stuck. */
+static void
+a_long_answer_protects_the_next_long_call(struct mesh *m)
+{
+    struct call *c;
+
+    use_retries(m);
+    (void)ask_start(m, POST(.how = "late:25000"));
+    start_calls(m, 100, SECOND, POST(.how = "late:1000"));
+    c = ask_start(m, POST(.how = "late:40000", .then = "late:40000"));
+    start_calls(m, 80, SECOND, POST(.how = "late:1000"));
+    expect(m, c->status == 200 && c->arrived == 1);
+}
+
 static void
 running_on_keeps_the_total_time(struct mesh *m)
 {
@@ -563,6 +577,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(only_the_first_hang_up_is_retried, ANYWHERE, .instances = 1),
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
     SCENARIO(a_long_call_is_cut_only_once, ANYWHERE),
+    SCENARIO(a_long_answer_protects_the_next_long_call, ONLY_THERE),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),
     SCENARIO(a_stuck_call_is_retried_in_time, ONLY_THERE),
