@@ -491,6 +491,23 @@ a_side_call_that_fails_takes_no_advice_away(void **state)
     expect_overload_findings(reports, 2, in_order, GS_COUNT(in_order));
 }
 
+/* Both shop and db have that side call, but shop also waits for db. */
+static void
+a_side_call_that_fails_hides_no_wait(void **state)
+{
+    static const char reports[] =
+        "[{\"name\":\"a/spans\",\"trouble\":\"Spans.\",\"called_by\":\",a/shop,a/db,\"},"
+        "{\"name\":\"a/shop\",\"trouble\":\"Shop.\",\"callers\":\",\",\"rate\":2,\"hold_s\":10},"
+        "{\"name\":\"a/db\",\"trouble\":\"\",\"slow\":\"calls take 5 s\","
+        "\"called_by\":\",a/shop,\"}]";
+    static const char *const in_order[] = {
+        "\"Spans.\"", "\"Shop. The cause may be a/db, whose calls take 5 s.\""
+    };
+
+    (void)state;
+    expect_overload_findings(reports, 2, in_order, GS_COUNT(in_order));
+}
+
 /* The cache has become slow only because of the database, and no service waits for the mailer. */
 static void
 a_slow_service_is_named_as_a_cause(void **state)
@@ -549,6 +566,7 @@ main(void)
         cmocka_unit_test(the_end_of_a_chain_is_the_cause_of_overdue_calls),
         cmocka_unit_test(the_end_of_a_chain_gets_the_advice_on_slots),
         cmocka_unit_test(a_side_call_that_fails_takes_no_advice_away),
+        cmocka_unit_test(a_side_call_that_fails_hides_no_wait),
         cmocka_unit_test(a_slow_service_is_named_as_a_cause),
         cmocka_unit_test(a_chain_that_fails_is_listed_from_its_end),
         CASE(objects_without_effect),

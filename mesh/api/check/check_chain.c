@@ -4,12 +4,16 @@
 #include <stdio.h>
 
 /* Returns the report of a service that the last of `names` calls, and that is not among them, or
- * NULL. A service in trouble is a more likely cause than one that is only slow. */
+ * NULL. A service in trouble is a more likely cause than one that is only slow. But one that just
+ * fails keeps nobody waiting, so it comes last if the caller is overloaded. */
 static const struct tree *
 find_called(const struct tree *reports, const char *const *names, unsigned count)
 {
     const char *last = names[count - 1];
-    const struct tree *slow = NULL;
+    const struct tree *slow = NULL, *failing = NULL;
+    bool is_overloaded =
+        GS_ANY(i, reports->count,
+               tree_is(reports->items[i], "name", last) && tree_text(reports->items[i], "callers"));
     char as_caller[256];
 
     (void)snprintf(as_caller, sizeof(as_caller), ",%.*s,", (int)strcspn(last, " "), last);
@@ -19,12 +23,15 @@ find_called(const struct tree *reports, const char *const *names, unsigned count
         if (!strstr(callers, as_caller) || !tree_text(r, "name") ||
             GS_ANY(i, count, tree_is(r, "name", names[i])))
             continue;
-        if (tree_text_or(r, "trouble", "")[0])
-            return r;
+        if (tree_text_or(r, "trouble", "")[0]) {
+            if (!is_overloaded || tree_text(r, "callers"))
+                return r;
+            failing = failing ?: r;
+        }
         if (!slow && tree_text(r, "slow"))
             slow = r;
     }
-    return slow;
+    return slow ?: failing;
 }
 
 struct gs_slice
@@ -41,6 +48,9 @@ check_chain_behind(const struct tree *reports, const char *name)
     struct check_chain c = { 0 };
 
     while (c.length < CHECK_CHAIN_MAX && (next = find_called(reports, names, c.length + 1))) {
+        if (end && tree_text(end, "slow") && !tree_text(next, "slow") &&
+            !tree_text(next, "callers"))
+            break; /* errors do not explain slowness */
         end = next;
         names[++c.length] = tree_text(end, "name");
     }
@@ -53,10 +63,10 @@ check_chain_behind(const struct tree *reports, const char *name)
                        node.len > 0 ? ", as node " : "", GS_SLICE_FMT(node),
                        node.len > 0 ? " reports" : "");
     } else if (end) {
-        c.only_fails = !tree_text(end, "callers");
+        c.only_fails = c.length == 1 && !tree_text(end, "callers");
         (void)snprintf(c.cause, sizeof(c.cause), " The cause may be %.*s, %s.",
                        GS_SLICE_FMT(check_chain_text(end, "name")),
-                       c.only_fails ? "on which it depends" : "for which it waits");
+                       tree_text(end, "callers") ? "for which it waits" : "on which it depends");
     }
     return c;
 }
