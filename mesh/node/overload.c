@@ -295,15 +295,16 @@ describe_latency(double slow_s, double calm_s, char *out, size_t size)
 }
 
 /* Returns the length of the calls in which the callers spend most of their time: the median, with
- * each call weighted by its length. So neither many quick polls nor one long call decide it. */
+ * each call weighted by its length, so that quick polls do not decide it. The last bucket has no
+ * upper bound, and is left out. */
 static double
 typical_s(const struct gs_hist_sum *calls)
 {
     double total_us = 0, below_us = 0;
 
-    for (unsigned i = 0; i < HIST_BUCKETS; i++)
+    for (unsigned i = 0; i < HIST_BUCKETS - 1; i++)
         total_us += (double)calls->bucket[i] * (double)gs_hist_upper_us(i);
-    for (unsigned i = 0; total_us > 0 && i < HIST_BUCKETS; i++) {
+    for (unsigned i = 0; total_us > 0 && i < HIST_BUCKETS - 1; i++) {
         below_us += (double)calls->bucket[i] * (double)gs_hist_upper_us(i);
         if (2 * below_us >= total_us)
             return (double)gs_hist_upper_us(i) / 1e6;
@@ -440,7 +441,9 @@ overload_sample(struct node *n)
 
         if (is_fine) /* it may have had more instances an hour ago */
             t->best_rate = t->best_quick_rate = 0;
-        if (!t->now.subset || (is_fine && !t->now.has_long_calls))
+        /* As in look_at(), subsets that have recovered leave room for those in trouble. */
+        if (!t->now.subset ||
+            (is_fine && (!t->now.has_long_calls || o->suspects.count > SUSPECTS_MAX / 2)))
             GS_VEC_REMOVE(&o->suspects, i);
     }
     if (o->suspects.count == 0)
