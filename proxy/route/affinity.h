@@ -57,8 +57,8 @@ bool affinity_may_respond(const struct snapshot *root, const struct subset *s,
 void affinity_on_no_response(const struct exchange *x, const struct subset *s,
                              const struct endpoint *e, enum reason r);
 /* Has that happened since the endpoint's last response, have its health checks timed out for as
- * long since then, or is its node gone? The checks count only once another endpoint of the subset
- * has been healthy for that long. */
+ * long since then, or is its node gone? The checks do not count while the subset's healthy
+ * endpoints have all returned within that time. */
 bool affinity_is_given_up(const struct snapshot *root, const struct subset *s,
                           const struct endpoint *e);
 /* Does the attempt go to the endpoint that has the request's session or task? */
