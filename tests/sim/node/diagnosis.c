@@ -462,6 +462,61 @@ a_slow_service_is_only_a_possible_cause(struct mesh *m)
     expect(m, !strstr(reports_after_calls(m, 40, 1000), "\"slow\""));
 }
 
+/* The histogram has no length for a call of more than 72 minutes. */
+static void
+an_endless_call_makes_no_service_slow(struct mesh *m)
+{
+    struct call *endless;
+
+    converge_within(m, 5 * SECOND);
+    expect(m, apply(&m->nodes[0],
+                    "{ apiVersion: networking.istio.io/v1, kind: VirtualService, "
+                    "metadata: { name: tools }, spec: { hosts: [tools], http: [{ "
+                    "route: [{ destination: { host: tools } }], timeout: 2h }] } }") == 200);
+    endless = ask_start(m, &(struct ask){ .how = "late:4400000", .node = &m->nodes[1] });
+    mesh_run(m, 4300 * SECOND);
+    expect(m, !strstr(reports_after_calls(m, 120, 1000), "\"slow\"") && endless->status == 200);
+}
+
+/* Calls the subsets `first` and `last` once a second. The calls that succeed take a second. */
+static void
+call_subsets(struct mesh *m, unsigned seconds, const char *first, const char *last)
+{
+    for (unsigned i = 0; i < seconds; i++) {
+        (void)ask_start(m, &(struct ask){ "POST", .how = first, .node = &m->nodes[1] });
+        if (last)
+            (void)ask_start(m, &(struct ask){ "POST", "/last", last, .node = &m->nodes[1] });
+        mesh_run(m, SECOND);
+    }
+}
+
+/* A node examines only 64 subsets. Here that many select the same instance, so they get into
+ * trouble together. Afterwards they would all still be of interest, as their calls are long. */
+static void
+subsets_that_have_recovered_leave_room(struct mesh *m)
+{
+    GS_BUF_LOCAL(yaml, 8192);
+
+    (void)gs_buf_put_str(&yaml, "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
+                                "metadata: { name: tools }\nspec:\n  hosts: [tools]\n  http:\n"
+                                "  - match: [{ uri: { exact: /last } }]\n"
+                                "    route: [{ destination: { host: tools, subset: last } }]\n"
+                                "  - route: [{ destination: { host: tools, subset: s0 } }]\n---\n"
+                                "apiVersion: networking.istio.io/v1\nkind: DestinationRule\n"
+                                "metadata: { name: tools }\nspec:\n  host: tools\n  subsets:\n"
+                                "  - { name: last, labels: { version: v2 } }\n");
+    for (int i = 0; i < 64; i++)
+        (void)gs_buf_printf(&yaml, "  - { name: s%d, labels: { version: v1 } }\n", i);
+    converge_within(m, 5 * SECOND);
+    expect(m, apply(&m->nodes[0], gs_buf_cstr(&yaml)) == 200);
+    call_subsets(m, 20, "late:1000", NULL);
+    call_subsets(m, 60, "500", NULL);
+    expect(m, count_events(m, "service.failing") == 1);
+    call_subsets(m, 60, "late:1000", NULL);
+    call_subsets(m, 60, "late:1000", "500");
+    expect(m, reports(m, 2, "default/tools subset last fails at all instances"));
+}
+
 static void
 all_instances_fail(struct mesh *m)
 {
@@ -723,6 +778,10 @@ const struct scenario_of_path diagnosis_scenarios[] = {
     CASE(refused_calls_are_an_overload),
     CASE(a_slow_service_is_only_a_possible_cause),
     CASE(polls_hide_no_slow_service),
+    { "diagnosis.an_endless_call_makes_no_service_slow", an_endless_call_makes_no_service_slow,
+      .where = ONLY_EVERYWHERE, .seeds = 1, .setup = { WHOLE, .nodes = 3, .instances = 1 } },
+    { "diagnosis.subsets_that_have_recovered_leave_room", subsets_that_have_recovered_leave_room,
+      .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     { "diagnosis.all_instances_fail", all_instances_fail, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     CASE(refusals_are_no_success),
