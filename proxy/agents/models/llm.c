@@ -848,8 +848,8 @@ was_delivered(const struct exchange *x)
  * was given up to try elsewhere (REASON_MOVED). The search for the instance that has a stored
  * response (x->call) also ends its attempts with REASON_MOVED, but those attempts cost nothing.
  *
- * A new policy can also end a call that its server has already got. But if it was sent to another
- * node, that node may never have passed it on. */
+ * A new policy, or `deregister --close`, can also end a call that its server has already got. But
+ * if it was sent to another node, that node may never have passed it on. */
 void
 llm_on_failed_attempt(struct exchange *x, enum reason r)
 {
@@ -859,7 +859,7 @@ llm_on_failed_attempt(struct exchange *x, enum reason r)
     bool is_prompt = (l && l->is_model) || x->body.has_prompt;
     bool is_lost = r == REASON_RESPONSE_TIMEOUT || r == REASON_UPSTREAM_BROKE || r == REASON_MEMORY;
     bool is_moved = r == REASON_MOVED && !x->call;
-    bool is_revoked = (r == REASON_DENIED || r == REASON_PLAINTEXT) && !x->attempt.mesh;
+    bool is_revoked = (reason_is_refusal(r) || r == REASON_EXCLUDED) && !x->attempt.mesh;
 
     if (!(is_lost || is_moved || is_revoked) || !was_delivered(x))
         return;

@@ -539,7 +539,7 @@ streams_outlast_planned_changes(struct mesh *m)
 
 /* The provider has the prompt already, so this call is no free refusal. */
 static void
-a_call_that_a_new_policy_cuts_is_billed(struct mesh *m)
+expect_cut_call_to_be_billed(struct mesh *m, const char *policy, unsigned status)
 {
     struct answer *a;
 
@@ -547,11 +547,28 @@ a_call_that_a_new_policy_cuts_is_billed(struct mesh *m)
     shared_set_status(HANGS, 0);
     a = prompt_start(m, (struct prompt){ LOOPER });
     shared_run(m, SECOND);
-    expect(m, apply(&m->nodes[0], ALLOW("coder")) == 200);
-    expect(m, prompt_wait(m, a)->status == 403 && shared_asked() == 1);
-    expect(m, PROMPT(m, LOOPER)->status == 403);
+    expect(m, apply(&m->nodes[0], policy) == 200);
+    expect(m, prompt_wait(m, a)->status == status && shared_asked() == 1);
+    expect(m, PROMPT(m, LOOPER)->status == status);
     expect(m, billed_calls(m, NULL) == 1);
     shared_end(m);
+}
+
+static void
+a_call_that_a_new_policy_cuts_is_billed(struct mesh *m)
+{
+    expect_cut_call_to_be_billed(m, ALLOW("coder"), 403);
+}
+
+static void
+a_call_that_is_cut_for_lack_of_a_token_is_billed(struct mesh *m)
+{
+    expect_cut_call_to_be_billed(
+        m,
+        MANIFEST("security.istio.io", "RequestAuthentication", "llm",
+                 "targetRefs: [{ group: '', kind: Service, name: llm }], jwtRules: [{ issuer: i, "
+                 "jwksUri: 'https://0.test/keys', presence: REQUIRED }]"),
+        401);
 }
 
 /* A holder that stops waits only 30 s for its calls. The provider bills the others all the same. */
@@ -783,6 +800,7 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(a_hanging_target_is_learned_once_by_any_timeout),
     HOLDERS(a_caller_does_not_stay_at_a_broken_holder),
     HOLDERS(a_call_that_a_new_policy_cuts_is_billed),
+    HOLDERS(a_call_that_is_cut_for_lack_of_a_token_is_billed),
     HOLDERS(a_holder_that_stops_bills_the_calls_that_it_cuts),
     HOLDERS(a_killed_holder_loses_only_its_open_calls),
     HOLDERS(without_a_live_holder_calls_and_check_fail),
