@@ -569,9 +569,7 @@ attempt_failed(struct exchange *x, enum reason reported)
     enum reason r = retries_credible_reason(x, reported);
     bool is_sent = gs_fsm_is(&x->fsm, X_SENT);
     /* Another node responds if its instance hangs up, so here only the link can have been lost. */
-    bool is_hang_up = is_sent && !x->attempt.mesh &&
-                      (r == REASON_UPSTREAM_CLOSED || r == REASON_UPSTREAM_RESET) &&
-                      trouble_on_lost_connection(x);
+    bool is_hang_up = is_sent && !x->attempt.mesh && trouble_on_no_response(x, r);
     bool stale = is_sent && x->attempt.reused && !is_hang_up &&
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
@@ -718,9 +716,7 @@ slot_refused(struct exchange *x, enum reason r)
 static bool
 node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcome)
 {
-    bool is_hang_up =
-        (outcome == OUTCOME_STALE || outcome == OUTCOME_UNKNOWN) && trouble_on_lost_connection(x);
-    bool stale = outcome == OUTCOME_STALE && !is_hang_up;
+    bool is_hang_up, stale;
     enum reason r;
 
     details_from_node(x, h);
@@ -737,6 +733,8 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
         return retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
     case OUTCOME_UNKNOWN:
     case OUTCOME_STALE:
+        is_hang_up = trouble_on_no_response(x, r);
+        stale = outcome == OUTCOME_STALE && !is_hang_up;
         if (r == REASON_MEMORY || r == REASON_OWN_FAULT) /* the node has failed, not its instance */
             result_failure(x, REASON_PEER_REFUSED);
         else if (!stale || !result_forgive_stale(x))

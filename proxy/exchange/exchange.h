@@ -488,7 +488,7 @@ struct failure {
     enum request_progress progress;
     bool stale; /* it happened on a reused connection that the server had probably closed already */
     bool is_listed;  /* treat the failure as if `retryOn` listed it */
-    bool is_hang_up; /* see trouble_on_lost_connection() */
+    bool is_hang_up; /* see trouble_on_no_response() */
 };
 /* May the endpoint that has just failed well succeed the next time? That is so after an error
  * status, and after a single reset or timeout, but not if it has refused the connection. A failover

@@ -498,7 +498,7 @@ retries_decide(struct exchange *x, const struct failure *why)
     /* An instance that has only closed one connection still has the state of a session, which no
      * other one has. A crash looks the same, so a new connection finds out which it was, without
      * spending one of the rule's retries. */
-    if (d.action == RETRY_OTHER && f.resent == 0 && x->affinity.session &&
+    if (d.action == RETRY_OTHER && f.resent == 0 && x->affinity.session && !why->is_hang_up &&
         (f.stale || why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET))
         d.action = RETRY_SAME;
     x->retries.losses += is_lost_connection(why);

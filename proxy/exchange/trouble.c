@@ -225,15 +225,26 @@ answers_others(const struct exchange *x)
            x->attempt.started_ns / 1000000;
 }
 
+/* A call may be late only because it has waited for a slot or a connection. If that connection then
+ * closes at once, it was stale, and no timeout of the server has run out. */
+static bool
+has_just_arrived(const struct exchange *x)
+{
+    return x->worker->loop->now_ns - GS_MAX(x->attempt.connected_ns, x->attempt.resent_ns) <=
+           PATIENCE_MIN_MS * UINT64_C(1000000);
+}
+
 /* A crash takes all open calls at the same moment, whereas a server's own timeout ends each one in
  * its turn. So the calls of the first such moment are retried. That does not hold if the instance
  * had a queue, or if the call was far too late although the instance did not hang. */
 bool
-trouble_on_lost_connection(struct exchange *x)
+trouble_on_no_response(struct exchange *x, enum reason r)
 {
     struct tracker_evidence *e = worker_endpoint(x->worker, x->attempt.endpoint)->evidence;
     uint64_t now_ms = x->worker->loop->now_ms, first_ms = e->judgement.closed_late_ms;
 
+    if ((r != REASON_UPSTREAM_CLOSED && r != REASON_UPSTREAM_RESET) || has_just_arrived(x))
+        return false;
     if (!trouble_is_judged(x) || !judgement_covers(x->attempt.endpoint) || !is_late_error(x, e))
         return false;
     if (first_ms == 0 || now_ms >= first_ms + HANG_UPS_MS)

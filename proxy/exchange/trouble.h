@@ -34,11 +34,12 @@ void trouble_on_retry_failed(struct exchange *x, const struct subset *s);
 /* Have all retries failed for longer than a call waits for Retry-After in all? A server that keeps
  * asking for one more second is then simply down. */
 bool trouble_outlasts_waits(const struct exchange *x);
-/* Call it when the attempt's connection is lost without a response. Some servers end an overdue
- * call that way, as Go's do after WriteTimeout. Returns true if that is the likely cause, because
- * the call is late, and the endpoint has ended another late one like that before. The connection
- * was then not just stale, and a retry would only do the work again in another queue. */
-bool trouble_on_lost_connection(struct exchange *x);
+/* Call it when a request was sent and gets no response, with the reason that the instance's node
+ * has found. Some servers end an overdue call by closing its connection, as Go's do after
+ * WriteTimeout. Returns true if that is the likely cause, because the call is late, and the
+ * endpoint has ended another late one like that before. The connection was then not just stale,
+ * and a retry would only do the work again in another queue. */
+bool trouble_on_no_response(struct exchange *x, enum reason r);
 /* May the request repeat work that an instance has been given already? It always may while some
  * instance does well. Otherwise this takes one repeat from the subset's small budget, and returns
  * false if that is empty. `has_response`: the attempt has ended with an error status. */

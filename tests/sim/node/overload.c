@@ -8,6 +8,7 @@
 
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
+#include "tests/sim/node/sessions.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/path/trouble.h"
 
@@ -229,22 +230,68 @@ a_request_loses_two_connections_at_most(struct mesh *m)
 
 /* One call in ten always needs longer than the server allows, which then closes its connection. */
 static void
-only_the_first_hang_up_is_retried(struct mesh *m)
+expect_one_retried_hang_up(struct mesh *m, struct instance *at, const char *fields)
 {
-    const struct ask usual = { .how = "late:200" }, hard = { .how = "hold", .then = "late:200" };
+    const struct ask usual = { .how = "late:200", .fields = fields };
+    const struct ask hard = { .how = "hold", .then = "late:200", .fields = fields };
 
-    converge_within(m, 10 * SECOND);
-    start_calls(m, 20, SECOND, &usual);
+    start_calls(m, 40, SECOND, &usual);
     for (int i = 0; i < 3; i++) {
         struct call *c = ask_start(m, &hard);
 
         mesh_run(m, 500 * MS);
-        instance_listen(&m->instances[0], false);
-        instance_listen(&m->instances[0], true);
+        instance_listen(at, false);
+        instance_listen(at, true);
         mesh_until(m, c->over);
         expect(m, c->status == (i == 0 ? 200 : 503));
         start_calls(m, 9, SECOND, &usual);
     }
+}
+
+static void
+only_the_first_hang_up_is_retried(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect_one_retried_hang_up(m, &m->instances[0], NULL);
+}
+
+static void
+a_session_gets_no_more_retries_after_hang_ups(struct mesh *m)
+{
+    char field[128];
+    const struct instance *home = sessions_begin(m, field);
+
+    expect_one_retried_hang_up(m, &m->instances[home->index], field);
+}
+
+/* llama.cpp closes its connection after each stream, although it announces keep-alive. The call
+ * that has waited behind that stream is late when it finds out, but the server has not read it. */
+static void
+expect_stale_connections_to_be_retried(struct mesh *m)
+{
+    const struct ask usual = { .how = "late:200" }, next = { .how = "close", .then = "late:200" };
+
+    start_calls(m, 20, SECOND, &usual);
+    for (int i = 0; i < 3; i++) {
+        start_calls(m, 3, 10 * MS, &usual);
+        expect(m, ask(m, &next)->status == 200);
+        start_calls(m, 9, SECOND, &usual);
+    }
+}
+
+static void
+a_wait_for_a_connection_is_no_hang_up(struct mesh *m)
+{
+    whole_use_policy(m, "connectionPool: { tcp: { maxConnections: 1 } }");
+    expect_stale_connections_to_be_retried(m);
+}
+
+static void
+a_wait_for_a_slot_is_no_hang_up(struct mesh *m)
+{
+    m->instances[0].slots = 1;
+    whole_publish(m);
+    expect_stale_connections_to_be_retried(m);
 }
 
 /* Calls usually take 16 s. One of 40 s is only slow, but one that is still open after 60 s is
@@ -575,6 +622,9 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(bad_input_weighs_only_its_share, ONLY_THERE, .instances = 1),
     SCENARIO(a_request_loses_two_connections_at_most, ANYWHERE, .instances = 3),
     SCENARIO(only_the_first_hang_up_is_retried, ANYWHERE, .instances = 1),
+    SCENARIO(a_session_gets_no_more_retries_after_hang_ups, ONLY_THERE),
+    SCENARIO(a_wait_for_a_connection_is_no_hang_up, ANYWHERE, .instances = 1),
+    SCENARIO(a_wait_for_a_slot_is_no_hang_up, ANYWHERE, .instances = 1),
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
     SCENARIO(a_long_call_is_cut_only_once, ANYWHERE),
     SCENARIO(a_long_answer_protects_the_next_long_call, ONLY_THERE),

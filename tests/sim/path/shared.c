@@ -211,6 +211,26 @@ a_connection_that_is_shed_blames_no_endpoint(struct mesh *m)
     expect(m, post->status == 503 && strstr(post->proxy_status, "buffer_mb"));
 }
 
+static const struct retry_policy on_reset = { .count = 1, .on.failures = RETRY_ON_RESET };
+
+/* If a server answers others, and closes the connection of a call that is far too late, that call
+ * is not retried. But here it is the instance's node that closes the connection. */
+static void
+a_connection_that_is_shed_is_no_hang_up(struct mesh *m)
+{
+    const struct ask usual = { .how = "late:100" };
+    struct call *late;
+
+    for (int i = 0; i < 20; i++)
+        (void)ask(m, &usual);
+    late = hold(m, (struct ask){ .then = "ok" });
+    for (int i = 0; i < 20; i++)
+        (void)ask(m, &usual);
+    shed_connection(m);
+    mesh_until(m, late->over);
+    expect(m, late->status == 200 && late->arrived == 2);
+}
+
 /* As after any lost connection, because another caller may have filled the memory. */
 static void
 a_lack_of_memory_allows_a_retry(struct mesh *m)
@@ -310,6 +330,8 @@ const struct scenario_of_path shared_scenarios[] = {
     { "shared.a_connection_that_is_shed_blames_no_endpoint",
       a_connection_that_is_shed_blames_no_endpoint, .where = ONLY_THERE,
       .setup = { ONE_INSTANCE } },
+    { "shared.a_connection_that_is_shed_is_no_hang_up", a_connection_that_is_shed_is_no_hang_up,
+      .where = ONLY_THERE, .setup = { ONE_INSTANCE, .retries = &on_reset } },
     { "shared.a_lack_of_memory_allows_a_retry", a_lack_of_memory_allows_a_retry, .where = ONLY_HERE,
       .setup = { ONE_INSTANCE } },
     { "shared.each_request_shows_progress", each_request_shows_progress, .where = ONLY_HERE,
