@@ -470,9 +470,11 @@ has_no_better_place(const struct exchange *x)
 static bool
 is_long_anywhere(const struct exchange *x)
 {
-    const struct access_try *first = x->retries.tries;
-
-    return first && first->reason == REASON_RESPONSE_TIMEOUT && answers_others(x);
+    for (const struct access_try *t = x->retries.tries; t; t = t->next) {
+        if (t->reason == REASON_RESPONSE_TIMEOUT)
+            return answers_others(x);
+    }
+    return false;
 }
 
 bool

@@ -324,6 +324,18 @@ a_long_call_is_cut_only_once(struct mesh *m)
     expect(m, c->status == 200 && c->arrived == 2);
 }
 
+static void
+a_long_call_is_cut_only_once_after_an_error(struct mesh *m)
+{
+    struct call *c;
+
+    use_retries(m);
+    start_calls(m, 20, SECOND, POST(.how = "late:1000"));
+    c = ask_start(m, POST(.how = "503", .then = "late:40000"));
+    start_calls(m, 130, SECOND, POST(.how = "late:1000"));
+    expect(m, c->status == 200 && c->arrived == 3);
+}
+
 /* Most calls take a second, but one has taken 25 s. So one of 40 s need not be stuck. */
 static void
 a_long_answer_protects_the_next_long_call(struct mesh *m)
@@ -627,6 +639,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_wait_for_a_slot_is_no_hang_up, ANYWHERE, .instances = 1),
     SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
     SCENARIO(a_long_call_is_cut_only_once, ANYWHERE),
+    SCENARIO(a_long_call_is_cut_only_once_after_an_error, ONLY_THERE),
     SCENARIO(a_long_answer_protects_the_next_long_call, ONLY_THERE),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),
