@@ -508,6 +508,33 @@ a_side_call_that_fails_hides_no_wait(void **state)
     expect_overload_findings(reports, 2, in_order, GS_COUNT(in_order));
 }
 
+/* Each service sends its spans to a collector that fails, and so does the collector's store. */
+static void
+side_calls_that_fail_hide_no_part_of_a_chain(void **state)
+{
+#define SHOP_AND_SPANS                                                                             \
+    "[{\"name\":\"a/spans\",\"trouble\":\"Spans.\",\"called_by\":\",a/shop,a/api,a/db,\"},"        \
+    "{\"name\":\"a/store\",\"trouble\":\"Store.\",\"called_by\":\",a/spans,\"},"                   \
+    "{\"name\":\"a/shop\",\"trouble\":\"Shop.\",\"callers\":\",\",\"rate\":2,\"hold_s\":10}"
+    static const struct {
+        const char *reports;
+        unsigned warnings;
+        const char *finding;
+    } rows[] = {
+        { SHOP_AND_SPANS "]", 3, "Shop. The cause may be a/store, on which it depends. An inst" },
+        { SHOP_AND_SPANS ",{\"name\":\"a/db\",\"trouble\":\"Db.\",\"callers\":\",a/shop,\"}]", 4,
+          "Shop. The cause may be a/db, for which it waits, or a/store, on which that depends.\"" },
+        { SHOP_AND_SPANS ",{\"name\":\"a/api\",\"slow\":\"calls lag\",\"called_by\":\",a/shop,\"},"
+                         "{\"name\":\"a/db\",\"slow\":\"calls lag\",\"called_by\":\",a/api,\"}]",
+          3, "Shop. The cause may be a/db, whose calls lag.\"" },
+    };
+#undef SHOP_AND_SPANS
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++)
+        expect_overload_findings(rows[i].reports, rows[i].warnings, &rows[i].finding, 1);
+}
+
 /* The cache has become slow only because of the database, and no service waits for the mailer. */
 static void
 a_slow_service_is_named_as_a_cause(void **state)
@@ -567,6 +594,7 @@ main(void)
         cmocka_unit_test(the_end_of_a_chain_gets_the_advice_on_slots),
         cmocka_unit_test(a_side_call_that_fails_takes_no_advice_away),
         cmocka_unit_test(a_side_call_that_fails_hides_no_wait),
+        cmocka_unit_test(side_calls_that_fail_hide_no_part_of_a_chain),
         cmocka_unit_test(a_slow_service_is_named_as_a_cause),
         cmocka_unit_test(a_chain_that_fails_is_listed_from_its_end),
         CASE(objects_without_effect),
