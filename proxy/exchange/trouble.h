@@ -36,9 +36,10 @@ void trouble_on_retry_failed(struct exchange *x, const struct subset *s);
 bool trouble_outlasts_waits(const struct exchange *x);
 /* Call it when a request was sent and gets no response, with the reason that the instance's node
  * has found. Some servers end an overdue call by closing its connection, as Go's do after
- * WriteTimeout. Returns true if that is the likely cause, because the call is late, and the
- * endpoint has ended another late one like that before. The connection was then not just stale,
- * and a retry would only do the work again in another queue. */
+ * WriteTimeout. Returns true if that is the likely cause: the call is late, and the endpoint has a
+ * queue, has ended another late call like that before, or has answered others while this one became
+ * far too late. The connection was then not just stale, and a retry would only do the work again
+ * in another queue. */
 bool trouble_on_no_response(struct exchange *x, enum reason r);
 /* May the request repeat work that an instance has been given already? It always may while some
  * instance does well. Otherwise this takes one repeat from the subset's small budget, and returns

@@ -462,7 +462,7 @@ a_slow_service_is_only_a_possible_cause(struct mesh *m)
     expect(m, !strstr(reports_after_calls(m, 40, 1000), "\"slow\""));
 }
 
-/* The histogram has no length for a call of more than 72 minutes. */
+/* The histogram has no length for a call of more than 67 minutes. */
 static void
 an_endless_call_makes_no_service_slow(struct mesh *m)
 {
