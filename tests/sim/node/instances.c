@@ -334,6 +334,25 @@ deregister_closes_what_is_left(struct mesh *m)
     flow_finish(m, other);
 }
 
+/* The model server has read the prompt, so the call is not free. */
+static void
+a_call_that_deregister_closes_is_billed(struct mesh *m)
+{
+    struct instance *i = &m->instances[0];
+    struct call *c;
+
+    start_empty(m);
+    expect(m, add(i) == 200);
+    c = ask_start(m, &(struct ask){ "POST", "/v1/chat/completions", "hang", .node = node_of(i),
+                                    .text = "{\"model\":\"m\",\"messages\":[]}" });
+    mesh_run(m, SECOND);
+    expect(m, add(&m->instances[2]) == 200); /* so that the service remains */
+    (void)post(node_of(i), "/api/v1/deregister?wait=0&close=true", body_of(i, "tools"));
+    mesh_run(m, 30 * SECOND);
+    expect(m, c->status == 503);
+    expect(m, strstr(operator_get(node_of(i), "/api/v1/cost?since=2000-01"), "\"calls\":1,"));
+}
+
 /* The check asks the port of instance c, so a keeps accepting connections while it is unhealthy. */
 static void
 add_primary(struct mesh *m, const char *when_unhealthy)
@@ -818,6 +837,7 @@ const struct scenario_of_path instance_scenarios[] = {
     NAMED(deregister_ends_a_stream_that_only_listens, .protocol = WORKLOAD_HTTP),
     NAMED(a_take_over_while_it_drains, .protocol = WORKLOAD_TCP),
     NAMED(deregister_closes_what_is_left, .protocol = WORKLOAD_TCP),
+    NAMED(a_call_that_deregister_closes_is_billed, .protocol = WORKLOAD_HTTP),
     NAMED(each_choice_for_unhealthy_instances, .protocol = WORKLOAD_TCP),
     NAMED(a_refusing_instance_gets_no_request, .protocol = WORKLOAD_HTTP),
     NAMED(a_silent_node_causes_a_warning, .protocol = WORKLOAD_HTTP),
