@@ -8,6 +8,7 @@ import sys
 
 import gguf
 import huggingface_hub
+import huggingface_hub.constants
 import numpy
 
 
@@ -54,6 +55,8 @@ def add_network(out, folder, layers):
 
 
 def main(name, path, layers=0):
+    # Mirrors of the hub advise an HF_HUB_ETAG_TIMEOUT of years, for which its HTTP client raises an OverflowError.
+    huggingface_hub.constants.HF_HUB_ETAG_TIMEOUT = min(huggingface_hub.constants.HF_HUB_ETAG_TIMEOUT, 3600)
     folder = pathlib.Path(
         huggingface_hub.snapshot_download(name, allow_patterns=["config.json", "tokenizer*.json", "model.safetensors"])
     )
