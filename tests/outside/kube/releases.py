@@ -102,7 +102,11 @@ def check_cases(status, kill, press):
         return [{name: r["state"] for name, r in view.items()} for view in seen()]
 
     decider = lab.wait("all rollouts to run, and one decider", running)
-    report("without requests, they wait", all("not enough traffic" in r["waiting"] for r in seen()[0].values()))
+    expect(  # in a cluster, `retried` also waits because its canary has two Deployments
+        "without requests, they wait",
+        lambda: {r["waiting"].split(":")[0] for name, r in seen()[0].items() if name != "retried"},
+        {"not enough traffic yet"},
+    )
     is_back = kill(decider)
     with press() as outcomes:
         wanted = {name: case.state for name, case in CASES.items()}
@@ -152,6 +156,11 @@ def workload(name, app, version, node, arguments, python="python3"):
     )
 
 
+def delete_route(name, ns):
+    """A route that gossamer's own command has made outlives its namespace, and `check` would fail in later parts."""
+    lab.gossamer("delete", "VirtualService", name, "-n", ns)
+
+
 def check_compare():
     ns = namespace("compare")
     apply(
@@ -174,6 +183,7 @@ def check_compare():
     expect("compare counts a pod's calls to models for its version", tokens, {"v1": 10, "v2": 20})
     kubectl("-n", ns, "delete", "deployment", "prompt-1")
     expect("a deleted version does not look free", tokens, {"v1": None, "v2": 20}, 30)
+    delete_route("agent", ns)
     lab.delete_namespaces()
 
 
@@ -260,3 +270,4 @@ def rollouts():
         [{name: case.state for name, case in CASES.items()}] * len(daemons),
         30,
     )
+    delete_route("labelled", ns)
