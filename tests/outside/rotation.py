@@ -222,6 +222,7 @@ class Upgrade(MeshKey):
         self.mesh.nodes[0].cli("keys", "ban", banned.name)
         banned.stop()
         self.mesh.nodes.remove(banned)
+        self.banned = banned.name  # it could not hand its counts over, so `stat` names it as missing
         self.mesh.apply(self.mesh.nodes[0], gossamer.note("kept", "from the previous version"))
         wait_for("the ban", lambda: all(len(ids) == 3 and bans and note[0] == 200 for ids, bans, note in self.kept()))
         self.before = self.kept()
@@ -258,7 +259,8 @@ class Upgrade(MeshKey):
         assert self.mesh.nodes[1].ask("POST", body=b"x").status == 200
         for n in self.full_nodes():
             self.mesh.apply(n, gossamer.subsets("tools", "v1"), gossamer.routes("tools", v1=self.count))
-            assert n.json("stat")["missing"] == []
+            missing = [m for m in n.json("stat")["missing"] if m["node"] != self.banned]
+            assert not missing, missing
 
 
 SCENARIOS = {"mesh": MeshKey, "files": Files, "spiffe": Spire, "upgrade": Upgrade}
