@@ -124,20 +124,24 @@ sandbox_close(struct sandbox *s)
 
 /* ---- inside the namespace ---- */
 
-/* Brings lo up, because some runtimes do that only after the CNI plugins have run. */
-static void
+/* Brings lo up, because some runtimes do that only after the CNI plugins have run. Returns true if
+ * it was down. */
+static bool
 raise_loopback(void)
 {
     struct ifreq device = { .ifr_name = "lo" };
     int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    bool was_down;
 
     if (fd < 0)
-        return;
-    if (ioctl(fd, SIOCGIFFLAGS, &device) == 0 && !(device.ifr_flags & IFF_UP)) {
+        return false;
+    was_down = ioctl(fd, SIOCGIFFLAGS, &device) == 0 && !(device.ifr_flags & IFF_UP);
+    if (was_down) {
         device.ifr_flags |= IFF_UP;
         (void)ioctl(fd, SIOCSIFFLAGS, &device);
     }
     close(fd);
+    return was_down;
 }
 
 /* IP_FREEBIND lets the listener bind to ::1 even in a pod that has IPv6 turned off. */
@@ -268,13 +272,15 @@ sandbox_find_addresses(struct sandbox *s)
     sandbox_leave();
 }
 
-/* Opens the sockets that are missing, reads the pod's addresses, and adds its routes. */
+/* Opens the sockets that are missing, reads the pod's addresses, and adds its routes. Sets
+ * *added_routes if a program has removed those. They also vanish when the runtime takes lo down at
+ * the end of a pod, which is nobody's fault. */
 static gs_err
 prepare(struct sandbox *s, bool *added_routes, struct gs_why *why)
 {
+    bool was_down = raise_loopback();
     gs_err e;
 
-    raise_loopback();
     if (s->listener_count == 0 && (e = open_listeners(s, why)) != GS_E_OK)
         return e;
     if (s->nftables < 0) {
@@ -292,7 +298,10 @@ prepare(struct sandbox *s, bool *added_routes, struct gs_why *why)
         LOG_WARN("pod.too_many_addresses", "address=%s limit=%d omitted=%" PRIu32,
                  gs_addr_ip_text(&s->ips[0], (char[GS_ADDR_TEXT]){ 0 }), POD_ADDRESSES_MAX,
                  s->addresses.omitted);
-    return add_routes(s, added_routes, why);
+    e = add_routes(s, added_routes, why);
+    if (was_down)
+        *added_routes = false;
+    return e;
 }
 
 /* ---- applying ---- */
@@ -553,7 +562,7 @@ is_diverted(const struct gs_addr *service)
     int routes = fds[0], listener = fds[1], client = fds[2], error = 0;
     bool added = false;
 
-    raise_loopback();
+    (void)raise_loopback();
     if (listener >= 0 && routes_add_marked(routes, sa.ss_family, &everything, &added) == 0)
         error = connect(client, (struct sockaddr *)&sa, len) == 0 ? 0 : errno;
     if (error == EINPROGRESS && poll(&(struct pollfd){ client, POLLOUT }, 1, DIVERTED_MS) == 1)
