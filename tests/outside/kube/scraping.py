@@ -49,7 +49,8 @@ def from_the_service_monitor():
 
 def query(expression):
     output = lab.on_node(0, f"curl -s localhost:9090/api/v1/query --data-urlencode 'query={expression}'")
-    return json.loads(output)["data"]["result"] if output else []
+    is_starting = output.strip() in ("", "Service Unavailable")
+    return [] if is_starting else json.loads(output)["data"]["result"]
 
 
 def number(expression):
