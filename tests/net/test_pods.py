@@ -1084,13 +1084,13 @@ def test_what_a_pod_removes_is_restored(machine, damage):
 
 
 def test_a_pod_that_ends_is_not_blamed(machine):
-    """containerd takes lo down when it removes a pod, and the kernel then drops the routes through it."""
+    """containerd takes lo down when it removes a pod, and the kernel then drops the IPv6 routes through it."""
     client, web = Pod(machine, "client").run(), Pod(machine, "web").run()
     machine.api.put(STRICT)
     machine.run()
     wait_for("the guards", lambda: web.is_guarded() and client.is_guarded())
     web.inside(sh, "ip link set lo down")
-    wait_for("the routes", lambda: "dev lo" in web.inside(sh, "ip route show table 41"))
+    wait_for("the routes", lambda: "dev lo" in web.inside(sh, "ip -6 route show table 41"))
     client.inside(sh, "ip route flush table 41")  # its warning shows that the log is complete
     wait_for("the repair", lambda: machine.node.logged("pod.repaired", uid=client.uid))
     assert not machine.node.logged("pod.repaired", uid=web.uid)
