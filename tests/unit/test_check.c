@@ -527,6 +527,11 @@ side_calls_that_fail_hide_no_part_of_a_chain(void **state)
         { SHOP_AND_SPANS ",{\"name\":\"a/api\",\"slow\":\"calls lag\",\"called_by\":\",a/shop,\"},"
                          "{\"name\":\"a/db\",\"slow\":\"calls lag\",\"called_by\":\",a/api,\"}]",
           3, "Shop. The cause may be a/db, whose calls lag.\"" },
+        { "[{\"name\":\"a/shop\",\"trouble\":\"Shop.\",\"callers\":\",\",\"rate\":2,\"hold_s\":10},"
+          "{\"name\":\"a/api\",\"trouble\":\"Timeouts.\",\"called_by\":\",a/shop,\"},"
+          "{\"name\":\"a/spans\",\"trouble\":\"Spans.\",\"called_by\":\",a/api,\"},"
+          "{\"name\":\"a/db\",\"slow\":\"calls lag\",\"called_by\":\",a/api,\"}]",
+          3, "Shop. The cause may be a/db, whose calls lag.\"" },
     };
 #undef SHOP_AND_SPANS
 

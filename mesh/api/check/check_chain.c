@@ -10,25 +10,30 @@ keeps_callers_waiting(const struct tree *report)
     return tree_text(report, "callers") || tree_text(report, "slow");
 }
 
+static bool
+is_among(const struct tree *report, const char *const *names, unsigned count)
+{
+    return GS_ANY(i, count, tree_is(report, "name", names[i]));
+}
+
 /* Returns the report of a service that the last of `names` calls, and that is not among them, or
  * NULL. A service in trouble is a more likely cause than one that is only slow. But one that just
- * fails keeps nobody waiting, so it comes last if the caller is overloaded or slow. */
+ * fails keeps nobody waiting, so it comes last if any of `names` is overloaded or slow. */
 static const struct tree *
 find_called(const struct tree *reports, const char *const *names, unsigned count)
 {
     const char *last = names[count - 1];
     const struct tree *slow = NULL, *failing = NULL;
     bool is_delayed = GS_ANY(i, reports->count,
-                             tree_is(reports->items[i], "name", last) &&
-                                 keeps_callers_waiting(reports->items[i]));
+                             keeps_callers_waiting(reports->items[i]) &&
+                                 is_among(reports->items[i], names, count));
     char as_caller[256];
 
     (void)snprintf(as_caller, sizeof(as_caller), ",%.*s,", (int)strcspn(last, " "), last);
     GS_VEC_EACH_POINTER(const struct tree, r, reports) {
         const char *callers = tree_text_or(r, "callers", tree_text_or(r, "called_by", ""));
 
-        if (!strstr(callers, as_caller) || !tree_text(r, "name") ||
-            GS_ANY(i, count, tree_is(r, "name", names[i])))
+        if (!strstr(callers, as_caller) || !tree_text(r, "name") || is_among(r, names, count))
             continue;
         if (tree_text_or(r, "trouble", "")[0]) {
             if (!is_delayed || tree_text(r, "callers"))

@@ -8,7 +8,7 @@
 
 struct check_chain {
     unsigned length; /* the services behind this one that are in trouble or slow; 0: none */
-    bool only_fails; /* all of them fail, and none is overloaded or slow */
+    bool only_fails; /* those of this one chain all fail, and none is overloaded or slow */
     char cause[512]; /* a space and a sentence that names the last of them, or "" */
 };
 
