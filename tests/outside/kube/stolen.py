@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -176,7 +177,10 @@ def thief(ns):
         assert name in run("get", "-n", ns)
 
     with lab.beside(*command, "run", "-c", folder / "gossamer.yaml"):
-        lab.wait("the thief to find vault", lambda: "healthy" in run("endpoints", "vault", "-n", ns))
+        # If the Nodes refuse its certificate, the thief knows the pod, but cannot reach it.
+        lab.wait(
+            "the thief to find vault", lambda: re.search("healthy|unreachable", run("endpoints", "vault", "-n", ns))
+        )
         yield (
             lambda: on_node(0, f"curl -sSm9 -w ' %{{http_code}}' -H 'Host: vault.{ns}' http://127.0.0.1:5150/"),
             allow_all,
