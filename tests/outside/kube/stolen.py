@@ -270,7 +270,7 @@ def attack(spire, release):
             expect("a restart ends the wait", call, " 503$", 30)
             expect("and vault's node logs the refusal", lambda: logged(2, "tls.refused"), True)
         judge("turning both values on")
-        seen = expiry(1, f"{ns}/client-1")
+        seen = expiry(1, f"{ns}/default")  # a pod without an owner is named after its service account
 
         expect(
             "the policy that gossip has brought earlier has no effect", lambda: p["client-1"].count(VAULT), {403: 1}, 0
@@ -335,7 +335,7 @@ def attack(spire, release):
         judge("a restart of the agent, and a pod that comes and goes")
 
         def has_third():
-            seen.update(expiry(1, f"{ns}/client-1"))
+            seen.update(expiry(1, f"{ns}/default"))
             return len(seen) >= 3
 
         report("certificates were renewed", lab.poll(has_third, bool, 2.5 * SVID_S), f"{len(seen)} of one pod")
