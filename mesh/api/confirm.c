@@ -290,8 +290,7 @@ on_turn(struct admin_turn *t)
             finish(w);
         return;
     }
-    if (!node_records_are_flushed(n->records))
-        (void)node_records_flush(n->records);
+    node_records_flush_pending(n->records);
     gs_list_remove(&t->link);
     settle(w);
 }

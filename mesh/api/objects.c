@@ -69,6 +69,7 @@ api_object(struct node *n, struct admin_call *c, const struct admin_request *r)
     struct model_key key;
     struct gs_buf out = { .max = ANSWER_BYTES_MAX };
 
+    node_records_flush_pending(n->records);
     if (history_asked(n, c, r) || !object_find_or_refuse(n, c, r, &key, &o))
         return;
     manifest_json(&out, n->model, &o);
@@ -109,6 +110,7 @@ api_objects(struct node *n, struct admin_call *c, const struct admin_request *r)
         return;
     (void)admin_query(r, "namespace", &ns);
     ns = object_in_namespace(n, ns);
+    node_records_flush_pending(n->records);
     struct json_out j = { &out };
     if (admin_query(r, "manifests", &manifests) && !gs_slice_eq(manifests, GS_SLICE("false")))
         list_manifests(n, kind, ns, &out);

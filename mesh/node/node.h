@@ -208,6 +208,10 @@ const struct quarantined_record *node_records_quarantined(const struct node_reco
 uint64_t node_records_flush(struct node_records *r);
 bool node_records_are_flushed(const struct node_records *r); /* no flush is pending */
 void node_records_flush_later(struct node_records *r);       /* soon, but at a limited rate */
+/* Does at once what node_records_flush_later() has put off, if anything. Until its flush, the model
+ * lists a new object as active although no snapshot has it, so `get` calls this first. It does not
+ * wait for the workers to adopt that snapshot. */
+void node_records_flush_pending(struct node_records *r);
 /* Turns model_set_settling() on for a few seconds, or until node_records_end_settling(). */
 void node_records_settle(struct node_records *r);
 void node_records_end_settling(struct node_records *r);

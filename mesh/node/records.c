@@ -6,9 +6,9 @@
  *        └─▶ roster, journal
  *
  * There are at most FLUSHES_PER_S snapshots a second, because a node that was disconnected gets
- * very many events at once. That limit does not apply to changes by operators. It is also lifted
- * while a full node (one that has joined without an invite) waits for this node to confirm that it
- * uses a change. */
+ * very many events at once. That limit does not apply to changes by operators, or when someone asks
+ * for the state of an object. It is also lifted while a full node (one that has joined without an
+ * invite) waits for this node to confirm that it uses a change. */
 #include "mesh/node/node.h"
 
 #include <gossamer/base/alloc.h>
@@ -237,6 +237,13 @@ bool
 node_records_are_flushed(const struct node_records *r)
 {
     return !r->unflushed;
+}
+
+void
+node_records_flush_pending(struct node_records *r)
+{
+    if (r->unflushed)
+        (void)node_records_flush(r);
 }
 
 void

@@ -623,6 +623,21 @@ def test_prices_come_from_the_own_namespace_and_not_from_tenants(mesh, api):
     wait_for("the cost", lambda: '"cost":0.005' in node.log_file.read_text())
 
 
+@pytest.mark.parametrize("path", ["objects", "objects/vs/default/{}"])
+def test_a_route_that_is_shown_is_in_effect(mesh, api, path):
+    """A node publishes changes at a limited rate, so each route after the first arrives during a pause."""
+
+    def is_shown(host):
+        status, body = node.request("GET", "/api/v1/" + path.format(host))
+        return status == 200 and f'"{host}"' in body.decode()
+
+    node = mesh.node(kubernetes=api.config())
+    for host in (f"h{i}" for i in range(8)):
+        api.put(direct(host, 418))
+        wait_for("the route", lambda: is_shown(host), pause_s=0)
+        assert "418" in str(node.api("GET", f"explain?method=GET&url=http://{host}/"))
+
+
 def test_budgets_without_room_are_reported(mesh, api):
     limits = [{"name": f"l{i}", "requests": 1000, "reset": "monthly"} for i in range(16)]
     hosts = [f"h{i}" for i in range(30)]
