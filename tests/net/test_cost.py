@@ -2,11 +2,14 @@
 
 import csv
 import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from lib.gossamer import manifest, service, write_key
-from lib.wait import wait_for
+from lib.wait import DEADLINE_S, wait_for
+from test_external import entry
 from test_providers import JSON, response
 from test_usage import external, provider
 
@@ -60,6 +63,21 @@ def test_a_free_call_needs_no_prices(mesh):
     assert n.ask(target="/", host="web").status == 200
     counts_tokens = {"target": "/v1/messages/count_tokens", "fields": JSON, "body": b'{"model":"small"}'}
     assert [n.ask("POST", host=host, **counts_tokens).status for host in ("llm", "web")] == [200, 403]
+
+
+def test_a_call_that_the_egress_policy_cuts_is_billed(mesh):
+    """The provider has the prompt already, so this 403 is no free refusal."""
+    ended = threading.Event()
+    app = provider(mesh, lambda _: ended.wait(DEADLINE_S) and b"")
+    n = mesh.node(egress="deny")
+    mesh.apply(n, entry("api.test", app))
+    with ThreadPoolExecutor() as pool:
+        call = pool.submit(ask, n, "small", host="api.test")
+        wait_for("the prompt", lambda: app.calls)
+        n.cli("delete", "serviceentry", "api.test")
+        assert call.result().status == 403
+    ended.set()
+    wait_for("the bill", lambda: [row["calls"] for row in n.json("cost", "--since", "2d")["cost"]] == [1])
 
 
 def test_a_budget_of_money_stops_a_caller(mesh):
