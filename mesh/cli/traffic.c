@@ -468,20 +468,33 @@ excess(double inbound, double outbound)
     return inbound > 1.1 * outbound ? inbound - 1.1 * outbound : 0;
 }
 
-/* Returns true if the service seems to have callers outside the mesh: its instances have counted
- * clearly more requests, failures or connections than the callers in the mesh. Some difference is
- * normal. For each retry, an instance may have counted a failed attempt. And if a request times
- * out, the caller counts it as failed, but the instance counts it as cancelled. */
+/* Returns true if the instances have clearly more work, failures or connections than the callers in
+ * the mesh have given them. For each retry, an instance may have counted a failed attempt.
+ *
+ * Client errors and cancelled requests are no such work. A node that looks for the instance of a
+ * task leaves one at each instance that lacks it, while its caller counts a single request. */
 static bool
-has_other_callers(const struct sides *s)
+serves_other_callers(const struct sides *s)
+{
+    const struct counts *in = &s->inbound, *out = &s->outbound;
+
+    return excess(in->requests - in->client_errors - in->cancelled, out->requests) > 10 ||
+           excess(in->failed, out->failed + out->retries) > 2 || excess(in->open, out->open) > 2;
+}
+
+/* Returns true if the instances have counted something that the callers in the mesh do not show,
+ * such as the refused requests of a caller outside it. Some difference is normal. If a request
+ * times out, the caller counts it as failed, but the instance counts it as cancelled. */
+static bool
+sides_differ(const struct sides *s)
 {
     const struct counts *in = &s->inbound, *out = &s->outbound;
     double unexplained = excess(in->client_errors, out->client_errors) +
                          excess(in->refused, out->refused) +
                          excess(in->failed + in->cancelled, out->failed + out->cancelled);
 
-    return excess(in->requests, out->requests) > 10 || excess(unexplained, out->retries) > 2 ||
-           excess(in->failed, out->failed + out->retries) > 2 || excess(in->open, out->open) > 2;
+    return serves_other_callers(s) || excess(in->requests, out->requests) > 10 ||
+           excess(unexplained, out->retries) > 2;
 }
 
 bool
@@ -499,7 +512,7 @@ traffic_has_other_callers(const struct ask *like, const char *service, const cha
             add_row(&sides, row);
     }
     (void)ask_close(&a, CLI_GOOD);
-    return has_other_callers(&sides);
+    return serves_other_callers(&sides);
 }
 
 static void
@@ -515,8 +528,8 @@ remove_field(const struct tree *rows, const char *key)
 
 /* A request within the mesh is counted twice: in an outbound row by its caller, and in an inbound
  * row by the instance. This removes the inbound rows of a service, unless the service has no
- * outbound rows or seems to have callers outside the mesh too. Returns true if some service keeps
- * rows of both directions. */
+ * outbound rows or the two sides differ. Returns true if some service keeps rows of both
+ * directions. */
 static bool
 drop_inbound(struct gs_arena *arena, struct tree *rows)
 {
@@ -529,9 +542,8 @@ drop_inbound(struct gs_arena *arena, struct tree *rows)
     for (size_t i = 0; i < rows->count; i++) {
         const struct sides *s = sides_of(&all, arena, rows->items[i]);
 
-        has_both = has_both || (s->has_outbound && has_other_callers(s));
-        if (!s->has_outbound || has_other_callers(s) ||
-            !tree_is(rows->items[i], "direction", "inbound"))
+        has_both = has_both || (s->has_outbound && sides_differ(s));
+        if (!s->has_outbound || sides_differ(s) || !tree_is(rows->items[i], "direction", "inbound"))
             rows->items[kept++] = rows->items[i];
     }
     rows->count = kept;
@@ -663,7 +675,8 @@ print_stat(struct ask *a, struct tree rows)
     if (uncounted > 0)
         (void)printf("\nResponses without a final count: %.0f.\n", uncounted);
     if (has_both)
-        (void)printf("\nInbound rows include mirrors, and callers outside the mesh.\n");
+        (void)printf("\nInbound rows include mirrors, searches for a task's instance, and callers "
+                     "outside the mesh.\n");
 }
 
 /* Prints the period that the figures cover. It may be longer than the user asked for, because the

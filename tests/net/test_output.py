@@ -94,6 +94,14 @@ def test_rollout_status_notes_calls_that_pass_no_route(stub, outbound):
     assert ("passed no route" in " ".join(out.split())) == (outbound < 200)
 
 
+def test_the_search_for_a_task_is_no_call_from_outside(stub):
+    """Each instance that lacks the task counts a client error, or a stream that the node has cancelled."""
+    rollout = {"service": "web", "namespace": "default", "state": "rolled back"}
+    rows = [traffic("web", "inbound", 200, client_errors=60, cancelled=40), traffic("web", "outbound", 100)]
+    out = cli("rollout", "status", "web", *stub({"rollouts": [rollout]}, {"stat": rows}))[0]
+    assert "passed no route" not in " ".join(out.split())
+
+
 @pytest.mark.parametrize("client_errors, count", [(0, 1), (40, 2)])
 def test_a_retry_explains_only_one_inbound_error(stub, client_errors, count):
     rows = [
