@@ -105,7 +105,7 @@ explain_caller_find(struct explain_caller *q, struct node *n, struct admin_call 
                     const struct admin_request *r, void (*finish)(void *q, struct json_out *j))
 {
     const struct workload_table *workloads = snapshot_current(n->hub)->workloads;
-    struct gs_slice ns, name;
+    struct gs_slice ns = GS_SLICE_NONE, name = GS_SLICE_NONE;
 
     q->arena = r->arena;
     if (read_from(n, r, &ns, &name)) {

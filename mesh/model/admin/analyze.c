@@ -307,8 +307,10 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     const struct catalog_service *near;
 
     gs_pulse_beat();
-    if (analyze_is_known(s, canonical, o->ns) ||
-        !analyze_spend(s, LOOKUP_STEPS * s->m->catalog.count))
+    if (analyze_is_known(s, canonical, o->ns))
+        return;
+    GS_ASSERT(s->m); /* without a model, every host counts as known */
+    if (!analyze_spend(s, LOOKUP_STEPS * s->m->catalog.count))
         return;
     near = nearest_service(&s->m->catalog, canonical);
     if (!near && !needed)
