@@ -468,17 +468,26 @@ excess(double inbound, double outbound)
     return inbound > 1.1 * outbound ? inbound - 1.1 * outbound : 0;
 }
 
-/* Returns true if the instances have clearly more work, failures or connections than the callers in
- * the mesh have given them. For each retry, an instance may have counted a failed attempt.
+/* Returns the requests that were neither refused, nor mistakes of their callers, nor cancelled. */
+static double
+served(const struct counts *c)
+{
+    return c->requests - c->refused - c->client_errors - c->cancelled;
+}
+
+/* Returns true if the instances have counted clearly more served requests, failures or connections
+ * than the callers in the mesh. For each retry, an instance may have counted a failed attempt.
  *
- * Client errors and cancelled requests are no such work. A node that looks for the instance of a
- * task leaves one at each instance that lacks it, while its caller counts a single request. */
+ * A node that looks for the instance of a task asks several, while its caller counts one request.
+ * At an instance that lacks the task, that is a client error or a cancelled stream, which served()
+ * leaves out. But JSON-RPC's "not found" counts as served, so many such searches still give
+ * true. */
 static bool
 serves_other_callers(const struct sides *s)
 {
     const struct counts *in = &s->inbound, *out = &s->outbound;
 
-    return excess(in->requests - in->client_errors - in->cancelled, out->requests) > 10 ||
+    return excess(served(in), served(out)) > 10 ||
            excess(in->failed, out->failed + out->retries) > 2 || excess(in->open, out->open) > 2;
 }
 

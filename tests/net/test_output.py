@@ -94,12 +94,19 @@ def test_rollout_status_notes_calls_that_pass_no_route(stub, outbound):
     assert ("passed no route" in " ".join(out.split())) == (outbound < 200)
 
 
-def test_the_search_for_a_task_is_no_call_from_outside(stub):
-    """Each instance that lacks the task counts a client error, or a stream that the node has cancelled."""
+@pytest.mark.parametrize(
+    "inbound, outbound, is_noted",
+    [
+        ({"client_errors": 60, "cancelled": 40}, {}, False),  # a node has searched for tasks
+        ({"refused": 100}, {}, False),  # those reach no version
+        ({"cancelled": 90}, {"cancelled": 90}, True),  # the mesh's long polls do not hide 100 other calls
+    ],
+)
+def test_rollout_status_notes_only_calls_that_were_served(stub, inbound, outbound, is_noted):
     rollout = {"service": "web", "namespace": "default", "state": "rolled back"}
-    rows = [traffic("web", "inbound", 200, client_errors=60, cancelled=40), traffic("web", "outbound", 100)]
+    rows = [traffic("web", "inbound", 200, **inbound), traffic("web", "outbound", 100, **outbound)]
     out = cli("rollout", "status", "web", *stub({"rollouts": [rollout]}, {"stat": rows}))[0]
-    assert "passed no route" not in " ".join(out.split())
+    assert ("passed no route" in " ".join(out.split())) == is_noted
 
 
 @pytest.mark.parametrize("client_errors, count", [(0, 1), (40, 2)])

@@ -183,8 +183,9 @@ print_status(struct ask *a, const struct tree *r)
     if (traffic_has_other_callers(a, tree_text(r, "service"), tree_text(r, "namespace")))
         cli_print_wrapped("note      ",
                           "the instances seem to get calls that passed no route, such as those "
-                          "from outside the mesh. The rollout neither steers nor judges them, so "
-                          "they can reach the new version even after a rollback");
+                          "from outside the mesh, or a node's search for the instance that has a "
+                          "task. The rollout neither steers nor judges them, so they can reach "
+                          "the new version even after a rollback");
     if (tree_text(r, "waiting"))
         cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
     if (estimate)
