@@ -11,7 +11,7 @@ import pytest
 
 from lib.app import pattern
 from lib.gossamer import documents, manifest, routes, service
-from lib.wait import DEADLINE_S, wait_for
+from lib.wait import BIN, DEADLINE_S, wait_for
 
 
 def certificate(folder, name, names):
@@ -219,6 +219,11 @@ def test_the_certificate_is_verified(shared, api, tls, error):
         assert "TLS failed" not in n.cli("endpoints", "api.test")[0]
 
 
+def reads_openssl_cnf():
+    """The single binary of a release contains its own OpenSSL, and so ignores the settings of the host's."""
+    return "libssl" in subprocess.run(["ldd", BIN], capture_output=True, text=True).stdout
+
+
 def with_openssl_cnf(mesh, *settings):
     """Returns the environment of a node whose host has these defaults for TLS."""
     path = mesh.folder / "openssl.cnf"
@@ -246,7 +251,7 @@ def test_the_openssl_cnf_of_a_host_cuts_off_no_node(mesh, setting):
     [
         ("DEFAULT", "CipherString = ALL:eNULL@SECLEVEL=0", 200),
         ("ECDHE-ECDSA-NULL-SHA@SECLEVEL=0", "CipherString = ALL:eNULL@SECLEVEL=0", 503),
-        ("DEFAULT", "MinProtocol = TLSv1.3", 503),
+        ("DEFAULT", "MinProtocol = TLSv1.3", 503 if reads_openssl_cnf() else 200),
     ],
 )
 def test_the_openssl_cnf_of_a_host_can_only_tighten_tls_to_servers(mesh, ciphers, setting, status):
