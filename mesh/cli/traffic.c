@@ -412,7 +412,7 @@ drop_older_outages(struct tree *outages, const struct tree *rows, double now_s)
 /* ---- what a default table leaves out ---- */
 
 struct counts {
-    double requests, failed, client_errors, refused, cancelled, open, retries;
+    double requests, failed, client_errors, refused, challenged, cancelled, open, retries;
 };
 
 /* The counts for one port of a service, as its callers and as its instances have recorded them. */
@@ -455,6 +455,7 @@ add_row(struct sides *s, const struct tree *row)
     c->failed += tree_number(row, "failed");
     c->client_errors += tree_number(row, "client_errors");
     c->refused += tree_number(row, "refused");
+    c->challenged += tree_number(row, "challenged");
     c->cancelled += tree_number(row, "cancelled");
     c->retries += retries;
     c->open += tree_number(row, "open_connections");
@@ -468,11 +469,11 @@ excess(double inbound, double outbound)
     return inbound > 1.1 * outbound ? inbound - 1.1 * outbound : 0;
 }
 
-/* Returns the requests that were neither refused, nor mistakes of their callers, nor cancelled. */
+/* Returns the requests that the mesh has let through, without client errors and cancelled ones. */
 static double
 served(const struct counts *c)
 {
-    return c->requests - c->refused - c->client_errors - c->cancelled;
+    return c->requests - c->refused - c->challenged - c->client_errors - c->cancelled;
 }
 
 /* Returns true if the instances have counted clearly more served requests, failures or connections

@@ -21,6 +21,6 @@ struct traffic_refused traffic_fetch_refused(struct ask *a, const char *service,
 void traffic_print_refused(const struct traffic_refused *refused);
 
 /* Returns true if the instances of a service have served clearly more calls in the last 10 minutes
- * than its callers in the mesh have made. `like` only supplies the socket. This is for a note,
- * which is not worth an error, so a failed request gives false. */
+ * than its callers in the mesh have counted as served. `like` only supplies the socket. This is for
+ * a note, which is not worth an error, so a failed request gives false. */
 bool traffic_has_other_callers(const struct ask *like, const char *service, const char *ns);

@@ -98,7 +98,7 @@ def test_rollout_status_notes_calls_that_pass_no_route(stub, outbound):
     "inbound, outbound, is_noted",
     [
         ({"client_errors": 60, "cancelled": 40}, {}, False),  # a node has searched for tasks
-        ({"refused": 100}, {}, False),  # those reach no version
+        ({"refused": 50, "challenged": 50}, {}, False),  # those reach no version
         ({"cancelled": 90}, {"cancelled": 90}, True),  # the mesh's long polls do not hide 100 other calls
     ],
 )
