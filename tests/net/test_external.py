@@ -221,7 +221,7 @@ def test_the_certificate_is_verified(shared, api, tls, error):
 
 def reads_openssl_cnf():
     """The single binary of a release contains its own OpenSSL, and so ignores the settings of the host's."""
-    return "libssl" in subprocess.run(["ldd", BIN], capture_output=True, text=True).stdout
+    return "libssl" in subprocess.run(["ldd", BIN], capture_output=True, text=True, check=True).stdout
 
 
 def with_openssl_cnf(mesh, *settings):
@@ -251,7 +251,7 @@ def test_the_openssl_cnf_of_a_host_cuts_off_no_node(mesh, setting):
     [
         ("DEFAULT", "CipherString = ALL:eNULL@SECLEVEL=0", 200),
         ("ECDHE-ECDSA-NULL-SHA@SECLEVEL=0", "CipherString = ALL:eNULL@SECLEVEL=0", 503),
-        ("DEFAULT", "MinProtocol = TLSv1.3", 503 if reads_openssl_cnf() else 200),
+        ("DEFAULT", "MinProtocol = TLSv1.3", 503),
     ],
 )
 def test_the_openssl_cnf_of_a_host_can_only_tighten_tls_to_servers(mesh, ciphers, setting, status):
@@ -259,6 +259,8 @@ def test_the_openssl_cnf_of_a_host_can_only_tighten_tls_to_servers(mesh, ciphers
     app.tls.maximum_version = ssl.TLSVersion.TLSv1_2
     app.tls.set_ciphers(ciphers)
     mesh.apply(n, entry("api.test", app), with_tls("api.test", mode="SIMPLE", caCertificates=app.ca))
+    if ciphers == "DEFAULT" and not reads_openssl_cnf():
+        status = 200
     assert n.ask(host="api.test").status == status
 
 
