@@ -23,10 +23,6 @@ from servers import Hostile, Server
 
 BUFFER_MB = 64
 ALLOWANCE_MB = 12  # for code, policy, statistics and logs, and for the time between two measurements
-# The kernel fills the buffers of sockets while a node waits for its next turn: up to 75 MiB for a crowd of 150
-# connections and those to their server. So a node gets a moment to close them, unless the sum is larger than a crowd
-# can explain.
-BURST_MB, BURST_S = 2 * BUFFER_MB, 0.2
 TURN_MAX_MS = 250  # of processor time, for one turn of the control thread
 TURN_SAMPLE_S = 2
 WORKERS = {"n1": 2, "n2": 1, "n3": 3}
@@ -68,7 +64,6 @@ class Cluster:
         self.folder, self.nodes = self.mesh.folder, self.mesh.nodes
         self.spares, self.registered = {}, set()
         self.idle, self.peaks, self.owners, self.turns = {}, {}, {}, {}
-        self.bursts = []  # in MiB
 
     def server(self, name, **more):
         host = more.pop("host", None) or new_address()
@@ -282,9 +277,8 @@ class Cluster:
         """Only a replaced process may have exited."""
         return any(p.poll() or p.poll() == 0 and p not in n.retired for n, p in self.processes() if not n.starting)
 
-    def measure(self, again=()):
-        """Each process has its own memory limit. A socket that it has closed still counts while it holds data.
-        `again` has the processes that had a burst a moment ago. If it has any, only they are judged."""
+    def measure(self):
+        """Each process has its own memory limit. A socket that it has closed still counts while it holds data."""
         pids = {p.pid: n for n, p in self.processes() if p.poll() is None}
         inodes = {target: pid for pid in pids for target in descriptors(pid)}
         before = {pid: status_mb(pid, "VmRSS") for pid in pids}
@@ -300,26 +294,16 @@ class Cluster:
                 # receive queue is overfull. ss prints that as a number near 2**32.
                 sizes = map(int, re.findall(r"\b[rwf](\d+)", memory))
                 kernel[pid] += sum(size for size in sizes if size < 2**31) / 2**20
-        self.owners, bursting = owners, []
+        self.owners = owners
         for pid, n in pids.items():
-            if again and pid not in again:
-                continue
             now, most = (status_mb(pid, field) - self.idle[n.name][0] for field in ("VmRSS", "VmHWM"))
             now = min(now, before[pid] - self.idle[n.name][0])  # memory may have moved since the sockets were listed
-            if not again and BUFFER_MB + ALLOWANCE_MB < now + kernel[pid] <= BURST_MB:
-                log(f"{n.name} has a burst: it has grown by {now:.1f} MiB, and its sockets hold {kernel[pid]:.1f} MiB")
-                self.bursts.append(now + kernel[pid])
-                bursting.append(pid)
-                kernel[pid] = 0
             former = self.peaks.get(n.name, (0, 0))
             self.peaks[n.name] = max(former, (now, kernel[pid]), (most, 0), key=sum)
             if sum(self.peaks[n.name]) > max(sum(former) + 1, BUFFER_MB):
                 log(
                     f"{n.name} has a new peak of {sum(self.peaks[n.name]):.1f} MiB"
                 )  # to find its cause in the node's log
-        if bursting:
-            time.sleep(BURST_S)
-            self.measure(again=bursting)
 
     def sample_turn(self, node):
         """Keeps the longest turn of all processes of the node. A node that does not respond fails other checks."""

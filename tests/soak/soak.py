@@ -173,8 +173,6 @@ async def run(args, cluster):
     if args.is_sanitized:
         return {"turns", "memory"}
     judge_turns(cluster)
-    if cluster.bursts:
-        log(f"{len(cluster.bursts)} bursts of up to {max(cluster.bursts):.1f} MiB were measured again")
     for name, (heap, sockets) in cluster.peaks.items():
         text = f"{name} grew by {heap:.1f} MiB while its sockets held {sockets:.1f} MiB"
         log(f"{text}; the limit is {BUFFER_MB} + {ALLOWANCE_MB} MiB")
