@@ -10,6 +10,12 @@ shed_link(struct gs_list *link)
     h2_shed(GS_LIST_ENTRY(link, struct in_link, link)->mux);
 }
 
+static void
+shed_waiting(struct gs_list *link)
+{
+    h2_shed_waiting(GS_LIST_ENTRY(link, struct in_link, link)->mux);
+}
+
 /* Returns the caller to which the connection's memory is attributed (consumers.h). All limited
  * nodes that joined with the same invite count as one caller, whatever ids, names and addresses
  * they use. */
@@ -43,8 +49,12 @@ inbound_list_consumers(struct inbound *in, struct consumers *to)
     }
     GS_LIST_EACH(n, &in->links) {
         const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
+        uint64_t caller = consumer_of(l, CONSUMER_NODE);
 
-        consumers_add(to, consumer_of(l, CONSUMER_NODE), h2_usage(l->mux), n, shed_link);
+        if (caller == CONSUMER_NODE)
+            consumers_add_link(to, l->mux, n, shed_link, shed_waiting);
+        else
+            consumers_add(to, caller, h2_usage(l->mux), n, shed_link);
     }
 }
 

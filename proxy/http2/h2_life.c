@@ -384,21 +384,42 @@ h2_usage(const struct h2 *m)
     return u;
 }
 
+/* Does the stream hold bytes that no sink accounts for, and that a reset would free? A stream that
+ * is reset already counts for nothing. So a peer that does not read the RST_STREAM loses its
+ * connection in the next round. */
+static bool
+is_waiting(const struct h2_stream *hs)
+{
+    return !is_used_tunnel(hs) && hs->in_session && !hs->is_reset &&
+           hs->base.queue.bytes + hs->in.bytes > 0;
+}
+
+size_t
+h2_waiting_bytes(const struct h2 *m)
+{
+    size_t bytes = 0;
+
+    GS_LIST_EACH_ENTRY(const struct h2_stream, hs, (struct gs_list *)(uintptr_t)&m->streams, link)
+        bytes += is_waiting(hs) ? h2_stream_held(hs) : 0;
+    return bytes;
+}
+
+void
+h2_shed_waiting(struct h2 *m)
+{
+    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
+        if (is_waiting(hs))
+            h2_wire_reset(hs, H2_CODE_CANCEL);
+    }
+}
+
 void
 h2_shed(struct h2 *m)
 {
-    size_t all = h2_usage(m).bytes, freed = 0;
+    bool is_enough = h2_waiting_bytes(m) > h2_usage(m).bytes / 2;
 
-    GS_LIST_EACH_ENTRY_SAFE(struct h2_stream, hs, &m->streams, link) {
-        /* A stream that is reset already counts for nothing. So a peer that does not read the
-         * RST_STREAM loses its connection in the next round. */
-        if (is_used_tunnel(hs) || !hs->in_session || hs->is_reset ||
-            hs->base.queue.bytes + hs->in.bytes == 0)
-            continue;
-        freed += h2_stream_held(hs);
-        h2_wire_reset(hs, H2_CODE_CANCEL);
-    }
-    if (freed <= all / 2 || !h2_running(m))
+    h2_shed_waiting(m);
+    if (!is_enough)
         h2_abort(m, REASON_MEMORY);
 }
 

@@ -53,6 +53,18 @@ consumers_add_conn(struct consumers *to, struct conn *c, struct conn_usage u,
         to->all.items[i].caller = i == first ? caller_of(c) : to->all.items[first].caller;
 }
 
+void
+consumers_add_link(struct consumers *to, const struct h2 *m, struct gs_list *link,
+                   conn_shed_cb shed, conn_shed_cb shed_waiting)
+{
+    struct conn_usage u = h2_usage(m);
+    bool has_stalled = u.stalled_ms >= OVERLOAD_CHECK_MS + to->late_ms;
+
+    if (!has_stalled)
+        u.bytes = h2_waiting_bytes(m);
+    consumers_add(to, CONSUMER_NODE, u, link, has_stalled ? shed : shed_waiting);
+}
+
 static uint64_t
 quiet_ms_of(const struct conn_usage *u)
 {

@@ -29,6 +29,7 @@
 
 #include <gossamer/base/vec.h>
 #include <gossamer/conn.h>
+#include <gossamer/h2.h>
 
 enum { /* values of consumer.caller that stand for no single caller */
        CONSUMER_STRANGER,
@@ -64,6 +65,11 @@ void consumers_add(struct consumers *to, uint64_t caller, struct conn_usage u, s
  * only if there is something to add, so the connection is still open then. */
 void consumers_add_conn(struct consumers *to, struct conn *c, struct conn_usage u,
                         uint64_t (*caller_of)(struct conn *c));
+/* Adds a connection between nodes that all callers share. Only if it has stalled may it be closed,
+ * by shed(link). Otherwise its buffers empty by themselves, even if the kernel holds megabytes of
+ * input at this moment. Then only its waiting streams count, which shed_waiting(link) resets. */
+void consumers_add_link(struct consumers *to, const struct h2 *m, struct gs_list *link,
+                        conn_shed_cb shed, conn_shed_cb shed_waiting);
 /* Sorts all.items in the order in which they should be closed, and returns how many of them, from
  * the start, may be closed. The order does not depend on the numeric values of the hashes.
  * held_bytes is the size of all buffers of the worker, including those that closing a consumer

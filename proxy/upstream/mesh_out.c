@@ -476,6 +476,12 @@ shed_link(struct gs_list *link)
     h2_shed(GS_LIST_ENTRY(link, struct link, in_all)->mux);
 }
 
+static void
+shed_waiting(struct gs_list *link)
+{
+    h2_shed_waiting(GS_LIST_ENTRY(link, struct link, in_all)->mux);
+}
+
 /* Lists only congested links, because the queue of any other link empties by itself. */
 void
 mesh_out_list_consumers(struct mesh_out *o, struct consumers *to)
@@ -484,7 +490,7 @@ mesh_out_list_consumers(struct mesh_out *o, struct consumers *to)
         const struct h2 *m = GS_LIST_ENTRY(n, struct link, in_all)->mux;
 
         if (h2_congested(m))
-            consumers_add(to, CONSUMER_NODE, h2_usage(m), n, shed_link);
+            consumers_add_link(to, m, n, shed_link, shed_waiting);
     }
 }
 

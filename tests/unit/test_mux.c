@@ -764,8 +764,10 @@ test_streams_are_shed_before_their_connection(void **state)
     stream_abort(waiting.s);
     pair_run(p);
     assert_true(h2_usage(p->client.mux).bytes > 500000);
+    assert_true(h2_waiting_bytes(p->client.mux) > 500000);
 
     h2_shed(p->client.mux);
+    assert_int_equal(h2_waiting_bytes(p->client.mux), 0);
     tap_write(&other, "still here");
     pair_run(p);
     assert_true(h2_usage(p->client.mux).bytes < 100000);

@@ -4,6 +4,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/limits/requests.h>
 
+#include "proxy/mesh.h"
 #include "proxy/upstream/upstream.h"
 #include "proxy/worker.h"
 #include "tests/sim/path/scenarios.h"
@@ -211,6 +212,47 @@ a_connection_that_is_shed_blames_no_endpoint(struct mesh *m)
     expect(m, post->status == 503 && strstr(post->proxy_status, "buffer_mb"));
 }
 
+/* One of the two nodes reads nothing for so long, while the other has much to send to it. The sender
+ * then closes all that the overload manager may close of its connections between nodes. Returns a
+ * call that was open meanwhile. */
+static struct call *
+shed_links_after(struct mesh *m, uint32_t sender, uint64_t pause_ns)
+{
+    struct worker *w = m->nodes[sender].proxy->workers[0];
+    struct consumers consumers = { .late_ms = 0 };
+    struct call *post = hold(m, (struct ask){ .method = "POST" }), *large[64];
+
+    for (size_t i = 0; i < GS_COUNT(large); i++) {
+        large[i] = ask_start(m, sender == 0 ? &(struct ask){ "POST", .body = 1000000 }
+                                            : &(struct ask){ .how = "bytes:1000000" });
+    }
+    mesh_until(m, large[GS_COUNT(large) - 1]->arrived > 0);
+    loop_freeze(m->nodes[!sender].loop, true);
+    mesh_run(m, pause_ns);
+    loop_touch(w->loop);
+    inbound_list_consumers(w->peers.inbound, &consumers);
+    mesh_out_list_consumers(w->upstream.mesh_out, &consumers);
+    GS_VEC_EACH(const struct consumer, c, &consumers.all) {
+        if (c->caller == CONSUMER_NODE)
+            c->shed(c->link);
+    }
+    gs_free(consumers.all.items);
+    loop_freeze(m->nodes[!sender].loop, false);
+    instance_release(&m->instances[0]);
+    mesh_until(m, post->over && !GS_ANY(i, GS_COUNT(large), !large[i]->over));
+    return post;
+}
+
+/* A busy link can hold most of a worker's memory for a moment. But all callers share it. */
+static void
+only_a_stalled_link_is_shed(struct mesh *m)
+{
+    for (uint32_t sender = 0; sender < 2; sender++) {
+        expect(m, shed_links_after(m, sender, 300 * MS)->status == 200);
+        expect(m, shed_links_after(m, sender, 900 * MS)->status == 503);
+    }
+}
+
 static const struct retry_policy on_reset = { .count = 1, .on.failures = RETRY_ON_RESET };
 
 /* If a server answers others, and closes the connection of a call that is far too late, that call
@@ -332,6 +374,8 @@ const struct scenario_of_path shared_scenarios[] = {
       .setup = { ONE_INSTANCE } },
     { "shared.a_connection_that_is_shed_is_no_hang_up", a_connection_that_is_shed_is_no_hang_up,
       .where = ONLY_THERE, .setup = { ONE_INSTANCE, .retries = &on_reset } },
+    { "shared.only_a_stalled_link_is_shed", only_a_stalled_link_is_shed, .where = ONLY_THERE,
+      .setup = { .instances = 1 } },
     { "shared.a_lack_of_memory_allows_a_retry", a_lack_of_memory_allows_a_retry, .where = ONLY_HERE,
       .setup = { ONE_INSTANCE } },
     { "shared.each_request_shows_progress", each_request_shows_progress, .where = ONLY_HERE,
