@@ -146,9 +146,8 @@ struct conn_usage h2_own_usage(const struct h2 *m);
 /* Like h2_own_usage(), but includes the memory of all streams except the tunnels that their sinks
  * still use, and account for. */
 struct conn_usage h2_usage(const struct h2 *m);
-/* Returns the part of h2_usage() that is in waiting streams, such as the end of a response whose
- * sink has gone, and for which the peer has no window. h2_shed_waiting() resets those streams, and
- * keeps the connection. */
+/* Returns the part of h2_usage() that is in streams with waiting bytes, such as the unsent end of
+ * a tunnel that was closed. h2_shed_waiting() resets those streams, and keeps the connection. */
 size_t h2_waiting_bytes(const struct h2 *m);
 void h2_shed_waiting(struct h2 *m);
 /* Frees the memory that h2_usage() reports. If most of it is bytes that wait in streams, it resets

@@ -385,8 +385,8 @@ h2_usage(const struct h2 *m)
 }
 
 /* Does the stream hold bytes that no sink accounts for, and that a reset would free? A stream that
- * is reset already counts for nothing. So a peer that does not read the RST_STREAM loses its
- * connection in the next round. */
+ * is reset already counts for nothing. So if a peer does not read the RST_STREAM, the next
+ * h2_shed() closes its connection. */
 static bool
 is_waiting(const struct h2_stream *hs)
 {

@@ -65,9 +65,12 @@ void consumers_add(struct consumers *to, uint64_t caller, struct conn_usage u, s
  * only if there is something to add, so the connection is still open then. */
 void consumers_add_conn(struct consumers *to, struct conn *c, struct conn_usage u,
                         uint64_t (*caller_of)(struct conn *c));
-/* Adds a connection between nodes that all callers share. Only if it has stalled may it be closed,
- * by shed(link). Otherwise its buffers empty by themselves, even if the kernel holds megabytes of
- * input at this moment. Then only its waiting streams count, which shed_waiting(link) resets. */
+/* Adds a connection to a full node, which all callers share. Only if it has stalled may it be
+ * closed, by shed(link). A busy one can have megabytes of input in the kernel, but the worker reads
+ * those in its next turns. So then only its waiting streams count, which shed_waiting(link) resets.
+ * Output that waits only below the connection's own queue is no stall; a dead peer's is freed by
+ * the timeout of TCP. A peer could keep memory on purpose in that way, so connections to limited
+ * nodes and to instances must not be added with this function. */
 void consumers_add_link(struct consumers *to, const struct h2 *m, struct gs_list *link,
                         conn_shed_cb shed, conn_shed_cb shed_waiting);
 /* Sorts all.items in the order in which they should be closed, and returns how many of them, from

@@ -487,10 +487,14 @@ void
 mesh_out_list_consumers(struct mesh_out *o, struct consumers *to)
 {
     GS_LIST_EACH(n, &o->links) {
-        const struct h2 *m = GS_LIST_ENTRY(n, struct link, in_all)->mux;
+        const struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
 
-        if (h2_congested(m))
-            consumers_add_link(to, m, n, shed_link, shed_waiting);
+        if (!h2_congested(l->mux))
+            continue;
+        if (l->is_limited) /* it could read just enough to keep its link from stalling */
+            consumers_add(to, CONSUMER_NODE, h2_usage(l->mux), n, shed_link);
+        else
+            consumers_add_link(to, l->mux, n, shed_link, shed_waiting);
     }
 }
 

@@ -6,6 +6,8 @@
 #include <gossamer/base/dropped.h>
 #include <gossamer/limits/http.h>
 
+#include "proxy/state/consumers.h"
+
 /* Given  a client and a server
  * When   a stream is opened, accepted and written to from both sides
  * Then   the server learns its purpose, all bytes arrive in order, and a clean close leaves nothing
@@ -752,6 +754,7 @@ test_streams_are_shed_before_their_connection(void **state)
 {
     struct tap other, waiting;
     struct pair *p = pair_opened(&other);
+    struct consumers listed = { .late_ms = 0 };
     GS_BUF_LOCAL(unread, 4u << 20);
 
     (void)state;
@@ -764,7 +767,12 @@ test_streams_are_shed_before_their_connection(void **state)
     stream_abort(waiting.s);
     pair_run(p);
     assert_true(h2_usage(p->client.mux).bytes > 500000);
-    assert_true(h2_waiting_bytes(p->client.mux) > 500000);
+
+    /* The connection has not stalled, so the overload manager may end only the waiting stream. */
+    consumers_add_link(&listed, p->client.mux, NULL, conn_abort, conn_shed);
+    assert_int_equal(listed.all.count, 1);
+    assert_true(listed.all.items[0].usage.bytes > 500000 && listed.all.items[0].shed == conn_shed);
+    gs_free(listed.all.items);
 
     h2_shed(p->client.mux);
     assert_int_equal(h2_waiting_bytes(p->client.mux), 0);
