@@ -677,6 +677,14 @@ its_operator_gets_clear_answers(struct mesh *m)
     expect(m, shows(m, 1, "/api/v1/check", "all nodes use the same routing policy"));
 }
 
+/* A node that reads slowly keeps the memory of its link, unless it is limited. */
+static void
+slow_reading(struct mesh *m)
+{
+    converge_within(m, 30 * SECOND);
+    expect(m, shed_links_after(m, 0, 300 * MS)->status == (m->setup.limited ? 503 : 200));
+}
+
 /* clang-format off */
 #define SCENARIO(run, suffix, count, mode, ...)                                                    \
     { "contained." #run suffix, run, .where = ONLY_EVERYWHERE,                                     \
@@ -721,6 +729,10 @@ const struct scenario_of_path contained_scenarios[] = {
     SCENARIO(a_small_node_takes_all_totals_of_an_invite, "", 1, "mode: mesh", THREE(2), SMALL),
     ATTACK(rollout_decisions, 2),
     ATTACK_ON_BOTH(keys_of_issuers, 2),
+    { "contained.slow_reading", slow_reading, .where = ONLY_THERE,
+      .setup = { WHOLE, .instances = 1, .identity = "mode: mesh", .limited = 1 } },
+    { "contained.slow_reading_as_full", slow_reading, .where = ONLY_THERE,
+      .setup = { WHOLE, .instances = 1, .identity = "mode: mesh" } },
     HONEST(its_usage_outlives_its_processes),
     HONEST(its_operator_gets_clear_answers),
     { NULL },

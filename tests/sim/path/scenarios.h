@@ -76,6 +76,11 @@ uint32_t count_of(struct mesh *m, uint32_t requests, unsigned status);
 uint32_t ask_for(struct mesh *m, struct node *n, uint64_t ns);
 #define STALL_MAX_NS (2500 * MS)
 
+/* One of the two nodes reads nothing for so long, while the other has much to send to it. The
+ * sender then closes all that the overload manager may close of its connections between nodes.
+ * Returns a call that was open meanwhile. */
+struct call *shed_links_after(struct mesh *m, uint32_t sender, uint64_t pause_ns);
+
 /* No instance is ejected. */
 #define NO_EJECTION .outliers = { .interval_ms = 10000, .base_ms = 30000, .max_percent = 30 }
 /* For scenarios about the limits that remain if all instances fail. */

@@ -212,10 +212,7 @@ a_connection_that_is_shed_blames_no_endpoint(struct mesh *m)
     expect(m, post->status == 503 && strstr(post->proxy_status, "buffer_mb"));
 }
 
-/* One of the two nodes reads nothing for so long, while the other has much to send to it. The
- * sender then closes all that the overload manager may close of its connections between nodes.
- * Returns a call that was open meanwhile. */
-static struct call *
+struct call *
 shed_links_after(struct mesh *m, uint32_t sender, uint64_t pause_ns)
 {
     struct worker *w = m->nodes[sender].proxy->workers[0];
