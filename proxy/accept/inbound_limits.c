@@ -50,11 +50,14 @@ inbound_list_consumers(struct inbound *in, struct consumers *to)
     GS_LIST_EACH(n, &in->links) {
         const struct in_link *l = GS_LIST_ENTRY(n, struct in_link, link);
         uint64_t caller = consumer_of(l, CONSUMER_NODE);
+        struct conn_usage rest;
 
-        if (caller == CONSUMER_NODE)
+        if (caller == CONSUMER_NODE) {
             consumers_add_link(to, l->mux, n, shed_link, shed_waiting);
-        else
-            consumers_add(to, caller, h2_usage(l->mux), n, shed_link);
+            continue;
+        }
+        rest = consumers_add_waiting(to, caller, l->mux, n, shed_waiting);
+        consumers_add(to, caller, rest, n, shed_link);
     }
 }
 

@@ -65,6 +65,20 @@ consumers_add_link(struct consumers *to, const struct h2 *m, struct gs_list *lin
     consumers_add(to, CONSUMER_NODE, u, link, has_stalled ? shed : shed_waiting);
 }
 
+struct conn_usage
+consumers_add_waiting(struct consumers *to, uint64_t caller, const struct h2 *m,
+                      struct gs_list *link, conn_shed_cb shed_waiting)
+{
+    struct conn_usage rest = h2_usage(m), waiting = rest;
+
+    waiting.bytes = h2_waiting_bytes(m);
+    waiting.shared = false;
+    waiting.stalled_ms = GS_MAX(rest.stalled_ms, OVERLOAD_CHECK_MS + to->late_ms);
+    consumers_add(to, caller, waiting, link, shed_waiting);
+    rest.bytes -= waiting.bytes;
+    return rest;
+}
+
 static uint64_t
 quiet_ms_of(const struct conn_usage *u)
 {

@@ -73,6 +73,12 @@ void consumers_add_conn(struct consumers *to, struct conn *c, struct conn_usage 
  * nodes and to instances must not be added with this function. */
 void consumers_add_link(struct consumers *to, const struct h2 *m, struct gs_list *link,
                         conn_shed_cb shed, conn_shed_cb shed_waiting);
+/* Adds the waiting streams of a connection to a limited node or a stranger, which
+ * shed_waiting(link) resets. Such a peer can keep them on purpose, by reading a byte now and then.
+ * So they count for `caller`, always count as stalled, and do not get the low rank of a shared
+ * connection. Returns the usage of the rest of the connection, which this function does not add. */
+struct conn_usage consumers_add_waiting(struct consumers *to, uint64_t caller, const struct h2 *m,
+                                        struct gs_list *link, conn_shed_cb shed_waiting);
 /* Sorts all.items in the order in which they should be closed, and returns how many of them, from
  * the start, may be closed. The order does not depend on the numeric values of the hashes.
  * held_bytes is the size of all buffers of the worker, including those that closing a consumer

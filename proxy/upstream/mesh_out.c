@@ -42,9 +42,9 @@ struct link { /* one connection to another node */
     struct gs_addr mesh;
     struct h2 *mux;
     struct stream *tcp; /* below TLS; valid only while h2_running() */
-    /* The peer has joined with an invite (a "limited" node), so this connection counts among the
-     * connections of that invite. */
-    bool is_limited;
+    /* The invite with which the peer has joined (a "limited" node), or 0 for a full node. This
+     * connection and its memory count for that invite. */
+    uint64_t invite;
     struct invited_link invited;
     bool is_evicted;       /* it drains, and has already given its place to another connection */
     uint32_t idle_streams; /* valid only during mesh_out_close_idle() */
@@ -482,19 +482,23 @@ shed_waiting(struct gs_list *link)
     h2_shed_waiting(GS_LIST_ENTRY(link, struct link, in_all)->mux);
 }
 
-/* Lists only congested links, because the queue of any other link empties by itself. */
+/* A stream can wait for its own window while its link is not congested, so waiting streams are
+ * always listed. A link to a limited node may be closed as soon as it is congested, because that
+ * node could read just enough to keep it from stalling. */
 void
 mesh_out_list_consumers(struct mesh_out *o, struct consumers *to)
 {
     GS_LIST_EACH(n, &o->links) {
         const struct link *l = GS_LIST_ENTRY(n, struct link, in_all);
+        struct conn_usage rest;
 
-        if (!h2_congested(l->mux))
-            continue;
-        if (l->is_limited) /* it could read just enough to keep its link from stalling */
-            consumers_add(to, CONSUMER_NODE, h2_usage(l->mux), n, shed_link);
-        else
+        if (l->invite == 0) {
             consumers_add_link(to, l->mux, n, shed_link, shed_waiting);
+            continue;
+        }
+        rest = consumers_add_waiting(to, l->invite, l->mux, n, shed_waiting);
+        if (h2_congested(l->mux))
+            consumers_add(to, l->invite, rest, n, shed_link);
     }
 }
 
@@ -570,7 +574,7 @@ on_refused(void *arg, enum reason why)
 static void
 release_connection(struct link *l)
 {
-    if (l->is_limited)
+    if (l->invite != 0)
         invited_remove(l->out->worker, &l->invited);
     else if (!l->is_evicted)
         proxy_mesh_release(l->out->worker->proxy);
@@ -627,7 +631,7 @@ mesh_out_close_idle(struct mesh_out *o)
         l->idle_streams = 0;
     pool_each_idle_stream(o->worker->upstream.pool, count_idle_stream);
     GS_LIST_EACH_ENTRY(struct link, l, &o->links, in_all) {
-        bool may_close = !l->is_limited && !l->is_evicted && h2_is_resting(l->mux, l->idle_streams);
+        bool may_close = l->invite == 0 && !l->is_evicted && h2_is_resting(l->mux, l->idle_streams);
 
         if (may_close && (!oldest || h2_heard_ms(l->mux) < h2_heard_ms(oldest->mux)))
             oldest = l;
@@ -678,7 +682,7 @@ link_new(struct mesh_out *o, const struct mesh_target *to)
     if (invite != 0 ? !invited_make_room(w, invite) : !reserve_connection(o))
         return NULL;
     l = gs_zalloc(sizeof(*l));
-    l->is_limited = invite != 0;
+    l->invite = invite;
     l->out = o;
     l->caller = identity_for(o, to);
     l->mesh = to->mesh;
@@ -690,7 +694,7 @@ link_new(struct mesh_out *o, const struct mesh_target *to)
         release_connection(l);
         return NULL;
     }
-    if (l->is_limited)
+    if (l->invite != 0)
         invited_add(w, &l->invited, invite, l->mux);
     stream_tcp_watch_peer(below);
     l->tcp = below;

@@ -12,6 +12,7 @@
 #include <gossamer/model.h>
 #include <gossamer/spending.h>
 #include <gossamer/limits/http.h>
+#include <gossamer/limits/requests.h>
 #include <gossamer/limits/spending.h>
 
 #include "mesh/features/cost/ledger.h"
@@ -19,11 +20,14 @@
 #include "mesh/identity/identity.h"
 #include "mesh/node/evidence_wire.h"
 #include "mesh/peers/survey.h"
+#include "proxy/mesh.h"
+#include "proxy/state/local.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/server.h"
 #include "tests/sim/node/whole.h"
 #include "tests/sim/node/wiretap.h"
+#include "tests/sim/path/flow.h"
 
 #define TERMS "agents 2 default/tools,default/agent"
 #define OBJECT(api, kind, spec)                                                                    \
@@ -685,6 +689,54 @@ slow_reading(struct mesh *m)
     expect(m, shed_links_after(m, 0, 300 * MS)->status == (m->setup.limited ? 503 : 200));
 }
 
+/* A connection is reset at node 0, but the other node has no window for the last bytes. They no
+ * longer belong to any caller, and the link is not congested. Still the overload manager must find
+ * them, charge them to a limited node's invite, and be able to drop them alone. They are an upload
+ * if the instance is elsewhere, and otherwise a download. */
+static void
+bytes_that_are_not_read(struct mesh *m)
+{
+    const struct script writes = { .bytes = 5000000 }, deaf = { .deaf_ms = 20000, .holds = true };
+    bool is_server = m->instances[0].machine->index == 0;
+    struct flow_plan plan = { .node = &m->nodes[is_server ? 1 : 0] };
+    struct consumers listed = { .late_ms = 0 };
+    struct flow *other, *left;
+    uint32_t found = 0;
+    struct worker *w;
+    size_t before;
+
+    converge_within(m, 30 * SECOND);
+    other = flow_hold(m, plan);
+    plan.client = is_server ? deaf : writes;
+    plan.server = is_server ? writes : deaf;
+    left = flow_start(m, &plan);
+    mesh_run(m, SECOND);
+    w = m->nodes[0].proxy->workers[0];
+    loop_touch(w->loop);
+    if (is_server) /* the node would first pass on what the server has sent before a reset */
+        conn_abort(w->peers.stream_conns.prev);
+    else
+        stream_abort(left->client.stream);
+    mesh_run(m, 2 * SECOND);
+
+    before = w->loop->blocks.held_bytes;
+    loop_touch(w->loop);
+    inbound_list_consumers(w->peers.inbound, &listed);
+    mesh_out_list_consumers(w->upstream.mesh_out, &listed);
+    GS_VEC_EACH(const struct consumer, c, &listed.all) {
+        if (c->shed == conn_shed || (m->setup.limited && c->usage.shared))
+            continue; /* the open flow, or the rest of the link */
+        found++;
+        expect(m, (c->caller == CONSUMER_NODE) == !m->setup.limited);
+        expect(m, (c->usage.stalled_ms >= OVERLOAD_CHECK_MS) == (m->setup.limited > 0));
+        c->shed(c->link);
+    }
+    gs_free(listed.all.items);
+    expect(m, found == 1 && w->loop->blocks.held_bytes < before && flow_works(m, other));
+    flow_finish(m, other);
+    expect(m, flows_wait(m) == 1);
+}
+
 /* clang-format off */
 #define SCENARIO(run, suffix, count, mode, ...)                                                    \
     { "contained." #run suffix, run, .where = ONLY_EVERYWHERE,                                     \
@@ -733,6 +785,13 @@ const struct scenario_of_path contained_scenarios[] = {
       .setup = { WHOLE, .instances = 1, .identity = "mode: mesh", .limited = 1 } },
     { "contained.slow_reading_as_full", slow_reading, .where = ONLY_THERE,
       .setup = { WHOLE, .instances = 1, .identity = "mode: mesh" } },
+    { "contained.bytes_that_are_not_read", bytes_that_are_not_read, .where = ONLY_THERE,
+      .setup = { WHOLE, .protocol = WORKLOAD_TCP, .instances = 1, .identity = "mode: mesh",
+                 .limited = 1 } },
+    { "contained.bytes_that_are_not_read_as_full", bytes_that_are_not_read, .where = ONLY_THERE,
+      .setup = { WHOLE, .protocol = WORKLOAD_TCP, .instances = 1, .identity = "mode: mesh" } },
+    SCENARIO(bytes_that_are_not_read, "_by_a_caller", 1, "mode: mesh", THREE(2),
+             .protocol = WORKLOAD_TCP),
     HONEST(its_usage_outlives_its_processes),
     HONEST(its_operator_gets_clear_answers),
     { NULL },

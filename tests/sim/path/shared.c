@@ -230,7 +230,7 @@ shed_links_after(struct mesh *m, uint32_t sender, uint64_t pause_ns)
     inbound_list_consumers(w->peers.inbound, &consumers);
     mesh_out_list_consumers(w->upstream.mesh_out, &consumers);
     GS_VEC_EACH(const struct consumer, c, &consumers.all) {
-        if (c->caller == CONSUMER_NODE)
+        if (c->usage.shared)
             c->shed(c->link);
     }
     gs_free(consumers.all.items);
