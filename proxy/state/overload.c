@@ -67,6 +67,12 @@ reserve_for_workers(const struct worker *w, size_t limit)
     return GS_MIN(wanted, most);
 }
 
+static bool
+is_frugal(const struct worker *w)
+{
+    return used_bytes(w, 0) > overload_limit(w) / 8;
+}
+
 /* Returns by how much the use plus `more` exceeds the level at which connections are closed, or
  * 0. */
 static size_t
@@ -258,7 +264,7 @@ overload_update(struct worker *w)
 {
     struct gs_block_pool *p = &w->loop->blocks;
     struct overload *o = &w->overload;
-    bool was_crowded = is_crowded(w);
+    bool was_crowded = is_crowded(w), was_frugal = is_frugal(w);
     bool grows = report(w, p->held_bytes, fixed_bytes_of(w));
     size_t limit = overload_limit(w), total = used_bytes(w, limit / 8 * 3);
     size_t own = p->held_bytes + o->fixed_bytes + o->replay_bytes;
@@ -272,8 +278,10 @@ overload_update(struct worker *w)
         p->pressure = GS_PRESSURE_TIGHT;
     else
         p->pressure = GS_PRESSURE_NONE;
-    p->frugal = used_bytes(w, 0) > limit / 8;
-    if (!p->frugal && w->exchanges.has_paused_uploads)
+    p->frugal = is_frugal(w);
+    if (p->frugal)
+        gs_buf_fini(&p->spare); /* it can have megabytes, which the limit does not count */
+    else if (w->exchanges.has_paused_uploads)
         worker_wake(w);
     atomic_store_explicit(&w->counters.held_bytes, own, memory_order_relaxed);
     o->recent_bytes = GS_MAX(o->recent_bytes, own);
@@ -288,7 +296,9 @@ overload_update(struct worker *w)
     /* Wake the worker that has to free memory, because it may have no events of its own. */
     if (overdraft(w, 0) > 0 && fullest_worker(w) != w)
         worker_wake(fullest_worker(w));
-    if (was_crowded == is_crowded(w))
+    /* If one of these levels was crossed, wake all workers. One without events would otherwise keep
+     * its bodies and its spare buffer, or stay frugal after the burst. */
+    if (was_crowded == is_crowded(w) && was_frugal == p->frugal)
         return;
     for (uint32_t i = 0; i < w->opts->workers; i++)
         worker_wake(w->proxy->workers[i]);

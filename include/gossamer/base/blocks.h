@@ -54,7 +54,8 @@ struct gs_block_pool {
      * memory is freed only when the turn ends. */
     bool overrun;
     /* Called when held_bytes differs from reported_bytes by OVERLOAD_STEP_BYTES. The callback
-     * updates reported_bytes, and must not change any queue. May be NULL. */
+     * updates reported_bytes, and must not change any queue. But it may free all that the pool
+     * keeps for reuse. May be NULL. */
     void (*on_change)(void *arg);
     void *arg;
     size_t reported_bytes;
@@ -76,7 +77,7 @@ struct gs_blocks {
 
 void gs_block_pool_init(struct gs_block_pool *p);
 void gs_block_pool_fini(struct gs_block_pool *p);
-void gs_block_pool_trim(struct gs_block_pool *p); /* frees the blocks that are kept for reuse */
+void gs_block_pool_trim(struct gs_block_pool *p); /* frees all that is kept for reuse */
 /* Records that an object now holds `bytes` of memory. *charged is the amount that was recorded for
  * the object before (0 at first), and is updated. */
 void gs_block_pool_charge(struct gs_block_pool *p, uint32_t *charged, size_t bytes);

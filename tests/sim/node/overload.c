@@ -6,6 +6,7 @@
 #include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
+#include "proxy/state/local.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/sessions.h"
@@ -616,6 +617,30 @@ a_quick_kind_finds_a_hang_among_long_calls(struct mesh *m)
     expect(m, m->instances[0].asked == 1);
 }
 
+/* Each worker has kept the buffer of a large prompt, which the memory limit does not count. Then
+ * one of them gets much traffic, and the others have no events. */
+static void
+spare_buffers_yield_to_traffic(struct mesh *m)
+{
+    struct proxy *p = m->nodes[0].proxy;
+    struct gs_loop *busy = p->workers[0]->loop;
+    uint32_t charged = 0;
+
+    mesh_run(m, SECOND);
+    for (uint32_t i = 0; i < m->setup.workers; i++) {
+        gs_buf_init(&p->workers[i]->loop->blocks.spare, 1000);
+        expect(m, gs_buf_reserve(&p->workers[i]->loop->blocks.spare, 1000));
+    }
+    loop_touch(busy);
+    gs_block_pool_charge(&busy->blocks, &charged, overload_limit(p->workers[0]) / 6);
+    mesh_run(m, MS);
+    expect(m, !GS_ANY(i, m->setup.workers, p->workers[i]->loop->blocks.spare.cap > 0));
+    loop_touch(busy);
+    gs_block_pool_charge(&busy->blocks, &charged, 0);
+    mesh_run(m, MS);
+    expect(m, !GS_ANY(i, m->setup.workers, p->workers[i]->loop->blocks.frugal));
+}
+
 #define SCENARIO(run, place, ...)                                                                  \
     {                                                                                              \
         "overload." #run, run, .where = place, .setup = { WHOLE, __VA_ARGS__ }                     \
@@ -628,6 +653,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(an_outage_gets_few_retries, ANYWHERE, .workers = 4),
     SCENARIO(an_outage_with_retry_after_gets_few_retries, ONLY_THERE),
     SCENARIO(futile_retries_end_soon, ONLY_THERE, .instances = 4),
+    SCENARIO(spare_buffers_yield_to_traffic, ONLY_HERE, .workers = 4),
     SCENARIO(a_take_over_keeps_the_judgement, ONLY_THERE),
     SCENARIO(errors_in_a_burst_are_retried, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(retries_that_work_cost_nothing, ONLY_THERE),
