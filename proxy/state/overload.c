@@ -3,13 +3,14 @@
  * them (see overload.h). shed.c frees memory when there is an excess. */
 #include "proxy/state/overload.h"
 
+#include <gossamer/base/clock.h>
 #include <gossamer/base/trim.h>
 #include <gossamer/limits/requests.h>
 
 #include "proxy/state/local.h"
 
 #define TRIM_DELAY_MS 20 /* wait before a trim, because more is often freed soon */
-/* The interval at which free heap memory is returned to the system while more than half of the
+/* The interval at which free heap memory is returned to the system while more than a quarter of the
  * memory limit is used. */
 #define TRIM_BUSY_MS 50
 #define CONNECTION_BYTES 1280 /* the approximate fixed size of a connection */
@@ -205,9 +206,12 @@ overload_next_evicted(struct worker *w)
  * limit again. So the heap is trimmed when its use has fallen by 1/32 of the limit.
  *
  * But the process also grows while that use stays the same. New buffers touch the pages that a trim
- * has returned, while old ones leave theirs behind. And a large body gets a mapping of its own,
- * so it reuses nothing. That matters only near the limit, so there the heap is trimmed
- * regularly. */
+ * has returned, while old ones leave theirs behind. So even light traffic can make the heap as
+ * large as it has ever been, which may be three quarters of the limit. Sockets and large bodies
+ * reuse none of that, because a large body gets a mapping of its own. So while traffic uses more
+ * than a quarter of the limit, a worker whose use changes trims the heap, unless any worker has
+ * just done so. It does not wait for a timer, because a flood can fill a small limit within one
+ * turn of the loop. Above half of the limit, each worker also trims regularly. */
 
 static size_t
 heap_bytes_of(const struct worker *w)
@@ -224,6 +228,7 @@ overload_trim(struct worker *w)
     /* Empty the block pool first, because its cached blocks would keep pages of the heap in use. */
     gs_block_pool_trim(&w->loop->blocks);
     gs_trim_heap();
+    atomic_store(&w->proxy->trimmed_ms, gs_clock_ns() / 1000000); /* a large heap takes a while */
 }
 
 static void
@@ -231,13 +236,16 @@ watch_heap(struct worker *w)
 {
     struct overload *o = &w->overload;
     size_t bytes = heap_bytes_of(w), limit = overload_limit(w);
+    size_t used = used_bytes(w, 0) + atomic_load(&w->proxy->replay_bytes);
 
     o->heap_peak_bytes = GS_MAX(o->heap_peak_bytes, bytes);
+    if (used > limit / 4 && w->loop->now_ms > atomic_load(&w->proxy->trimmed_ms) + TRIM_BUSY_MS)
+        overload_trim(w);
     if (gs_timer_armed(&o->trim))
         return;
     if (o->heap_peak_bytes - bytes > limit / 32 / w->opts->workers)
         gs_loop_arm(w->loop, &o->trim, TRIM_DELAY_MS);
-    else if (used_bytes(w, 0) + atomic_load(&w->proxy->replay_bytes) > limit / 2)
+    else if (used > limit / 2)
         gs_loop_arm(w->loop, &o->trim, TRIM_BUSY_MS);
 }
 

@@ -72,7 +72,8 @@ void overload_start(struct worker *w, void (*on_excess)(struct gs_defer *d),
                     void (*on_timer)(struct gs_timer *t), void (*on_trim)(struct gs_timer *t));
 void overload_trim(struct worker *w); /* returns free memory to the system */
 void overload_stop(struct worker *w);
-/* Call when the limit, or the use by other workers, may have changed. Closes nothing at once. */
+/* Call when the limit, or the use by other workers, may have changed. Closes nothing at once, but
+ * may free what the block pool keeps for reuse. */
 void overload_update(struct worker *w);
 /* Returns the memory limit in bytes, which applies to all workers together. */
 size_t overload_limit(const struct worker *w);

@@ -59,6 +59,7 @@ struct proxy {
     /* The memory of all workers in buffers, in the fixed state of connections and requests, and in
      * bodies that are kept for retries. See overload.h. */
     _Atomic size_t held_bytes, fixed_bytes, replay_bytes;
+    _Atomic uint64_t trimmed_ms; /* when a worker last returned free heap memory to the system */
     /* The part of the retry budget that does not depend on traffic, by service id. There are
      * SERVICES_MAX entries, but unused pages take no memory. */
     struct retry_floor *retry_floors;

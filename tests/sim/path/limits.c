@@ -543,6 +543,31 @@ a_full_heap_is_trimmed_regularly(struct mesh *m)
     mesh_until(m, m->calls_open == 0);
 }
 
+/* Light traffic can leave the heap as large as it has ever been, and a flood is faster than a
+ * timer. The spare buffer shows a trim, because that frees it too. Kept bodies do not make the
+ * worker frugal, which would be the other reason to free it. */
+static void
+the_heap_is_trimmed_when_a_burst_begins(struct mesh *m)
+{
+    struct worker *w = m->nodes[0].proxy->workers[0];
+    struct gs_buf *spare = &w->loop->blocks.spare;
+    struct replay bodies[6] = { 0 };
+
+    mesh_run(m, SECOND);
+    loop_touch(w->loop);
+    for (size_t i = 0; i < GS_COUNT(bodies); i++) {
+        bool is_first_above_a_quarter = i == 3;
+
+        gs_buf_fini(spare);
+        gs_buf_init(spare, 1000);
+        expect(m, gs_buf_reserve(spare, 1000));
+        expect(m, overload_keep(w, &bodies[i], overload_limit(w) / 14));
+        expect(m, (spare->cap == 0) == is_first_above_a_quarter);
+    }
+    for (size_t i = 0; i < GS_COUNT(bodies); i++)
+        overload_release(w, &bodies[i]);
+}
+
 /* The burst is too small for overload.timer. Its exchanges are kept until the heap is trimmed. */
 static void
 freed_memory_is_returned(struct mesh *m)
@@ -651,6 +676,8 @@ const struct scenario_of_path limit_scenarios[] = {
     { "overload.freed_memory_is_returned", freed_memory_is_returned, .where = ONLY_HERE,
       .setup = { SMALL_LIMIT } },
     { "overload.a_full_heap_is_trimmed_regularly", a_full_heap_is_trimmed_regularly,
+      .where = ONLY_HERE, .setup = { SMALL_LIMIT } },
+    { "overload.the_heap_is_trimmed_when_a_burst_begins", the_heap_is_trimmed_when_a_burst_begins,
       .where = ONLY_HERE, .setup = { SMALL_LIMIT } },
     { "overload.idle_connections_to_instances_are_charged",
       idle_connections_to_instances_are_charged, .where = ONLY_HERE },
