@@ -564,6 +564,10 @@ the_heap_is_trimmed_when_a_burst_begins(struct mesh *m)
         expect(m, overload_keep(w, &bodies[i], overload_limit(w) / 14));
         expect(m, (spare->cap == 0) == is_first_above_a_quarter);
     }
+    mesh_run(m, 100 * MS);
+    loop_touch(w->loop);
+    overload_update(w);
+    expect(m, spare->cap == 0);
     for (size_t i = 0; i < GS_COUNT(bodies); i++)
         overload_release(w, &bodies[i]);
 }
