@@ -1,6 +1,6 @@
 # This workflow has not been run on GitHub yet. It passes actionlint.
 #
-# A tag such as v0.5.0 builds all files and tests them. If CI passes too, it attests where they come from, pushes the image
+# A tag such as v0.6.0 builds all files and tests them. If CI passes too, it attests where they come from, pushes the image
 # and the chart to GitHub's registry, and publishes the release. A run by hand only builds and tests.
 name: Release
 

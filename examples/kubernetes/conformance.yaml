@@ -8,7 +8,7 @@ implementation:
   organization: gossamer
   project: gossamer
   url: README.md
-  version: 0.5.0
+  version: 0.6.0
 kind: ConformanceReport
 mode: default
 profiles:

@@ -3,7 +3,7 @@
 
 struct json_out;
 
-const char *build_version(void); /* "0.5.0" */
+const char *build_version(void); /* "0.6.0" */
 const char *build_commit(void);  /* 12 hex digits, or "unknown" */
 /* One word that differs between two builds, also if they have the same commit or none. */
 const char *build_identity(void);
