@@ -1,21 +1,10 @@
-# The manual as a site: `./run manual` builds it from examples/. .ci/manual.py adds the navigation
-# and the repository's address, so a new page needs no entry here.
+# The manual as a site: `./run manual` builds it from docs/. .ci/manual.py adds the navigation
+# and the repository's address, so a new page needs only a link in docs/README.md.
 site_name: Gossamer
 site_description: A service mesh in one binary, for services, databases and AI agents
-docs_dir: examples
+docs_dir: docs
 site_dir: build-manual/site
 hooks: [.ci/manual.py]
-
-# The site has the pages and their pictures. /assets is the theme's. Links to the other files lead to
-# the repository.
-exclude_docs: |
-  *.*
-  preflight
-  Containerfile
-  !*.md
-  !*.png
-  !/assets/**
-  .venv/
 
 validation:
   omitted_files: warn

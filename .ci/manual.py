@@ -6,7 +6,7 @@ import posixpath
 import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-MANUAL = ROOT / "examples"
+MANUAL = ROOT / "docs"
 LINK = re.compile(r"(?<=\]\()([^)#:\s]+)(#[^)\s]*)?(?=\))")  # the path and the anchor of a relative link
 ITEM = re.compile(r"^(- |\d+\. ).*(?:\n+  .*)*", re.M)  # with its indented lines
 FENCED = re.compile(r"(^ *```.*?^ *```)", re.M | re.S)
@@ -14,7 +14,7 @@ FENCED = re.compile(r"(^ *```.*?^ *```)", re.M | re.S)
 
 def repository():
     """In a workflow, that is the repository being built. Otherwise it is the one that the page Install names."""
-    named = re.search(r"repository=(\S+)", (MANUAL / "install/README.md").read_text())[1]
+    named = re.search(r"repository=(\S+)", (MANUAL / "install/linux.md").read_text())[1]
     return "https://github.com/" + os.environ.get("GITHUB_REPOSITORY", named)
 
 
@@ -39,10 +39,6 @@ def places():
     return found
 
 
-def title(page):
-    return re.match(r"# (.*)", (MANUAL / page).read_text())[1].replace("`", "")
-
-
 def section(entries, name):
     """The entries of the section with this name, which is added if it is missing."""
     for entry in entries:
@@ -53,26 +49,13 @@ def section(entries, name):
 
 
 def navigation():
-    """The order of the front page. The other pages of a folder stand below its README."""
-    top, seen, linked = [{"Home": "README.md"}], set(), list(places())
+    """The order of the front page. MkDocs fails on a page that the front page does not link."""
+    top = [{"Home": "README.md"}]
     for page, headings in places().items():
         entries = top
         for heading in headings:
             entries = section(entries, heading)
-        folder = posixpath.dirname(page)
-        readme = posixpath.join(folder, "README.md")
-        if not (folder and (MANUAL / readme).exists()):
-            entries.append(page)
-        elif folder not in seen:
-            seen.add(folder)
-            others = {f"{folder}/{path.name}" for path in (MANUAL / folder).glob("*.md")} - {readme}
-            pages = [p for p in linked if p in others] + sorted(others.difference(linked))
-            if not pages:
-                entries.append(readme)
-            elif headings[-1:] == (title(readme),):  # "Reference" needs no second level of that name
-                entries += [{"Overview": readme}, *pages]
-            else:
-                entries.append({title(readme): [{"Overview": readme}, *pages]})
+        entries.append(page)
     return top
 
 
@@ -91,7 +74,7 @@ def from_github(text):
 
 
 def on_page_markdown(markdown, page, config, files):
-    folder = posixpath.join("examples", posixpath.dirname(page.file.src_uri))
+    folder = posixpath.join("docs", posixpath.dirname(page.file.src_uri))
 
     def rewrite(link):
         """A link to a file that the site lacks, such as source code or a manifest, leads to the repository."""
@@ -100,7 +83,7 @@ def on_page_markdown(markdown, page, config, files):
         if not (ROOT / target).exists():
             return link[0]  # MkDocs warns about it
         shown = posixpath.join(target, "README.md") if (ROOT / target).is_dir() else target  # as on GitHub
-        file = files.get_file_from_path(posixpath.relpath(shown, "examples"))
+        file = files.get_file_from_path(posixpath.relpath(shown, "docs"))
         if file and file.inclusion.is_included():
             return posixpath.relpath(shown, folder) + anchor
         return f"{config.repo_url}/blob/main/{target}{anchor}"

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""reference.py PROGRAM [--write] - generates examples/reference/ and the chart's own CRDs from the tables of
+"""reference.py PROGRAM [--write] - generates docs/reference/ and the chart's own CRDs from the tables of
 the source and from the program's help. Without --write, it fails if a file is stale."""
 
 import collections
@@ -12,7 +12,7 @@ import subprocess
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-FOLDER = ROOT / "examples/reference"
+FOLDER = ROOT / "docs/reference"
 PRODUCT = {
     path: path.read_text()
     for top in ("include", "mesh", "proxy")
@@ -218,7 +218,7 @@ KINDS = list(read_kinds())
 EXAMPLES = {
     "VirtualService": (
         "route requests by weight, path or header; timeouts and retries",
-        "canary",
+        "traffic/routing.md",
         """
   hosts: [web]
   http:
@@ -229,7 +229,7 @@ EXAMPLES = {
     ),
     "HTTPRoute": (
         "route requests with the Gateway API",
-        "manifests",
+        "reference/compatibility.md",
         """
   parentRefs: [{ group: "", kind: Service, name: web }]
   rules:
@@ -239,7 +239,7 @@ EXAMPLES = {
     ),
     "GRPCRoute": (
         "route gRPC calls by service and method",
-        "grpc",
+        "traffic/grpc-tcp.md",
         """
   parentRefs: [{ group: "", kind: Service, name: web }]
   rules:
@@ -248,7 +248,7 @@ EXAMPLES = {
     ),
     "RateLimit": (
         "limit the rate of requests, or give agents a budget of model tokens or money",
-        "limits budgets",
+        "traffic/rate-limits.md agents/budgets.md",
         """
   host: web
   limits:
@@ -256,14 +256,14 @@ EXAMPLES = {
     ),
     "Pricing": (
         "set the prices of language models",
-        "cost",
+        "agents/cost.md",
         """
   models:
     - { names: ["my-model*"], input: 0.25, cachedInput: 0.025, output: 2 }""",
     ),
     "DestinationRule": (
         "name versions; load balancing, connection limits, circuit breaking and TLS",
-        "canary",
+        "traffic/routing.md",
         """
   host: web
   trafficPolicy:
@@ -274,7 +274,7 @@ EXAMPLES = {
     ),
     "Rollout": (
         "release a version in steps, with automatic rollback",
-        "rollout",
+        "traffic/rollouts.md",
         """
   host: web
   to: v2
@@ -283,7 +283,7 @@ EXAMPLES = {
     ),
     "AuthorizationPolicy": (
         "decide who may call a service",
-        "authorization",
+        "security/authorization.md",
         """
   targetRefs: [{ kind: Service, name: web }]
   rules:
@@ -292,13 +292,13 @@ EXAMPLES = {
     ),
     "PeerAuthentication": (
         "require mutual TLS",
-        "authorization",
+        "security/authorization.md",
         """
   mtls: { mode: STRICT }""",
     ),
     "RequestAuthentication": (
         "verify the JWTs of end users",
-        "jwt",
+        "security/jwt.md",
         """
   targetRefs: [{ kind: Service, name: web }]
   jwtRules:
@@ -306,7 +306,7 @@ EXAMPLES = {
     ),
     "Maintenance": (
         "drain a node, a service or an instance",
-        "maintenance",
+        "operate/maintenance.md",
         """
   node: a2
   drain: true
@@ -314,7 +314,7 @@ EXAMPLES = {
     ),
     "ServiceEntry": (
         "add a server outside the mesh",
-        "providers",
+        "agents/providers.md",
         """
   hosts: [api.example.com]
   resolution: DNS
@@ -322,7 +322,7 @@ EXAMPLES = {
     ),
     "WeightOverride": (
         "change the weights of a route without editing it",
-        "kubernetes",
+        "install/kubernetes.md",
         """
   splits:
     - destinations:
@@ -411,8 +411,8 @@ def kinds():
     headings = {}
     for kind in KINDS:
         pages = " and ".join(
-            f"[{folder}]({os.path.relpath(FOLDER.parent / folder, FOLDER)})"
-            for folder in EXAMPLES[kind.name][1].split()
+            f"[{pathlib.Path(page).stem}]({os.path.relpath(FOLDER.parent / page, FOLDER)})"
+            for page in EXAMPLES[kind.name][1].split()
         )
         text += (
             f"\n## {kind.name}\n\n{ABOUT[kind.spec]}\n\n```yaml\n{example_of(kind)}```\n\n"
@@ -659,7 +659,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
 }
 
 
-# The metrics that examples/install/stability.md promises: those that an operator needs for alerts,
+# The metrics that docs/install/stability.md promises: those that an operator needs for alerts,
 # dashboards and scaling. Any other metric is internal, and so a new one is until it is added here.
 STABLE_METRICS = re.compile(
     r"""process_.* | istio_.* | gossamer_(
@@ -710,13 +710,15 @@ def metrics():
     assert not scaled, f"promtool accepts only seconds and bytes as units: {scaled}"
     stable = {name for name in found if STABLE_METRICS.fullmatch(name)}
     istio = {name for name in found if name.startswith("istio_")}
-    monitoring = "".join(path.read_text() for path in (ROOT / "examples/monitoring").glob("*.*"))
+    monitoring = "".join(
+        path.read_text() for path in [*(ROOT / "examples/monitoring").glob("*.*"), ROOT / "docs/operate/monitoring.md"]
+    )
     unpromised = set(re.findall(r"gossamer_\w+", monitoring)) & found.keys() - stable
     assert not unpromised, f"our own alerts or dashboards use internal metrics: {unpromised}"
     sections = (
         (
             "`/metrics`",
-            "These metrics [stay stable](../examples/install/stability.md), so you can build alerts and dashboards on them.",
+            "These metrics [stay stable](../docs/install/stability.md), so you can build alerts and dashboards on them.",
             stable - istio,
         ),
         (
@@ -729,7 +731,7 @@ def metrics():
     )
     return (
         "Each node serves its own metrics on its admin port, by default at `http://127.0.0.1:4191/metrics`.\n"
-        "[Monitor a mesh](../examples/monitoring/README.md) explains which of them to watch.\n\n"
+        "[Monitor a mesh](../docs/operate/monitoring.md) explains which of them to watch.\n\n"
         "If a label has few values, they are in brackets behind it. A histogram also has the label `le`. The values of `reason` and `flag` for requests\n"
         "are on the page of [errors](errors.md#why-a-request-ended). The metrics of a service appear with its first request, and rare ones with their first event.\n"
         + "".join(
@@ -837,7 +839,7 @@ def errors():
     return (
         "## Why a request ended\n\nThe reason is a label of `gossamer_request_errors_total`, or of `gossamer_requests_unrouted_total` if the request has reached no service.\n"
         "The flag appears in `why` and the access log.\n"
-        "[Find out why a request failed](../examples/failed-request/README.md) says what to do.\n\n"
+        "[Find out why a request failed](../docs/operate/troubleshooting.md) says what to do.\n\n"
         + table(["reason", "status", "flag", "meaning"], reasons)
         + "\n## Codes of errors and warnings\n\nCommands print them with the place and a hint. A code never changes its meaning.\n\n"
         + table(["code", "meaning"], sorted(codes.items()))
@@ -946,7 +948,7 @@ def limits():
     page = (
         "These values are compiled into the program. Some are defaults that the [configuration](configuration.md) or a policy can change.\n"
         "The names are those in `include/gossamer/limits/`. A worker is one thread of the proxy (`proxy.workers`).\n"
-        "[Supported manifests](../examples/manifests/README.md#limits) has a short list of the limits that you are most likely to reach.\n"
+        "[Supported manifests](../docs/reference/compatibility.md#limits) has a short list of the limits that you are most likely to reach.\n"
     )
     count = 0
     for title, section in sections.items():
@@ -981,11 +983,14 @@ PAGES = {
 def main():
     pages = {name: f"# {title}\n\n{write()}" for name, (title, _, write) in PAGES.items()}
     pages["README.md"] = (
-        "# Reference\n\n`./run reference` generates these pages from the source, so do not edit them.\n\n"
+        "# Reference\n\n`./run reference` generates the pages below from the source, so do not edit them.\n\n"
         + "".join(f"- [{title}]({name}): {about}\n" for name, (title, about, _) in PAGES.items())
     )
     # Lint reads the links in this file from its own folder.
-    files = {FOLDER / name: text.replace("](../examples/", "](../") for name, text in pages.items()}
+    files = {
+        FOLDER / name: text.replace("](../docs/reference/", "](").replace("](../docs/", "](../")
+        for name, text in pages.items()
+    }
     stale = []
     for path, text in {**files, CHART / "crds.yaml": crds()}.items():
         if "--write" in sys.argv:

@@ -175,17 +175,18 @@ FUNCTION_LOOK, FUNCTION_MAX = 70, 150
 WIDTH_MAX = 100
 ASSERTIONS = re.compile(r"\bGS_(DEBUG_)?ASSERT\(")
 
-TOP = ("gossip", "proxy", "mesh", "include", "examples", "tests")
+TOP = ("gossip", "proxy", "mesh", "include", "docs", "examples", "tests")
 C_SUFFIXES = (".c", ".h")
 SOURCE_SUFFIXES = (".c", ".h", ".def", ".py", ".sh")
 
-# References to other files. A URL or the middle of a longer path does not start one.
-DOCUMENT = re.compile(r"(?<![\w./:*-])[\w./][\w./-]*\.md\b")
+# References to other files. A URL, a variable or the middle of a longer path does not start one.
+DOCUMENT = re.compile(r"(?<![\w./:*$-])[\w./][\w./-]*\.md\b")
 PARENT = re.compile(r"(?<![\w./:*%\\)}-])(?:\.\./)+[A-Za-z][\w-]*(?![\w.-]*\.md\b)[\w.-]*")
+HINT = re.compile(r"(?<![\w./-])(?:docs|examples)/[\w./-]*\w")  # in a message of the program
 LINK = re.compile(r"\]\(([^)#:\s]*)(?:#([^)\s]*))?\)")  # the file and the anchor
 FENCED = re.compile(r"^ *```.*?^ *```", re.M | re.S)
 HEADING = re.compile(r"^#{1,6} +(.*)", re.M)
-FRONT_PAGE = "examples/README.md"  # of the manual
+FRONT_PAGE = "docs/README.md"  # of the manual
 INSTALLED = "/usr/share/doc/gossamer/"  # the package puts files of the top level there
 TEST_TREES = "tests/tidy.py"  # its self-test names files that do not exist
 
@@ -590,7 +591,9 @@ def check_folders(tree):
 
 def references(path, text):
     """(position, name, may it be relative to any folder?) of the files that a text refers to."""
-    if path.endswith(C_SUFFIXES):  # only comments: strings and members are data
+    if path.endswith(C_SUFFIXES):  # only comments and hints: other strings and members are data
+        for m in HINT.finditer(text) if not path.startswith("tests/") else ():
+            yield m.start(), os.path.relpath(m.group(), os.path.dirname(path)), False
         text = blanked(text, ("string", "char"))
         spans = [m.span() for m in LEXEMES.finditer(text)]
     else:
@@ -599,7 +602,10 @@ def references(path, text):
         for m in DOCUMENT.finditer(text, start, end):
             yield m.start(), m.group(), not m.group().startswith(("../", "/"))
         for m in PARENT.finditer(text, start, end):
-            yield m.start(), m.group().rstrip("."), False
+            name = m.group().rstrip(".")
+            if path.startswith("docs/") and text[m.start() - 2 : m.start()] != "](":
+                name = os.path.relpath("examples/any/" + name, os.path.dirname(path))  # where its commands run
+            yield m.start(), name, False
     if path.endswith(".md"):
         for m in LINK.finditer(text):
             yield m.start(1), m.group(1) or ".", False
@@ -673,7 +679,9 @@ def check_pages(tree):
                 yield Finding(
                     path, line, "anchor", "%s has no heading for #%s: link to one that it has" % (page, anchor)
                 )
-    unreached = {path for path in pages if path.startswith("examples/")}
+    if FRONT_PAGE not in pages:
+        yield Finding(FRONT_PAGE, 1, "manual", "the manual has no front page")
+    unreached = {path for path in pages if path.startswith("docs/")}
     waiting = [FRONT_PAGE]
     while waiting:
         path = waiting.pop()
@@ -795,7 +803,7 @@ GOOD = {
     "mesh/model/catalog/catalog.h": "#pragma once\n",
     "mesh/model/catalog/catalog.c": '#include "mesh/model/catalog/catalog.h"\n#include <gossamer/model.h>\n',
     "mesh/config/README.md": "json.c\n",
-    "mesh/config/json.c": "#include <jansson.h>\n",
+    "mesh/config/json.c": '#include <jansson.h>\nconst char *hint = "see docs/split/more.md.";\n',
     "tests/unit/README.md": "`test_*.c`: one for each source file\n",
     "tests/unit/test_h1.c": "/* test_h1.c - see h1.h. */\n"
     "#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n"
@@ -805,11 +813,12 @@ GOOD = {
     ".github/CONTRIBUTING.md": "[a](../README.md), wire/README.md, ../build/gossamer, ../mesh.\n",
     ".ci/bare": "curl http://web/a/../b; dh_compress -X.md; ls /usr/share/doc/gossamer/README.md\n",
     "tests/unit/paths.h": '#pragma once\n/* See mesh/README.md. */\nint x = f(ctx.md, "../etc/a.md");\n',
-    "examples/README.md": "# Manual\n[a](#manual) [b](split/) [c](../README.md)\n"
+    "docs/README.md": "# Manual\n[a](#manual) [b](split/) [c](../README.md)\n"
     "[d](https://example.org/#d) [e](../mesh/main.c#L1)\n",
-    "examples/split/README.md": "[a](more.md#what-stat-counts-and-why) [b](more.md#limits-1)\n",
-    "examples/split/more.md": "## What `stat` counts, and [why](README.md)?\n## Limits\n## Limits\n"
-    "```sh\n# comment\necho [a](#nowhere)\n```\n",
+    "docs/split/README.md": "[a](more.md#what-stat-counts-and-why) [b](more.md#limits-1)\n",
+    "docs/split/more.md": "## What `stat` counts, and [why](README.md)?\n## Limits\n## Limits\n"
+    "```sh\n# comment\necho [a](#nowhere)\ncd ../web\n```\n",
+    "examples/web/web.yaml": "",
     "meson.build": "project('x', 'c')\n",
 }
 
@@ -951,6 +960,9 @@ def cases():
         yield case("reference", "proxy/pool.c", "/* See %s. */\n" % text)
         for path in ("README.md", "mesh/README.md", ".github/CONTRIBUTING.md", ".ci/bare"):
             yield case("reference", path, "# See %s.\n" % text)
+    for text in ("docs/gone.md", "examples/gone"):
+        yield case("reference", "proxy/pool.c", 'const char *hint = "see %s";\n' % text)
+    yield case("reference", "docs/split/more.md", "    cd ../split\n")
     for link in ("gone.c", "gone.md#a", "wire/README.md", "../mesh/gone.c", "../../LICENSE"):
         yield case("reference", "mesh/README.md", "[a](%s)\n" % link)
 
@@ -962,17 +974,18 @@ def cases():
         "split/more.md#comment",
         "../mesh/README.md#manual",
     ):
-        yield case("anchor", "examples/README.md", "[a](%s)\n" % link)
-    yield case("anchor", "README.md", "[a](examples/README.md#gone)\n")
-    yield case("anchor", "examples/split/more.md", "[a](#gone)\n")
-    lost = {"examples/lost.md": "[a](lost.md) [b](README.md)\n"}
-    yield "manual", lost, "examples/lost.md", 1
+        yield case("anchor", "docs/README.md", "[a](%s)\n" % link)
+    yield case("anchor", "README.md", "[a](docs/README.md#gone)\n")
+    yield case("anchor", "docs/split/more.md", "[a](#gone)\n")
+    yield "manual", {path: None for path in GOOD if "docs/" in path + GOOD[path]}, FRONT_PAGE, 1
+    lost = {"docs/lost.md": "[a](lost.md) [b](README.md)\n"}
+    yield "manual", lost, "docs/lost.md", 1
     for path, text in (
-        ("README.md", "[a](examples/lost.md)\n"),
-        ("examples/README.md", "`lost.md`\n"),
-        ("examples/README.md", "```\n[a](lost.md)\n```\n"),
+        ("README.md", "[a](docs/lost.md)\n"),
+        ("docs/README.md", "`lost.md`\n"),
+        ("docs/README.md", "```\n[a](lost.md)\n```\n"),
     ):
-        yield "manual", {**lost, path: GOOD[path] + text}, "examples/lost.md", 1
+        yield "manual", {**lost, path: GOOD[path] + text}, "docs/lost.md", 1
 
     many = ["many%d.c" % i for i in range(FOLDER_MAX)]
     yield (

@@ -87,4 +87,4 @@ jobs:
       - name: Publish the release
         run: |
           gh release create "$GITHUB_REF_NAME" build-release/gossamer-* build-release/SHA256SUMS --repo "$GITHUB_REPOSITORY" \
-            --verify-tag --notes "[Install]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/tree/$GITHUB_REF_NAME/examples/install) explains these files, and CHANGELOG.md lists the changes."
+            --verify-tag --notes "[Install]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/docs/install/linux.md) explains these files, and CHANGELOG.md lists the changes."

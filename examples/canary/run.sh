@@ -1,7 +1,7 @@
 #!/bin/sh
-# run.sh [GOSSAMER] - runs all steps of README.md. After each step it sends 200 requests and counts
-# the responses of each version. It cleans up at the end. GOSSAMER is the path of the program, if it
-# is not in PATH.
+# run.sh [GOSSAMER] - runs all steps of docs/traffic/routing.md. After each step it sends 200 requests
+# and counts the responses of each version. It cleans up at the end. GOSSAMER is the path of the
+# program, if it is not in PATH.
 set -eu
 
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)

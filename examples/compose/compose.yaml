@@ -1,4 +1,5 @@
-# The agents of ../agents, each in a container, with one gossamer node between them. See README.md.
+# The agents of ../agents, each in a container, with one gossamer node between them.
+# See docs/install/docker.md.
 name: shop
 
 x-gossamer: &gossamer

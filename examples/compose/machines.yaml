@@ -1,4 +1,4 @@
-# Opens the node of compose.yaml to other machines. README.md explains the four variables.
+# Opens the node of compose.yaml to other machines. docs/install/docker.md explains the four variables.
 services:
   gossamer:
     ports: ["4190:4190", "4190:4190/udp", "4143:4143"]

@@ -1,4 +1,5 @@
-# An example of a DestinationRule and a VirtualService. README.md lists all supported fields.
+# An example of a DestinationRule and a VirtualService.
+# docs/reference/compatibility.md lists all supported fields.
 apiVersion: networking.istio.io/v1
 kind: DestinationRule
 metadata:

@@ -1,4 +1,4 @@
-/* site.h - sites, with which one mesh can contain several clusters (examples/sites/README.md).
+/* site.h - sites, with which one mesh can contain several clusters (docs/traffic/multi-cluster.md).
  *
  * A site is one Kubernetes cluster with the VMs that follow its policy, or only VMs. Two questions
  * about another node depend on it:

@@ -93,7 +93,7 @@ def check_versions():
     built = dict(re.findall(r"dependency\((?:portable \? \S+ : )?'(.*?)'.*version: '>=(.*?)'", meson))
     built["meson"] = re.search(r"meson_version: '>=(.*?)'", meson)[1]
     assert built.pop("libcrypto") == built["libssl"]
-    page = (TOP / "examples/install/packaging.md").read_text()
+    page = (TOP / "docs/reference/packaging.md").read_text()
     rows = re.findall(r"^\| (\S+) \| (?:`(.*?)`.*?)? ?\| ([\d.]+) \|", page, re.M)
     assert ours == built == {module or name: version for name, module, version in rows}, (ours, built, rows)
     for option in re.findall(r"^option\('(\w+)'", (TOP / "meson_options.txt").read_text(), re.M):

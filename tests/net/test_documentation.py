@@ -24,7 +24,7 @@ from lib.http1 import Client
 from lib.tcp import Echo, connect
 from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
 
-EXAMPLES = ROOT / "examples"
+DOCS, EXAMPLES = ROOT / "docs", ROOT / "examples"
 
 
 @contextlib.contextmanager
@@ -46,9 +46,11 @@ def running(*args):
 def copy(tmp_path):
     """Copies an example, with an IP address and a folder of its own in the place of the real ones."""
 
-    def make(name):
+    def make(name, page=None):
         host, folder = new_address(), tmp_path / name
         shutil.copytree(EXAMPLES / name, folder)
+        if page:
+            shutil.copy(DOCS / page, folder / "page")
         write_key(tmp_path / "gossip.key", None)
         for path in folder.iterdir():
             text = re.sub(r"127\.0\.0\.1|10\.0\.0\.1", host, path.read_text())
@@ -69,7 +71,7 @@ def test_the_security_policy_has_at_most_900_words():
 
 def test_each_promise_of_security_names_a_test_that_exists():
     promises = re.findall(r"^(\d+)\. ", (ROOT / ".github/SECURITY.md").read_text(), re.M)
-    rows = re.findall(r"^\| (\d+) \| `(.*?)` \|(.*?)\|", (EXAMPLES / "security/tests.md").read_text(), re.M)
+    rows = re.findall(r"^\| (\d+) \| `(.*?)` \|(.*?)\|", (DOCS / "security/tests.md").read_text(), re.M)
     assert promises == [str(number + 1) for number in range(len(promises))]
     assert {promise for promise, _, test in rows if test.strip()} == set(promises)
     for _, path, test in rows:
@@ -122,7 +124,7 @@ wait"""
 
 
 def test_the_canary_example(copy, tmp_path):
-    """run.sh does what its README shows, in steps of 200 requests."""
+    """run.sh does what its page shows, in steps of 200 requests."""
     if not shutil.which("curl"):
         pytest.skip("curl is not installed: examples/canary/run.sh was not tested")
     folder, _ = copy("canary")
@@ -142,8 +144,8 @@ def test_the_canary_example(copy, tmp_path):
 
 
 def test_the_git_example(mesh, tmp_path):
-    """The commands of its README, with the difference that it shows."""
-    page = (EXAMPLES / "git" / "README.md").read_text()
+    """The commands of its page, with the difference that it shows."""
+    page = (DOCS / "operate/gitops.md").read_text()
     folder = shutil.copytree(EXAMPLES / "git" / "policy", tmp_path / "policy")
     command, shown = re.search(r"^\$ gossamer (.*)\n((?s:.*?))```", page, re.M).groups()
     *sync, dry_run = [str(folder) if word == "policy" else word for word in command.split()]
@@ -160,11 +162,12 @@ def test_three_releases_from_git(tmp_path):
     if not shutil.which("curl"):
         pytest.skip("curl is not installed: the releases of examples/git were not tested")
     host = new_address()
-    for name in "git/README.md", "git/gossamer.yaml", "kubernetes/article.yaml":
+    for name in "git/gossamer.yaml", "kubernetes/article.yaml":
         (tmp_path / name).parent.mkdir(exist_ok=True)
         text = (EXAMPLES / name).read_text().replace("127.0.0.1", host)
         (tmp_path / name).write_text(text.replace("/tmp/", f"{tmp_path}/"))
-    section = (tmp_path / "git" / "README.md").read_text().split("## Three releases")[1]
+    section = (DOCS / "operate/gitops.md").read_text().split("## Three releases")[1]
+    section = section.replace("127.0.0.1", host).replace("/tmp/", f"{tmp_path}/")
     script = re.sub(r"&& count +#.*", "&& echo ==== && count", "\n".join(re.findall(r"^    (.*)", section, re.M)))
     p = subprocess.run(
         ["timeout", str(DEADLINE_S), "bash", "-ec", "trap 'kill $(jobs -p) 2>/dev/null || :' EXIT\n" + script],
@@ -202,7 +205,7 @@ def test_the_pipeline_of_a_rollout_removes_no_version_with_requests(mesh, event,
     n = mesh.node()
     n.cli("register", "tools", apps["v1"].address, "--label", "version=v1")
     mesh.wait_endpoints("tools", {apps["v1"].address: "healthy"})
-    script = re.search(r"## In a pipeline.*?```sh\n(.*?)```", (EXAMPLES / "rollout/README.md").read_text(), re.S)[1]
+    script = re.search(r"## In a pipeline.*?```sh\n(.*?)```", (DOCS / "traffic/rollouts.md").read_text(), re.S)[1]
     during = {"timeout": "kill $!", "v1 is lost": "remove v1; kill $!"}.get(event, f"gossamer {event}")
     commands = f"""
         v1={apps["v1"].address} v2={apps["v2"].address}
@@ -231,14 +234,14 @@ def test_the_pipeline_of_a_rollout_removes_no_version_with_requests(mesh, event,
 
 
 def test_the_grpc_example(copy, tmp_path):
-    """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has grpcio."""
+    """The commands of its page, in one shell. GOSSAMER_PYVENV: a Python that has grpcio."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
     if subprocess.run([python, "-c", "import grpc, grpc_health"], capture_output=True).returncode:
         pytest.skip("grpcio is not installed: examples/grpc was not tested")
-    folder, _ = copy("grpc")
-    for name in "README.md", "gossamer.yaml":
+    folder, _ = copy("grpc", page="traffic/grpc-tcp.md")
+    for name in "page", "gossamer.yaml":
         (folder / name).write_text((folder / name).read_text().replace("/tmp/gossamer-grpc", str(tmp_path / "s")))
-    lines = re.findall(r"^    (.*)", (folder / "README.md").read_text(), re.M)
+    lines = re.findall(r"^    (.*)", (folder / "page").read_text(), re.M)
     wait = f"""timeout {DEADLINE_S} sh -c 'until [ "$(gossamer endpoints | grep -c " healthy")" = 4 ]
                do sleep 0.05; done' 2>/dev/null"""
     script = [
@@ -269,16 +272,16 @@ def test_the_grpc_example(copy, tmp_path):
 
 
 def test_the_experiment_example(copy, tmp_path):
-    """The commands of its README, in one shell. GOSSAMER_PYVENV: a Python that has openai."""
+    """The commands of its page, in one shell. GOSSAMER_PYVENV: a Python that has openai."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
     if subprocess.run(
         [python, "-c", "import importlib.util as u; assert u.find_spec('openai')"], capture_output=True
     ).returncode:
         pytest.skip("openai is not installed: examples/experiment was not tested")
-    folder, _ = copy("experiment")
+    folder, _ = copy("experiment", page="traffic/experiment.md")
     for path in folder.iterdir():
         path.write_text(path.read_text().replace("/tmp/gossamer-experiment", str(tmp_path / "s")))
-    script = "\n".join(re.findall(r"^    (\S.*)", (folder / "README.md").read_text(), re.M))
+    script = "\n".join(re.findall(r"^    (\S.*)", (folder / "page").read_text(), re.M))
     path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
     p = subprocess.run(
         ["timeout", str(2 * DEADLINE_S), "sh", "-c", script],
@@ -369,11 +372,13 @@ def test_the_example_manifests():
 
 # ---- guides ----
 
-GUIDES = [
-    ROOT / "README.md",
-    *EXAMPLES.glob("**/README.md"),
-    *(page for folder in ("coming-from", "kubernetes", "providers") for page in EXAMPLES.glob(f"{folder}/[a-z]*.md")),
-]
+
+def guides():
+    """Without commands.md, whose lines are usage texts, and not commands."""
+    pages = [page for page in DOCS.glob("**/*.md") if page != DOCS / "reference/commands.md"]
+    readmes = list(EXAMPLES.glob("*/README.md"))
+    assert pages and readmes
+    return [ROOT / "README.md", *pages, *readmes]
 
 
 def test_guides_use_commands_that_exist():
@@ -382,7 +387,7 @@ def test_guides_use_commands_that_exist():
         "".join(found)
         for found in re.findall(r"^  (\w+) |; (\w+) reverses it|; see also (\w+)", cli("--help")[0], re.M)
     ]
-    for path in GUIDES:
+    for path in guides():
         for line in re.findall(r"^(?:\w*\$ |    )(?:\(.*; )?gossamer (.*)", path.read_text(), re.M):
             words = (
                 line.partition("#")[0].partition(" | ")[0].partition(" -- ")[0].split()
@@ -401,23 +406,30 @@ def test_guides_use_commands_that_exist():
 
 
 def test_install_names_this_version():
-    assert re.search(r"version=(\S+)", (EXAMPLES / "install/README.md").read_text())[1] in cli("version")[0].split()
+    assert re.search(r"version=(\S+)", (DOCS / "install/linux.md").read_text())[1] in cli("version")[0].split()
 
 
 def test_guides_link_to_files_that_exist():
-    for path in GUIDES:
+    for path in guides():
         for link in re.findall(r"\]\(([^)#:]+)[^):]*\)", path.read_text()):
             assert (path.parent / link).exists(), (path, link)
-    for folder in (p for p in EXAMPLES.iterdir() if p.is_dir()):
+
+
+def test_each_example_has_a_short_readme_that_leads_to_the_manual():
+    folders = [path for path in EXAMPLES.iterdir() if path.is_dir()]
+    assert folders
+    for folder in folders:
+        readme = (folder / "README.md").read_text()
+        assert len(readme.split()) <= 150 and "](../../docs/" in readme, folder
         assert f"`{folder.name}/`" in (EXAMPLES / "README.md").read_text()
 
 
 @pytest.mark.parametrize(
-    "page", ["machines/README.md", *(f"coming-from/{tool}.md" for tool in ("istio", "linkerd", "consul", "litellm"))]
+    "page", ["install/machines.md", *(f"migrate/{tool}.md" for tool in ("istio", "linkerd", "consul", "litellm"))]
 )
 def test_the_yaml_in_a_page_is_valid(page, tmp_path):
     """Except for LiteLLM's own configuration, and the Sidecar that istio.md shows as an error."""
-    blocks = re.findall(r"^```yaml\n(.*?)^```", (EXAMPLES / page).read_text(), re.M | re.S)
+    blocks = re.findall(r"^```yaml\n(.*?)^```", (DOCS / page).read_text(), re.M | re.S)
     assert blocks
     for name in "a.headers", "b.headers":
         (tmp_path / name).write_text("Authorization: Bearer KEY\n")
@@ -476,7 +488,7 @@ def test_without_apt_run_prints_the_container_commands_of_the_guides(command, tm
     p = run_without_tools(tmp_path, command)
     printed = re.findall(r"^  (docker .*)", p.stderr, re.M)
     assert p.returncode == 77 and len(printed) == 2, p.stderr
-    for guide in (ROOT / "README.md", EXAMPLES / "container" / "README.md"):
+    for guide in (ROOT / "README.md", DOCS / "install/container.md"):
         assert re.findall(r"^    (docker (?:build|run) .*)", guide.read_text(), re.M) == printed
 
 

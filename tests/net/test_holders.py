@@ -68,7 +68,7 @@ def test_the_recipe_for_an_agent_without_any_key(mesh):
         with http1.Client((guest.host, 5181)) as client:
             return client.ask(method, path, "llm.default.mesh", fields=JSON, body=b'{"model": "m"}').status
 
-    page = (pathlib.Path(__file__).parents[2] / "examples/invites/README.md").read_text()
+    page = (pathlib.Path(__file__).parents[2] / "docs/security/invites.md").read_text()
     llm = shared_llm(mesh, mesh.app("provider"))
     llm[0]["targets"][0]["url"] += "/echo"
     holder = mesh.node(external=llm)

@@ -217,9 +217,7 @@ def test_rules_and_dashboard_use_metrics_that_exist(mesh):
     n.cli("rollout", "abort", "next")
     samples = sum(metrics.parse(n.request("GET", "/metrics")[1].decode()).values(), [metrics.Sample("up", {}, 1)])
     families = re.findall(r"^# TYPE (gossamer_\w+)", n.request("GET", "/metrics")[1].decode(), re.M)
-    assert families and not set(families) - set(
-        re.findall(r"\w+", (ROOT / "examples/reference/metrics.md").read_text())
-    )
+    assert families and not set(families) - set(re.findall(r"\w+", (ROOT / "docs/reference/metrics.md").read_text()))
     for query in queries():
         used = re.findall(r"\b(up|(?:gossamer|process)_\w+)\b(?:\{(.*?)\})?", query.partition("summary:")[0])
         grouped = re.findall(r"by \(.*?\)|\$labels\.\w+|\{\{\w+\}\}|, \w+\)$", query)

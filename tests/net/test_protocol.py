@@ -1,4 +1,4 @@
-"""examples/security/protocol.md is exact, and its warnings are true.
+"""docs/reference/protocol.md is exact, and its warnings are true.
 
 compute() follows that page, and shares no code with the program. tests/unit/test_vectors.c checks the
 program against the same vectors.
@@ -29,7 +29,7 @@ TERMS = b"a4 1 shop/web"
 
 def read_vectors():
     """A vector is `name = hex`, and may go on in indented lines."""
-    page = (ROOT / "examples/security/protocol.md").read_text()
+    page = (ROOT / "docs/reference/protocol.md").read_text()
     blocks = "".join(re.findall(r"^```text\n(.*?)^```", page, re.M | re.S))
     return {name: bytes.fromhex(text) for name, text in re.findall(r"^(\w+) +=((?: +[0-9a-f]+\n)+)", blocks, re.M)}
 
@@ -165,7 +165,7 @@ def fetch_key(node, node_key, folder):
 
 
 def test_a_leaked_node_key_needs_a_ban_and_a_new_node_key(mesh):
-    """The steps of "After a leak" in examples/security/README.md, and why a rotation is not enough."""
+    """The steps of "After a leak" in docs/security/mtls.md, and why a rotation is not enough."""
 
     def current():
         return a.cli("keys", "export")[0]

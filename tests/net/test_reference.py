@@ -293,7 +293,7 @@ WITHOUT_SERIES |= {"gossamer_response_score", "gossamer_response_scores_invalid_
 
 def documented_labels():
     """{metric: (labels of its own with their values, labels of the sets that it links to)}"""
-    page = (ROOT / "examples/reference/metrics.md").read_text()
+    page = (ROOT / "docs/reference/metrics.md").read_text()
     sets = {
         title: set(re.findall(r"`(\w+)`", " ".join(re.findall(r"^\| (.*?) \|", rows, re.M))))
         for title, rows in re.findall(r"^## (\w+ labels)\n(.*?)(?=^## |\Z)", page, re.M | re.S)

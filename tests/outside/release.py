@@ -24,7 +24,7 @@ from kube.lab import ROOT, report, run
 
 FILES = ROOT / "build-release"
 VM, ENGINE = counterparts.HERE / "vm", counterparts.HERE / "engine"
-PAGE = (ROOT / "examples/install/README.md").read_text()
+PAGE = (ROOT / "docs/install/linux.md").read_text()
 ANSWER = r"web.*v1"  # of the sample service
 
 

@@ -147,7 +147,7 @@ def join_at_once(addresses, key):
 
 
 def install(package):
-    """The commands of examples/systemd/README.md."""
+    """The commands of docs/install/systemd.md."""
     for m in ADDRESSES:
         sh(m, "cat >gossamer.deb; apt-get install -y ./gossamer.deb", package.read_bytes())
     key = sh("a", "gossamer keys generate")

@@ -1,4 +1,4 @@
-/* test_vectors.c - the program computes the test vectors of examples/security/protocol.md.
+/* test_vectors.c - the program computes the test vectors of docs/reference/protocol.md.
  * tests/net/test_protocol.py checks that they follow from the text of that page. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -98,7 +98,7 @@ setup(void **state GS_UNUSED)
     char path[4096];
     FILE *file;
 
-    (void)snprintf(path, sizeof(path), "%s/examples/security/protocol.md",
+    (void)snprintf(path, sizeof(path), "%s/docs/reference/protocol.md",
                    getenv("GOSSAMER_SOURCE_ROOT") ?: ".");
     file = fopen(path, "r");
     GS_ASSERT(file && fread(page, 1, sizeof(page), file) < sizeof(page));

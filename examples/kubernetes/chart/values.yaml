@@ -39,14 +39,14 @@ trustedNamespaces: []
 apiPolicyOnly: false
 
 # With true, each pod's certificate comes from the SPIRE agent of its Node. So a stolen Node can call only as its own pods.
-# The agent needs `admin_socket_path` and `authorized_delegates`; see examples/spire.
+# The agent needs `admin_socket_path` and `authorized_delegates`; see docs/security/spire.md.
 spire:
   enabled: false
   # The agent's sockets on the nodes. Their folders are mounted.
   socket: /run/spire/sockets/agent.sock
   adminSocket: /run/spire/admin/admin.sock
 
-# These three let a further cluster join a mesh; see examples/sites.
+# These three let a further cluster join a mesh; see docs/traffic/multi-cluster.md.
 # The name of this cluster's site. Set it at installation, because policy from gossamer's own commands stays with the former site.
 site: ""
 # Addresses of a few nodes of the other sites, such as 10.0.0.11.
@@ -97,7 +97,7 @@ metrics:
   istio: false # the ServiceMonitor also scrapes /metrics/istio, as Flagger needs
 
 # Enough for about 10,000 pods in the cluster, and 2,000 requests a second to and from each Node.
-# For more, see examples/concepts/sizing.md.
+# For more, see docs/operate/performance.md.
 resources:
   requests: { cpu: 250m, memory: 128Mi }
   limits: { memory: 512Mi }

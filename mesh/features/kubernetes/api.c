@@ -61,7 +61,7 @@ put_entry(struct check_lines *l, const struct node *n, const struct parent_statu
 
     if (s->cni.text[0])
         check_put(l, "pods", "cni", CHECK_ERROR,
-                  "mount the CNI folders of this cluster; see examples/kubernetes",
+                  "mount the CNI folders of this cluster; see docs/install/kubernetes.md",
                   "the CNI entry is missing, so new pods start before they are captured: %s",
                   s->cni.text);
     else if (s->is_contested)

@@ -426,7 +426,7 @@ check_limit(struct reader *r, enum field_type type, const void *message, void *a
         reader_warning(r, "cost", CODE_POLICY_PARTLY, l->cost.place,
                        "there are no prices, so all calls under this budget are "
                        "refused");
-        gs_problem_hint(r->problems, "apply a Pricing object; examples/cost shows how");
+        gs_problem_hint(r->problems, "apply a Pricing object; docs/agents/cost.md shows how");
     }
     if ((l->tokens.place.given || l->cost.place.given) && has_port_without_http(z)) {
         reader_warning(r, l->cost.place.given ? "cost" : "tokens", CODE_POLICY_NO_EFFECT,

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Installs the SDKs, and runs the other scripts of this folder with them. All parts together take about 25 minutes.
 
-    tutorial          the commands of examples/tutorial print what that page shows
+    tutorial          the commands of docs/quickstart.md print what that page shows
     how-tos           the same for the how-tos about providers, budgets, cost, MCP, A2A, limits, authorization and least privilege
     system            the agents of examples/agents on three nodes: `stat` shows what their callers saw
     system:SCENARIO   one scenario of that part; `system:help` lists them
@@ -32,18 +32,18 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 import counterparts
 
 PAGES = {
-    "tutorial": ["tutorial"],
+    "tutorial": ["quickstart"],
     "how-tos": [
-        "providers",
-        "budgets",
-        "cost",
-        "mcp",
-        "tool-rules",
-        "agents",
-        "a2a",
-        "limits",
-        "authorization",
-        "least-privilege",
+        "agents/providers",
+        "agents/budgets",
+        "agents/cost",
+        "agents/mcp",
+        "agents/tool-rules",
+        "agents/sample-system",
+        "agents/a2a",
+        "traffic/rate-limits",
+        "security/authorization",
+        "security/least-privilege",
     ],
 }
 

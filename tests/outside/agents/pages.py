@@ -29,17 +29,19 @@ COMMAND_S = 600
 INSTALLS = r"\./run build|python3 -m venv|\S*pip install"
 OCCUPIES_TERMINAL = "./run.sh"  # the reader goes on in a second terminal
 BEGINS_WITH = {
-    "a2a": ("tutorial", "## 3."),
-    "agents": ("tutorial", "## 3."),  # another page, up to this heading
-    "budgets": ("providers", "## 3."),
-    "cost": ("providers", "## 3."),
+    "agents/a2a": ("quickstart", "## 3."),
+    "agents/sample-system": ("quickstart", "## 3."),  # another page, up to this heading
+    "agents/budgets": ("agents/providers", "## 3."),
+    "agents/cost": ("agents/providers", "## 3."),
 }
+FOLDERS = {"quickstart": ".", "traffic/rate-limits": "examples/limits"}  # other pages run in the example of their name
 
 
 def steps(page, until=None):
     """The page's commands, each with the lines of output that it shows."""
-    text = (ROOT / "examples" / page / "README.md").read_text()
+    text = (ROOT / "docs" / f"{page}.md").read_text()
     blocks = re.findall(r"^```\w*\n(.*?)^```", text[: text.index(until)] if until else text, re.M | re.S)
+    assert any(re.search(r"^\$ ", block, re.M) for block in blocks), f"{page} has no commands"
     for block in blocks:
         for step in re.split(r"^\$ ", block, flags=re.M)[1:]:
             command, *shown = step.splitlines()
@@ -111,7 +113,7 @@ def make_clone(stack):
 def follow(page):
     """Yields each command with the output on the page, and with its real exit status and output."""
     first, until = BEGINS_WITH.get(page, (page, None))
-    folder = "." if first == "tutorial" else f"examples/{first}"
+    folder = FOLDERS.get(first, f"examples/{os.path.basename(first)}")
     with contextlib.ExitStack() as stack:
         clone = make_clone(stack)
         terminal = Terminal(stack, clone, folder)
@@ -123,11 +125,12 @@ def follow(page):
 
 
 def main(pages):
+    assert pages, "name at least one page"
     if reason := os.environ.get("GOSSAMER_NOT_PRIVATE"):
         print(f"SKIPPED the pages need a network of their own: {reason}")
         return 77
     for page in pages:
-        print(f"# examples/{page}", flush=True)
+        print(f"# docs/{page}.md", flush=True)
         with contextlib.closing(follow(page)) as results:
             for command, shown, status, output in results:
                 wanted = None if command == OCCUPIES_TERMINAL else int("# exits with 1" in command)

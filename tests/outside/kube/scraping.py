@@ -25,7 +25,7 @@ def annotated_pods():
 
 
 def from_the_manual():
-    section = (lab.ROOT / "examples/monitoring/README.md").read_text().split("### On Kubernetes")[1]
+    section = (lab.ROOT / "docs/operate/monitoring.md").read_text().split("### On Kubernetes")[1]
     return yaml.safe_load(re.search(r"```yaml\n(.*?)```", section, re.DOTALL)[1])[0]
 
 

@@ -1,4 +1,4 @@
-"""Two clusters and a VM in one mesh, as in examples/sites. These parts run only in the mode `sites`.
+"""Two clusters and a VM in one mesh, as in docs/traffic/multi-cluster.md. These parts run only in the mode `sites`.
 
     the site default: the usual cluster, and a VM on its machine 0 ── 80 ms each way ── the site east: one Node
 

@@ -20,7 +20,7 @@ rules:
     verbs: [get, list, watch]
 ---
 # RateLimit, ServiceEntry and RequestAuthentication are left out, because a tenant could misuse them.
-# See "Tenants" in examples/security/known-limits.md.
+# See "Tenants" in docs/security/threat-model.md.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
