@@ -69,12 +69,13 @@ endif
 foreach name, arguments : {
     'tidy': [files('tidy.py'), meson.project_source_root()],
     'tidy-self-test': [files('tidy.py'), '--self-test'],
+    'linters-self-test': [files('linters.py'), '--self-test'],
     'cycles-self-test': [files('cycles.py'), '--self-test'],
     'requirements': [files('install/requirements.py')],
     'summary-self-test': [files('summary.py'), '--self-test'],
 }
     test(name, python, args: ['-B', arguments], timeout: 120, priority: name == 'tidy' ? 1 : 0,
-        suite: name == 'tidy-self-test' ? ['lint', 'oracles'] : 'lint')
+        suite: name in ['tidy-self-test', 'linters-self-test'] ? ['lint', 'oracles'] : 'lint')
 endforeach
 test('cycles', python, args: ['-B', files('cycles.py'), meson.project_build_root()],
     depends: gossamer, suite: 'lint', timeout: 120)

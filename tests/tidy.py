@@ -348,7 +348,7 @@ class Tree:
 
     def project_files(self):
         """The files beside the source folders: top-level documents, CI and the files for GitHub."""
-        patterns = ("*.md", "LICENSE", ".ci/*", ".github/**")
+        patterns = ("*.md", "LICENSE", ".ci/**", ".github/**")
         for pattern in patterns:
             for path in glob.glob(os.path.join(glob.escape(self.root), pattern), recursive=True):
                 if os.path.isfile(path):
