@@ -424,9 +424,17 @@ def test_each_example_has_a_short_readme_that_leads_to_the_manual():
         assert f"`{folder.name}/`" in (EXAMPLES / "README.md").read_text()
 
 
-@pytest.mark.parametrize(
-    "page", ["install/machines.md", *(f"migrate/{tool}.md" for tool in ("istio", "linkerd", "consul", "litellm"))]
-)
+PAGES_WITH_YAML = [
+    "install/machines.md",
+    "migrate/consul.md",
+    "migrate/istio.md",
+    "migrate/linkerd.md",
+    "migrate/litellm.md",
+    "security/jwt.md",
+]
+
+
+@pytest.mark.parametrize("page", PAGES_WITH_YAML)
 def test_the_yaml_in_a_page_is_valid(page, tmp_path):
     """Except for LiteLLM's own configuration, and the Sidecar that istio.md shows as an error."""
     blocks = re.findall(r"^```yaml\n(.*?)^```", (DOCS / page).read_text(), re.M | re.S)
