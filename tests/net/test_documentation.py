@@ -431,6 +431,7 @@ PAGES_WITH_YAML = [
     "migrate/linkerd.md",
     "migrate/litellm.md",
     "security/jwt.md",
+    "security/mtls.md",
 ]
 
 
