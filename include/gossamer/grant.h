@@ -1,4 +1,4 @@
-/* grant.h - what a node may do, and how it proves that (docs/concepts/limited-nodes.md).
+/* grant.h - what a node may do, and how it proves that (gossip/roles/README.md).
  *
  * A full node has the mesh key, and is fully trusted. A limited node has only an invite. The invite
  * has terms: a name, a number of nodes, and their services and site. A grant is a signature of

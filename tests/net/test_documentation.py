@@ -430,6 +430,7 @@ PAGES_WITH_YAML = [
     "migrate/istio.md",
     "migrate/linkerd.md",
     "migrate/litellm.md",
+    "security/invites.md",
     "security/jwt.md",
     "security/mtls.md",
 ]
