@@ -29,6 +29,7 @@ base_sources = files(
     'regex/parse.c',
     'regex/regex.c',
     'regex/replace.c',
+    'resolv_conf.c',
     'ring.c',
     'rng.c',
     'scalar.c',

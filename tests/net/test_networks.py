@@ -175,7 +175,7 @@ def test_check_names_the_mtu(mesh):
 
 
 @contextlib.contextmanager
-def name_server(answer):
+def name_server(answer, whole_names=False):
     """answer(name, family) returns an address, "" if there is none, or None for SERVFAIL."""
 
     def serve():
@@ -183,7 +183,7 @@ def name_server(answer):
             query, client = received
             question = query[12 : query.index(0, 12) + 5]
             family = socket.AF_INET if question[-3] == 1 else socket.AF_INET6
-            found = answer(question[1 : 1 + question[0]].decode(), family)
+            found = answer(question[:-5] if whole_names else question[1 : 1 + question[0]].decode(), family)
             data = socket.inet_pton(family, found) if found else b""
             record = data and struct.pack(">HHHIH", 0xC00C, question[-3], 1, 1, len(data)) + data
             dns.sendto(
@@ -277,6 +277,26 @@ def test_ipv6_comes_first_if_ipv4_has_no_route(mesh, ipv4, used):
         n = mesh.node()
         mesh.apply(n, dns_entry(8080))
         wait_for("the address", lambda: list(n.states("api.example")) == [used + ":8080"])
+
+
+@pytest.mark.parametrize("domains", ["broken.example", ".", "broken.example . other.example"])
+def test_the_search_goes_on_as_in_the_c_library(mesh, domains):
+    def answer(name, family):
+        if name != b"\3api\7example":
+            return None if b"broken" in name else ""
+        return "127.0.0.77" if family == socket.AF_INET else ""
+
+    resolv = pathlib.Path("/etc/resolv.conf")
+    before = resolv.read_text()
+    resolv.write_text(f"{before}search cluster.local {domains}\noptions ndots:5\n")
+    try:
+        with name_server(answer, whole_names=True):
+            assert socket.gethostbyname("api.example") == "127.0.0.77"
+            n = mesh.node()
+            mesh.apply(n, dns_entry(8080))
+            wait_for("the address", lambda: list(n.states("api.example")) == ["127.0.0.77:8080"])
+    finally:
+        resolv.write_text(before)
 
 
 def test_the_dns_is_used_whatever_nsswitch_has(mesh):

@@ -169,6 +169,7 @@ unit_tests = {
     'regex': base_dep,
     'restart': gossip_dep,
     'retry': [proxy_dep, threads_dep],
+    'resolv_conf': base_dep,
     'ring': base_dep,
     'roster': [mesh_dep, live_memory_dep],
     'roles': gossip_dep,

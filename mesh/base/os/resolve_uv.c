@@ -1,18 +1,25 @@
 /* resolve_uv.c - looks up host names in /etc/hosts and the DNS, with c-ares. We do not use the C
- * library, because it would block a thread and hide the TTL. Each lookup has its own c-ares
- * channel, so it can be cancelled, and a change of /etc/resolv.conf applies at once. */
+ * library, because it would block a thread and hide the TTL. But names must resolve as they do
+ * there, and the versions of c-ares differ from it and from each other. So c-ares gets only
+ * absolute names, and this file goes through the search list.
+ *
+ * Each query has its own channel, so it can be cancelled, a change of /etc/resolv.conf applies at
+ * once, and c-ares cannot shorten a timeout because earlier answers were fast. */
 #include <gossamer/base/resolve.h>
 
 #include <ares.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/file.h>
 #include <gossamer/base/interfaces.h>
 #include <gossamer/limits/io.h>
 
 #include "mesh/base/os/loop_uv.h"
+#include "mesh/base/resolv_conf.h"
 
-#define TIMEOUT_MS 1000 /* of the first try; the second one waits twice as long */
-#define TRIES 2
+#define RESOLV_CONF_BYTES_MAX 65536
 
 struct gs_lookup {
     struct gs_resolve *owner;
@@ -21,8 +28,16 @@ struct gs_lookup {
     struct gs_list sockets;
     struct gs_timer timer;
     struct gs_defer finish; /* a channel cannot be destroyed in its own callback */
-    uint8_t family;         /* of the current query: 4 or 6; 0: both */
-    bool failed;            /* a query has failed; an unknown name is no failure */
+    struct gs_buf file;     /* resolv.conf */
+    char hostname[HOST_BYTES_MAX + 1];
+    struct resolv_conf conf; /* it borrows from the two members above */
+    struct resolv_search search;
+    /* The current query. */
+    char name[RESOLV_NAME_BYTES]; /* empty: the host is looked up in /etc/hosts */
+    uint8_t family;               /* 4 or 6; 0: both */
+    bool failed;                  /* an unknown name is no failure */
+    bool may_exist;               /* the DNS was asked, and has not denied a searched name */
+    bool has_failed_before;       /* the query for an earlier name has failed */
 };
 
 struct lookup_socket {
@@ -185,7 +200,7 @@ set_result(struct gs_lookup *q)
     if (r->count > 0)
         r->result = GS_RESOLVED;
     else
-        r->result = q->failed ? GS_RESOLVE_FAILED : GS_RESOLVE_UNKNOWN;
+        r->result = q->failed || q->has_failed_before ? GS_RESOLVE_FAILED : GS_RESOLVE_UNKNOWN;
     if (r->count == 0 || q->failed)
         r->ttl_ms = RESOLVE_RETRY_MS;
     for (uint32_t i = 0, fresh = r->count; q->failed && fresh > 0 && i < r->known_count; i++) {
@@ -200,6 +215,7 @@ on_result(void *arg, int status, int timeouts GS_UNUSED, struct ares_addrinfo *f
 {
     struct gs_lookup *q = arg;
     struct gs_resolve *r = q->owner;
+    bool is_searched = strlen(q->name) > q->search.host.len + 1; /* it has a search domain */
 
     if (status == ARES_SUCCESS && found->nodes) {
         copy_addresses(r, found, AF_INET);
@@ -207,12 +223,53 @@ on_result(void *arg, int status, int timeouts GS_UNUSED, struct ares_addrinfo *f
         for (const struct ares_addrinfo_cname *c = found->cnames; c; c = c->next)
             limit_ttl(r, c->ttl);
     }
-    if (status != ARES_SUCCESS && status != ARES_ENOTFOUND && status != ARES_ENODATA &&
-        status != ARES_EBADNAME)
-        q->failed = true;
+    q->may_exist = q->name[0] && !(is_searched && status == ARES_ENOTFOUND);
+    q->failed = q->name[0] && status != ARES_SUCCESS && status != ARES_ENOTFOUND &&
+                status != ARES_ENODATA && status != ARES_EBADNAME;
+    /* The C library goes on with the search list after SERVFAIL, which c-ares 1.18 reports as
+     * ARES_ECONNREFUSED, but not after these. */
+    if (is_searched && (status == ARES_ETIMEOUT || status == ARES_EREFUSED))
+        q->search.domains = GS_SLICE("");
     if (found)
         ares_freeaddrinfo(found);
     gs_loop_defer(q->loop, &q->finish);
+}
+
+static void
+close_channel(struct gs_lookup *q)
+{
+    if (q->channel)
+        ares_destroy(q->channel);
+    q->channel = NULL;
+    GS_ASSERT(gs_list_empty(&q->sockets));
+    gs_loop_disarm(q->loop, &q->timer);
+}
+
+/* Only the servers are left to what c-ares reads itself. */
+static bool
+open_channel(struct gs_lookup *q)
+{
+    const struct resolv_conf *c = &q->conf;
+    char lookups[] = { q->name[0] ? 'b' : 'f', '\0' }; /* whatever nsswitch.conf has */
+    struct ares_options options = {
+        .flags = ARES_FLAG_NOSEARCH | (c->uses_tcp ? ARES_FLAG_USEVC : 0) |
+                 (c->uses_edns ? ARES_FLAG_EDNS : 0),
+        .timeout = (int)c->timeout_s * 1000,
+        .tries = (int)c->attempts,
+        .lookups = lookups,
+        .sock_state_cb = on_socket,
+        .sock_state_cb_data = q,
+    };
+    int given = ARES_OPT_FLAGS | ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS |
+                ARES_OPT_DOMAINS | ARES_OPT_SOCK_STATE_CB |
+                (c->rotates ? ARES_OPT_ROTATE : ARES_OPT_NOROTATE);
+
+#ifdef ARES_OPT_MAXTIMEOUTMS
+    /* Otherwise newer versions wait at most 5 s. */
+    options.maxtimeout = options.timeout;
+    given |= ARES_OPT_MAXTIMEOUTMS;
+#endif
+    return ares_init_options(&q->channel, &options, given) == ARES_SUCCESS;
 }
 
 static void
@@ -220,14 +277,20 @@ query(struct gs_lookup *q, uint8_t family)
 {
     struct ares_addrinfo_hints hints = { .ai_flags = ARES_AI_NOSORT, .ai_socktype = SOCK_STREAM };
 
+    close_channel(q);
     q->family = family;
-    if (family == 4)
+    q->failed = !open_channel(q);
+    if (q->failed) {
+        gs_loop_defer(q->loop, &q->finish);
+        return;
+    }
+    if (family == 4 || (q->name[0] && q->conf.skips_ipv6))
         hints.ai_family = AF_INET;
     else if (family == 6)
         hints.ai_family = AF_INET6;
     else
         hints.ai_family = AF_UNSPEC;
-    ares_getaddrinfo(q->channel, q->owner->host, NULL, &hints, on_result, q);
+    ares_getaddrinfo(q->channel, q->name[0] ? q->name : q->owner->host, NULL, &hints, on_result, q);
     process(q, ARES_SOCKET_BAD, ARES_SOCKET_BAD);
 }
 
@@ -238,11 +301,9 @@ gs_resolve_cancel(struct gs_resolve *r)
 
     if (!q)
         return;
-    if (q->channel)
-        ares_destroy(q->channel);
-    GS_ASSERT(gs_list_empty(&q->sockets));
-    gs_loop_disarm(q->loop, &q->timer);
+    close_channel(q);
     gs_defer_cancel(&q->finish);
+    gs_buf_fini(&q->file);
     gs_free(q);
     r->lookup = NULL;
 }
@@ -255,40 +316,35 @@ on_finish(struct gs_defer *d)
 {
     struct gs_lookup *q = GS_CONTAINER(d, struct gs_lookup, finish);
     struct gs_resolve *r = q->owner;
+    uint8_t last_family = q->conf.skips_ipv6 ? 4 : 6;
 
-    for (uint8_t family = 4; family <= 6 && !q->failed; family += 2) {
+    for (uint8_t family = 4; family <= last_family && q->may_exist && !q->failed; family += 2) {
         if (family > q->family && first_of(r->known, r->known_count, family) &&
             !first_of(r->addrs, r->count, family)) {
             query(q, family);
             return;
         }
     }
+    if (r->count == 0 && resolv_conf_next(&q->search, q->name)) {
+        q->has_failed_before |= q->failed;
+        query(q, 0);
+        return;
+    }
     set_result(q);
     gs_resolve_cancel(r);
     r->done(r); /* last access: the owner may free it */
 }
 
-/* Only the servers and the search list are left to the host's configuration. */
-static bool
-open_channel(struct gs_lookup *q)
+static void
+read_conf(struct gs_lookup *q)
 {
-    char lookups[] = "fb"; /* first /etc/hosts, then the DNS, whatever nsswitch.conf has */
-    struct ares_options options = {
-        .timeout = TIMEOUT_MS,
-        .tries = TRIES,
-        .lookups = lookups,
-        .sock_state_cb = on_socket,
-        .sock_state_cb_data = q,
-    };
-    int given = ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB;
-
-#ifdef ARES_OPT_QUERY_CACHE
-    /* From version 1.31 on, c-ares has a cache by default. The second query of on_finish() must
-     * reach the server, so we turn the cache off. */
-    options.qcache_max_ttl = 0;
-    given |= ARES_OPT_QUERY_CACHE;
-#endif
-    return ares_init_options(&q->channel, &options, given) == ARES_SUCCESS;
+    gs_buf_init(&q->file, RESOLV_CONF_BYTES_MAX);
+    if (gs_file_read("/etc/resolv.conf", GS_FILE_REGULAR, &q->file, NULL) != GS_E_OK)
+        q->file.len = 0;
+    (void)gethostname(q->hostname, HOST_BYTES_MAX);
+    q->conf = resolv_conf_parse(&(struct resolv_sources){
+        gs_buf_slice(&q->file), q->hostname, getenv("LOCALDOMAIN"), getenv("RES_OPTIONS") });
+    q->search = resolv_conf_search(&q->conf, q->owner->host);
 }
 
 void
@@ -306,10 +362,6 @@ gs_resolve_start(struct gs_loop *l, struct gs_resolve *r)
     gs_list_init(&q->sockets);
     gs_timer_init(&q->timer, on_timer);
     gs_defer_init(&q->finish, on_finish);
-    if (!open_channel(q)) {
-        q->failed = true;
-        gs_loop_defer(l, &q->finish);
-        return;
-    }
+    read_conf(q);
     query(q, 0);
 }
