@@ -248,10 +248,20 @@ kube_request_fail(struct kube_request *r, const char *why)
         gs_loop_defer(r->client->loop, &r->failed);
 }
 
+static void send_to(struct kube_request *r, const struct gs_addr *address);
+
+/* A lookup may take as long as resolv.conf allows, unless we have an address that works. */
 void
 kube_request_expire(struct kube_request *r)
 {
-    if (r->is_active && r->client->loop->now_ms > r->heard_ms + SILENCE_MS)
+    if (r->is_active && r->lookup && r->lookup->lookup) {
+        if (r->client->known.family == 0 || r->client->failures > 0 ||
+            r->client->loop->now_ms < r->heard_ms + RESOLVE_WAIT_PLAIN_MS)
+            return;
+        gs_resolve_cancel(r->lookup);
+        r->heard_ms = r->client->loop->now_ms;
+        send_to(r, &r->client->known);
+    } else if (r->is_active && r->client->loop->now_ms > r->heard_ms + SILENCE_MS)
         kube_request_fail(r, "the server stopped sending");
 }
 
@@ -323,6 +333,7 @@ on_resolved(struct gs_resolve *found)
     struct kube_request *r = GS_CONTAINER(found, struct lookup, resolve)->request;
     struct gs_addr *known = &r->client->known;
 
+    r->heard_ms = r->client->loop->now_ms;
     if (found->result == GS_RESOLVED && found->count > 0)
         *known = found->addrs[r->client->failures % found->count];
     if (found->result != GS_RESOLVE_UNKNOWN && known->family != 0)
