@@ -118,3 +118,21 @@ otlp_encode(const struct otlp_source *from, const struct span *list, size_t coun
     if (gs_buf_reserve(out, bytes))
         out->len += otlp__request__pack(&request, (uint8_t *)out->ptr + out->len);
 }
+
+uint64_t
+otlp_rejected(struct gs_slice response, struct gs_why *why)
+{
+    Otlp__Response *r = otlp__response__unpack(NULL, response.len, (const uint8_t *)response.ptr);
+    const Otlp__PartialSuccess *p = r ? r->partial_success : NULL;
+    uint64_t rejected = p && p->rejected_spans > 0 ? (uint64_t)p->rejected_spans : 0;
+
+    if (rejected > 0) {
+        (void)gs_refuse(why, GS_E_INVALID, "it rejects spans: %s",
+                        p->error_message ?: "no reason is given");
+        for (char *c = why->text; *c; c++)
+            *c = (char)((unsigned char)*c < ' ' || (unsigned char)*c > '~' || *c == '"' ? '?' : *c);
+    }
+    if (r)
+        otlp__response__free_unpacked(r, NULL);
+    return rejected;
+}

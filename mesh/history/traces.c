@@ -10,6 +10,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/resolve.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/fetch/fetch.h"
@@ -23,6 +24,7 @@
 #define PAUSE_MAX_MS 30000
 #define CLOSE_MS 1000
 #define NEWS_MS 60000
+#define RESPONSE_BYTES_MAX 65536
 /* The traceparent header of our own requests, with the flag "not sampled". Otherwise a collector
  * inside the mesh would cause new spans by receiving spans. */
 #define NOT_SAMPLED "00-676f7373616d6572676f7373616d6572-676f7373616d6572-00"
@@ -44,6 +46,7 @@ struct traces {
     struct fetch *fetch;
     bool is_busy;
     unsigned status;
+    struct gs_buf response;
     uint64_t retry_after_ms;
     /* State that outlasts a request. */
     uint64_t sent_ms, dropped, dropping_until_ms, exported, rejected;
@@ -83,7 +86,8 @@ on_result(struct traces *t, const char *error)
 {
     unsigned s = t->status;
     bool repeats = s == 0 || s == 429 || s == 502 || s == 503 || s == 504;
-    uint64_t pause_ms = 0;
+    uint64_t pause_ms = 0, rejected = t->count;
+    struct gs_why why = { "" };
     char text[48];
 
     t->is_busy = false;
@@ -91,7 +95,10 @@ on_result(struct traces *t, const char *error)
     gs_loop_disarm(t->loop, &t->timer);
     (void)snprintf(text, sizeof(text), "it responds with status %u", s);
     if (s / 100 == 2)
-        note_error(t, NULL);
+        rejected = GS_MIN(otlp_rejected(gs_buf_slice(&t->response), &why), rejected);
+    gs_buf_fini(&t->response);
+    if (s / 100 == 2)
+        note_error(t, rejected > 0 ? why.text : NULL);
     else if (s > 0)
         note_error(t, text);
     else
@@ -102,7 +109,8 @@ on_result(struct traces *t, const char *error)
         pause_ms -= gs_rng_below(&t->loop->rng, (uint32_t)pause_ms / 2);
         pause_ms = pause_ms > t->retry_after_ms ? pause_ms : t->retry_after_ms;
     } else {
-        *(s / 100 == 2 ? &t->exported : &t->rejected) += t->count;
+        t->exported += t->count - rejected;
+        t->rejected += rejected;
         t->count = 0;
         gs_buf_fini(&t->body);
     }
@@ -122,6 +130,14 @@ on_head(void *arg, const struct head *h)
     t->status = h->status;
     if (after && gs_slice_to_u64(after->value, &s))
         t->retry_after_ms = s < PAUSE_MAX_MS / 1000 ? s * 1000 : PAUSE_MAX_MS;
+}
+
+static void
+on_data(void *arg, struct gs_slice bytes)
+{
+    struct traces *t = arg;
+
+    (void)gs_buf_put_slice(&t->response, bytes);
 }
 
 static void
@@ -165,7 +181,9 @@ address_proxy(struct traces *t, struct fetch_options *o)
 static void
 send_to(struct traces *t, const struct gs_addr *address)
 {
-    static const struct fetch_events events = { .head = on_head, .closed = on_closed };
+    static const struct fetch_events events = { .head = on_head,
+                                                .data = on_data,
+                                                .closed = on_closed };
     const struct config_pairs *headers = &t->config->tracing.headers;
     struct field *fields = gs_arena_alloc(&t->arena, (headers->count + 4) * sizeof(*fields));
     struct fetch_options o = { t->loop,
@@ -186,6 +204,8 @@ send_to(struct traces *t, const struct gs_addr *address)
     struct gs_why why = { "" };
     enum tls_file wrong;
 
+    /* The timeout also covers the body of the response. */
+    gs_loop_arm(t->loop, &t->timer, TIMEOUT_MS);
     *fields++ = (struct field){ GS_SLICE("content-type"), GS_SLICE("application/x-protobuf") };
     *fields++ = (struct field){ GS_SLICE("user-agent"), GS_SLICE("gossamer") };
     *fields++ = (struct field){ GS_SLICE("traceparent"), GS_SLICE(NOT_SAMPLED) };
@@ -255,10 +275,9 @@ send_batch(struct traces *t)
     server = first_hop(t);
     t->is_busy = true;
     t->status = 0;
+    gs_buf_init(&t->response, RESPONSE_BYTES_MAX);
     t->retry_after_ms = 0;
     t->sent_ms = t->loop->now_ms;
-    /* The timeout also covers the body of the response. */
-    gs_loop_arm(t->loop, &t->timer, TIMEOUT_MS);
     if (gs_addr_parse_ip(&address, gs_slice_str(server.host))) {
         address.port = server.port;
         send_to(t, &address);
@@ -272,6 +291,9 @@ send_batch(struct traces *t)
                                       .known_count = t->known.family != 0 };
     (void)snprintf(t->resolve.host, sizeof(t->resolve.host), "%s", server.host);
     gs_resolve_start(t->loop, &t->resolve);
+    /* A lookup may take as long as resolv.conf allows, unless we have an address that works. */
+    if (t->known.family != 0 && t->failures == 0)
+        gs_loop_arm(t->loop, &t->timer, RESOLVE_WAIT_PLAIN_MS);
 }
 
 static void
@@ -316,6 +338,11 @@ on_timer(struct gs_timer *timer)
     size_t waiting = spans_waiting(t->proxy);
     bool is_due = t->closed || waiting >= BATCH_SPANS || t->loop->now_ms >= t->sent_ms + BATCH_MS;
 
+    if (t->resolve.lookup) {
+        gs_resolve_cancel(&t->resolve);
+        send_to(t, &t->known);
+        return;
+    }
     if (t->is_busy) {
         cancel(t);
         return;
@@ -411,6 +438,7 @@ traces_free(struct traces *t)
     tls_context_free(t->tls.context);
     h1_pool_free(t->pool);
     gs_buf_fini(&t->body);
+    gs_buf_fini(&t->response);
     gs_arena_fini(&t->arena);
     gs_free(t);
 }

@@ -118,6 +118,16 @@ def test_a_span_names_the_status_of_grpc(mesh):
         assert span.attributes["rpc.status_code"] == span.attributes["error.type"] == "DATA_LOSS"
 
 
+def test_a_partial_success_rejects_spans(mesh):
+    collector = Collector()
+    collector.response = b"\x0a\x09\x08\x7f\x12\x05quota"  # 127 spans, which is more than were sent
+    n = mesh.node([service("tools", v1=mesh.app("a"))], tracing={"endpoint": f"http://{collector.address}"})
+    n.ask(fields=[("traceparent", f"00-{'1' * 32}-{'2' * 16}-01")])
+    wait_for("the finding", lambda: "it rejects spans: quota" in n.cli("check")[0])
+    assert n.counter("gossamer_spans_rejected_total") == len(collector.spans)
+    assert n.counter("gossamer_spans_exported_total") == 0
+
+
 def test_a_failing_collector_costs_only_spans(mesh):
     collector = Collector()
     collector.status = 503

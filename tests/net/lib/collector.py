@@ -33,7 +33,7 @@ class Collector(App):
     """It responds with .status, and keeps the spans if that is 200."""
 
     def __init__(self):
-        self.spans, self.bodies = [], b""
+        self.spans, self.bodies, self.response = [], b"", b""
         super().__init__("collector")
 
     def _judge(self, m):
@@ -58,7 +58,7 @@ class Collector(App):
                         attributes=_attributes(s[9]),
                     )
                 )
-        self._send(stream, m, status, b"")
+        self._send(stream, m, status, self.response)
 
     def of(self, trace):
         return [s for s in list(self.spans) if s.trace == trace]
