@@ -217,7 +217,7 @@ each_attempt_has_the_backend_timeout(void **state)
              (struct deed){ 0 });
     (void)model_flush(w->model, 1000);
     r = find_routes(w, "web", 80)->rules;
-    assert_true(r->timeout_ms == 9000 && r->retries->attempt_ms == 2000 && r->retries->count == 2);
+    assert_true(r->timeout_ms == 9000 && r->retries->attempt_ms == 2000 && r->retries->count == 1);
     assert_true(retry_on_has(&r->retries->on, 599) && !retry_on_has(&r->retries->on, 503));
     assert_int_equal(retry_pause_ms(r->retries, 1, 0), 1000);
 }

@@ -158,7 +158,7 @@ build_retry(struct gs_arena *a, const struct hr_rule *rule)
         (void)gs_buf_printf(&text, ",%u", code);
     }
     out->on_text = gs_arena_copy(a, gs_buf_slice(&text));
-    out->count = from->count.place.given ? from->count.n : RETRY_COUNT;
+    out->count = from->count.place.given ? from->count.n : 1; /* as the CRD has it */
     out->attempt_ms = http_route_ms(&rule->timeouts.backend);
     out->waits_backoff = from->backoff.place.given;
     out->backoff_ms = out->waits_backoff ? http_route_ms(&from->backoff) : RETRY_BACKOFF_MS;
