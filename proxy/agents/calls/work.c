@@ -29,7 +29,7 @@ work_opens_listener(const struct head *h)
     if (!gs_slice_contains(accept, "text/event-stream"))
         return false;
     if (h->idempotent ||
-        gs_slice_eq(head_value(h, GS_SLICE("mcp-method")), GS_SLICE("subscriptions/listen")))
+        gs_slice_among(head_value(h, GS_SLICE("mcp-method")), "subscriptions/listen events/stream"))
         return true;
     return gs_slice_contains(accept, "application/json") && !h->has_a2a_version &&
            !head_find(h, GS_SLICE("mcp-protocol-version"));

@@ -29,6 +29,7 @@ static const struct method methods[] = {
     MCP("prompts/get", READ),
     MCP("resources/read", READ),
     MCP("subscriptions/listen", LISTEN),
+    MCP("events/stream", LISTEN),
     MCP("tasks/result", AWAIT),
     MCP("tasks/update", MANAGE),
     A2A("tasks/get", POLL),

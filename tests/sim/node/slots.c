@@ -189,15 +189,12 @@ a_lower_limit_applies_to_a_wait(struct mesh *m)
 
 /* The listening stream of an MCP client frees its slot. A call to a model cannot pose as one. */
 static void
-only_a_listener_frees_its_slot(struct mesh *m)
+listen_with(struct mesh *m, const char *listen)
 {
-    static const char listen[] =
-        "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"subscriptions/listen\"}";
     struct ask a = {
         "POST", "/mcp", "one_token:200", .text = listen, .leaves_ms = 1000, .fields = MCP_FIELDS
     };
 
-    use_slots(m, 1);
     for (uint32_t in_flight = 0; in_flight < 2; in_flight++) {
         struct call *c = ask_start(m, &a);
 
@@ -206,6 +203,14 @@ only_a_listener_frees_its_slot(struct mesh *m)
         mesh_until(m, c->over);
         a.path = "/v1/chat/completions";
     }
+}
+
+static void
+only_a_listener_frees_its_slot(struct mesh *m)
+{
+    use_slots(m, 1);
+    listen_with(m, "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"subscriptions/listen\"}");
+    listen_with(m, "{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"events/stream\"}");
 }
 
 /* Java's SDK sends an id first, and writes an event in several pieces. */
