@@ -3,6 +3,8 @@
  * model_list_merge(). */
 #include "proxy/agents/providers/model_list.h"
 
+#include <ctype.h>
+
 #include <gossamer/base/map.h>
 #include <gossamer/limits/inference.h>
 
@@ -75,6 +77,44 @@ has_more_pages(struct gs_slice json)
             return true;
     }
     return false;
+}
+
+/* Gemini names the next page by a token. Anthropic's begins after the last id of this one. */
+struct next_page
+model_list_next_page(struct gs_slice json)
+{
+    struct next_page next = { NULL };
+
+    if (!has_more_pages(json))
+        return next;
+    for (struct mcp_part p = { json }; mcp_read_next(&p);) {
+        if (!gs_slice_starts(p.value, GS_SLICE("\"")) || gs_slice_find(p.value, '\\') >= 0)
+            continue;
+        if (gs_slice_eq(unquoted(p.key), GS_SLICE("nextPageToken")))
+            next = (struct next_page){ "pageToken", unquoted(p.value) };
+        else if (gs_slice_eq(unquoted(p.key), GS_SLICE("last_id")))
+            next = (struct next_page){ "after_id", unquoted(p.value) };
+    }
+    return next;
+}
+
+void
+model_list_page_path(struct gs_slice path, struct next_page next, struct gs_buf *out)
+{
+    struct gs_slice query = path, pair;
+
+    (void)gs_slice_cut(&query, '?', &path);
+    (void)gs_buf_printf(out, "%.*s?", GS_SLICE_FMT(path));
+    while (gs_slice_cut(&query, '&', &pair)) {
+        if (pair.len > 0 && !gs_slice_eq(gs_slice_before(pair, '='), gs_slice_str(next.parameter)))
+            (void)gs_buf_printf(out, "%.*s&", GS_SLICE_FMT(pair));
+    }
+    (void)gs_buf_printf(out, "%s=", next.parameter);
+    GS_EACH(const char, c, next.value.ptr, next.value.len) {
+        bool is_plain = isalnum((unsigned char)*c) || *c == '-' || *c == '_' || *c == '.';
+
+        (void)gs_buf_printf(out, is_plain ? "%c" : "%%%02X", (unsigned char)*c);
+    }
 }
 
 /* These members are from OpenAI, Anthropic, OpenRouter, Gemini, Ollama and Codex. */
@@ -213,7 +253,7 @@ model_list_merge(const struct model_list *lists, size_t count, uint64_t seed, st
     size_t readable = 0;
 
     for (const struct model_list *l = lists; l < lists + count; l++) {
-        if (items_of(l->json, "data").len + items_of(l->json, "models").len == 0)
+        if (l->is_continued || items_of(l->json, "data").len + items_of(l->json, "models").len == 0)
             continue;
         if (readable++ == 0 || (has_more_pages(l->json) && !has_more_pages(base)))
             base = l->json;

@@ -13,14 +13,23 @@ struct model_list {
     struct gs_slice json;
     const struct endpoint *target;
     bool adds_declared; /* the target is an instance, and the names in its `models` are added */
+    bool is_continued;  /* the next list is the next page of this one */
 };
 
 /* Writes one document with the models that each target lists and serves, and with the names that
  * the targets map. The other members of the document are copied from the first list that has
- * further pages, or else from the first list. Returns how many lists were readable. If that is 0,
- * `out` must not be used. */
+ * further pages, or else from the first list. Returns how many lists were readable, without the
+ * continued ones. If that is 0, `out` must not be used. */
 size_t model_list_merge(const struct model_list *lists, size_t count, uint64_t seed,
                         struct gs_buf *out);
+
+struct next_page {
+    const char *parameter; /* of the query; NULL: this page is the last one */
+    struct gs_slice value;
+};
+struct next_page model_list_next_page(struct gs_slice json);
+/* Writes the path and the query that ask for that page, given those of an earlier one. */
+void model_list_page_path(struct gs_slice path, struct next_page next, struct gs_buf *out);
 
 enum list_content { LIST_OF_OTHERS, LIST_EMPTY, LIST_OF_MODELS };
 /* An ordinary API may have lists under the same paths and keys. This tells them apart by members

@@ -16,6 +16,8 @@
 #include "proxy/exchange/pace.h"
 
 #define EMPTY_LIST "{\"object\":\"list\",\"data\":[]}"
+#define PAGES_MAX 16 /* of one target's list; the caller must ask for further ones itself */
+#define PAGE_PATH_BYTES 4096
 
 struct part { /* the request to one target */
     struct side response;
@@ -28,6 +30,9 @@ struct part { /* the request to one target */
      * none. */
     bool shows_declared;
     bool is_good; /* the response is a 200, and nothing of it is lost so far */
+    /* `body` has the pages of the list one after the other. These are their offsets. */
+    uint32_t last_page;
+    size_t pages[PAGES_MAX];
 };
 
 /* A request for the list of models, which is sent to every target. It is in the arena of the
@@ -35,6 +40,7 @@ struct part { /* the request to one target */
 struct listing {
     struct exchange *exchange;
     uint32_t count, open;
+    uint32_t page; /* the index of the page that was asked for last */
     /* What the configuration, or else the responses so far, have shown. Only lists of models are
      * joined, because GET /api/tags may as well ask a blog for its tags. */
     enum list_content content;
@@ -217,10 +223,18 @@ targets_held(const struct exchange *x)
     return bytes;
 }
 
+static struct gs_slice
+page_of(const struct part *p, uint32_t i)
+{
+    return gs_slice_from(
+        gs_slice_head(gs_buf_slice(p->body), i < p->last_page ? p->pages[i + 1] : p->body->len),
+        p->pages[i]);
+}
+
 static struct step_result
 merge(struct exchange *x, struct listing *l)
 {
-    struct model_list *lists = gs_arena_alloc(&x->arena, l->count * sizeof(*lists));
+    struct model_list *lists = gs_arena_alloc(&x->arena, l->count * (l->page + 1) * sizeof(*lists));
     GS_BUF_LOCAL(merged, 2 * MODEL_LIST_BYTES_MAX);
     struct gs_slice path = gs_slice_before(x->head.path, '?');
     size_t count = 0;
@@ -232,11 +246,13 @@ merge(struct exchange *x, struct listing *l)
             p->is_good = false;
             counter_add(&x->worker->counters.model_lists_missed, p->shows_declared);
         }
-        if (p->is_good && !p->request && p->body->len > 0)
-            lists[count++] =
-                (struct model_list){ gs_buf_slice(p->body), p->target, p->shows_declared };
-        else if (p->shows_declared && !p->is_good && gs_slice_ends(path, GS_SLICE("/models")))
+        if (p->is_good && !p->request && p->body->len > 0) {
+            for (uint32_t i = 0; i <= p->last_page; i++)
+                lists[count++] = (struct model_list){ page_of(p, i), p->target, p->shows_declared,
+                                                      .is_continued = i < p->last_page };
+        } else if (p->shows_declared && !p->is_good && gs_slice_ends(path, GS_SLICE("/models"))) {
             lists[count++] = (struct model_list){ GS_SLICE(EMPTY_LIST), p->target, true };
+        }
     }
     count = model_list_merge(lists, count, x->worker->opts->seed, &merged);
     GS_ASSERT(count <= l->count);
@@ -244,6 +260,56 @@ merge(struct exchange *x, struct listing *l)
     targets_end_list(x);
     has_replied = count > 0 && exchange_reply_json(x, gs_buf_slice(&merged));
     return step_then(has_replied ? THEN_ENDED : THEN_NEXT);
+}
+
+static void
+ask(struct exchange *x, struct part *p, const struct head *h)
+{
+    const struct child_destination to = { .service = x->route.service,
+                                          .subset = x->route.subset,
+                                          .only = p->target };
+    struct side *request;
+
+    /* Store a placeholder that is not NULL. The response may end before child_begin() returns, and
+     * then p->request is set to NULL. */
+    p->request = &p->response;
+    request = child_begin(x, CHILD_PART, &to, h, &p->response);
+    p->request = p->request ? request : NULL;
+    side_end(request);
+}
+
+/* A page may have no model that the caller can use, and SDKs stop or fail at an empty page. So the
+ * node reads all pages of a target. Returns true if it has asked any target for another one. */
+static bool
+ask_next_pages(struct exchange *x, struct listing *l)
+{
+    bool has_asked = false;
+
+    if (l->page + 1 == PAGES_MAX || gs_slice_contains(x->head.path, "before_id=") ||
+        snapshot_service(x->worker->root, x->service_id) != x->route.service)
+        return false;
+    GS_EACH(struct part, p, l->parts, l->count) {
+        GS_BUF_LOCAL(path, PAGE_PATH_BYTES);
+        struct head h = x->head;
+        struct next_page next;
+
+        if (!p->target->origin || !p->is_good || p->request || p->last_page != l->page ||
+            p->body->len == 0)
+            continue;
+        next = model_list_next_page(page_of(p, p->last_page));
+        if (!next.parameter)
+            continue;
+        model_list_page_path(h.path, next, &path);
+        if (path.failed)
+            continue;
+        h.path = gs_arena_copy(&x->arena, gs_buf_slice(&path));
+        p->pages[++p->last_page] = p->body->len;
+        l->open++;
+        ask(x, p, &h);
+        has_asked = true;
+    }
+    l->page += has_asked;
+    return has_asked;
 }
 
 static struct step_result
@@ -258,23 +324,19 @@ on_lists(struct exchange *x, enum hold_result result GS_UNUSED, void *listing)
     }
     for (uint32_t i = 0; i < l->count; i++)
         bytes += l->parts[i].body->len;
-    return pace_take(x, bytes) ? merge(x, l) : hold_for_turn(x, WAIT_LISTS, bytes, on_lists, l);
-}
-
-static void
-ask(struct exchange *x, struct part *p)
-{
-    const struct child_destination to = { .service = x->route.service,
-                                          .subset = x->route.subset,
-                                          .only = p->target };
-    struct side *request;
-
-    /* Store a placeholder that is not NULL. The response may end before child_begin() returns, and
-     * then p->request is set to NULL. */
-    p->request = &p->response;
-    request = child_begin(x, CHILD_PART, &to, &x->head, &p->response);
-    p->request = p->request ? request : NULL;
-    side_end(request);
+    if (!pace_take(x, bytes))
+        return hold_for_turn(x, WAIT_LISTS, bytes, on_lists, l);
+    GS_EACH(struct part, p, l->parts, l->count) {
+        if (p->request) { /* it is overdue, and must not delay the next pages too */
+            side_reset(p->request, REASON_CLIENT_LEFT);
+            p->request = NULL;
+            p->is_good = p->shows_declared = false;
+        }
+    }
+    l->open = 0;
+    if (!ask_next_pages(x, l) || l->open == 0)
+        return merge(x, l);
+    return hold_start(x, WAIT_LISTS, MODEL_LIST_WAIT_MS, on_lists, l);
 }
 
 /* Is this a request for the list of models that the node must answer itself? It need not if there
@@ -342,14 +404,15 @@ targets_list(struct exchange *x)
     count = choose_parts(x, asked);
     x->listing = l = gs_arena_alloc(&x->arena, sizeof(*l) + count * sizeof(l->parts[0]));
     *l = (struct listing){ x, count, count,
-                           targets_are_for_models(x->route.service) ? LIST_OF_MODELS : LIST_EMPTY };
+                           .content = targets_are_for_models(x->route.service) ? LIST_OF_MODELS
+                                                                               : LIST_EMPTY };
     for (uint32_t i = 0; i < count; i++)
         l->parts[i] = (struct part){ .response = { &ops },
                                      .listing = l,
                                      .target = asked[i],
                                      .body = body_new_buffer(x, most_bytes) };
     for (uint32_t i = 0; i < count; i++)
-        ask(x, &l->parts[i]);
+        ask(x, &l->parts[i], &x->head);
     return l->open == 0 ? on_lists(x, HOLD_RELEASED, l)
                         : hold_start(x, WAIT_LISTS, MODEL_LIST_WAIT_MS, on_lists, l);
 }
