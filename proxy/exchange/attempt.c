@@ -211,6 +211,7 @@ reset_connection(struct exchange *x)
     a->upstream = NULL;
     a->connection = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
+    a->unknown_code = a->asked_delay_ms = 0;
     a->held_for = WAIT_NONE;
     a->held_ns = 0;
     a->node_reason = REASON_NONE;
@@ -823,6 +824,7 @@ attempt_judge_status(struct exchange *x, const struct head *h)
 
         if (is_endpoints_limit)
             cooling_on_response(x->worker, x->attempt.endpoint, &x->retries.tried, h,
+                                x->attempt.asked_delay_ms,
                                 x->failover || hang_is_at_shared_target(x));
     }
     if (x->placement && x->placement->lacks_model && retries_have_usable(x)) {

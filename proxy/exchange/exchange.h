@@ -80,8 +80,10 @@ struct attempt {
     /* The provider's error was too long to hold, and preview.c has already counted it in
      * llm_long_errors. */
     bool is_error_cut;
-    bool is_charged;   /* the node has given the attempt up, and has charged for its prompt */
-    bool caller_erred; /* the request itself may have caused the provider's error */
+    bool is_charged;         /* the node has given the attempt up, and has charged for its prompt */
+    bool caller_erred;       /* the request itself may have caused the provider's error */
+    uint32_t unknown_code;   /* of a target's error that is BLAME_UNKNOWN (blame.h); 0: none */
+    uint32_t asked_delay_ms; /* what the body of a target's error has in place of Retry-After */
     bool got_429;
     bool lacks_object; /* the target does not have the stored object that the request names */
     /* Another exchange judges the servers and counts the tokens, because the endpoint is a service

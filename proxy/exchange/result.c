@@ -210,6 +210,22 @@ record_fault(struct exchange *x, enum outlier_fault f)
         blame_endpoint(x, f, x->worker->loop->now_ms);
 }
 
+/* Records a target's error whose code we do not know. One caller may have caused it, so this
+ * returns true only once different callers have got that code, and no call has succeeded since.
+ * evidence->unknown_error has the code in its upper half, and a hash of the only caller, or 0 for
+ * several, in its lower half. */
+static bool
+record_unknown_error(const struct exchange *x, struct tracker_evidence *evidence)
+{
+    const char *name = exchange_billed_name(x) ?: "";
+    uint64_t of_several = (uint64_t)x->attempt.unknown_code << 32, was = evidence->unknown_error;
+    uint64_t of_one = of_several | (uint32_t)gs_hash(name, strlen(name), x->worker->opts->seed) | 1;
+    bool has_several = was >> 32 == x->attempt.unknown_code && was != of_one;
+
+    evidence->unknown_error = has_several ? of_several : of_one;
+    return has_several;
+}
+
 static void
 record_success(struct exchange *x, struct endpoint_state *at)
 {
@@ -650,6 +666,11 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
                       status == 429 || status >= 500 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
         return;
     }
+    if (x->attempt.unknown_code != 0 && status >= 400 && record_unknown_error(x, at->evidence)) {
+        balance_count(x->worker, at, BALANCE_FAILURE);
+        record_fault(x, OUTLIER_GATEWAY);
+        return;
+    }
     /* Count no fault if the caller may have caused it. Also count none for a target that is a
      * service of the mesh, because failing instances of that service are ejected one by one, and
      * because the service may be refusing only this caller. */
@@ -812,8 +833,11 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         (grpc > 0 && decide_by_trailers(x, at, grpc)))
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
-        if (!exchange_is_balanced(x) || tracker_is_unreachable(x->attempt.tracker) ||
-            x->attempt.caller_erred || (is_broken && caller_was_slow(x)) ||
+        bool is_callers = x->attempt.unknown_code != 0 ? !record_unknown_error(x, at->evidence)
+                                                       : x->attempt.caller_erred;
+
+        if (!exchange_is_balanced(x) || tracker_is_unreachable(x->attempt.tracker) || is_callers ||
+            (is_broken && caller_was_slow(x)) ||
             (r == REASON_RESPONSE_TIMEOUT && hang_is_at_shared_target(x)))
             return;
         if (exchange_is_to_holder(x)) { /* as in result_response() */
@@ -852,6 +876,8 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         if ((x->llm || x->failover || x->attempt.has_key) &&
             at->evidence->hidden_failure != REASON_NONE)
             at->evidence->hidden_failure = REASON_NONE;
+        if (x->failover && at->evidence->unknown_error != 0)
+            at->evidence->unknown_error = 0;
     }
     record_success(x, at);
 }

@@ -212,7 +212,9 @@ static bool
 plan_wait(struct exchange *x, const struct head *response)
 {
     struct gs_loop *loop = x->worker->loop;
-    uint64_t wait_ms = shortest_delay_ms(x, cooling_delay_ms(response, gs_clock_wall_ms()));
+    uint64_t wait_ms =
+        shortest_delay_ms(x, cooling_delay_ms(response, gs_clock_wall_ms())
+                                 ?: GS_MIN(x->attempt.asked_delay_ms, (uint32_t)COOLING_MAX_MS));
     uint64_t left_ms = RETRY_AFTER_MAX_MS - x->retries.waited_ms, jitter_ms;
 
     if (wait_ms == 0)

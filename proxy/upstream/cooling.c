@@ -225,9 +225,10 @@ cooling_delay_ms(const struct head *response, uint64_t wall_ms)
 
 void
 cooling_on_response(struct worker *w, const struct endpoint *e, const struct tried *request,
-                    const struct head *response, bool is_provider)
+                    const struct head *response, uint64_t body_delay_ms, bool is_provider)
 {
-    uint64_t until_ms = w->loop->now_ms + cooling_delay_ms(response, gs_clock_wall_ms());
+    uint64_t until_ms =
+        w->loop->now_ms + (cooling_delay_ms(response, gs_clock_wall_ms()) ?: capped(body_delay_ms));
     struct observation o = { .kind = OBSERVED_COOLING, .until_ms = (int64_t)until_ms };
 
     if (until_ms == w->loop->now_ms)

@@ -26,9 +26,10 @@ bool cooling_is_recent(const struct worker *w, const struct endpoint *e,
                        const struct tried *request);
 /* Call this when the endpoint has responded with 429 or 503. With is_provider, a 429 concerns only
  * the request's model, or its path. Set it if the endpoint is a target, and either the request is
- * for the API of a model, or the target is shared. */
+ * for the API of a model, or the target is shared. body_delay_ms is the delay that the body
+ * asks for, or 0. It applies if no header does. */
 void cooling_on_response(struct worker *w, const struct endpoint *e, const struct tried *request,
-                         const struct head *response, bool is_provider);
+                         const struct head *response, uint64_t body_delay_ms, bool is_provider);
 /* Returns the delay that a response asks for with Retry-After (RFC 9110 10.2.3) or retry-after-ms,
  * at most COOLING_MAX_MS. Returns 0 if there is no valid one. If Retry-After is a date, the delay
  * is counted from the response's Date header, or else from wall_ms, the current time in ms since

@@ -173,6 +173,31 @@ static const struct {
     { BLAME_SERVER, 500,
       "{'error':{'message':'The server had an error while processing your "
       "request.','type':'server_error','code':null}}" },
+    /* The most specific code decides, and an unknown one only where the status does not. */
+    { BLAME_REFUSED, 200, "data: {'response':{'error':{'code':'bio_policy'}}}" },
+    { BLAME_REQUEST, 200, "data: {'response':{'error':{'code':'image_too_large'}}}" },
+    { BLAME_REQUEST, 200, "data: {'type':'error','code':'context_length_exceeded'}" },
+    { BLAME_REQUEST, 200, "data: {'error':{'code':400}}" },
+    { BLAME_SERVER, 200, "data: {'error':{'code':'503','type':'new'}}" },
+    { BLAME_SERVER, 200, "data: {'type':'error','error':{'type':'overloaded_error'}}" },
+    { BLAME_SERVER, 200, "{'type':'error','error':'llama runner process has terminated'}" },
+    { BLAME_UNKNOWN, 200, "data: {'error':{'type':'server_error','code':'new'}}" },
+    { BLAME_UNKNOWN, 200, "data: {'error':{'code':1301}}" },
+    { BLAME_UNKNOWN, 200, "data: {'error':{'message':'Not this prompt.'}}" },
+    { BLAME_UNKNOWN, 400, "{'error':{'code':'new','type':'invalid_request_error'}}" },
+    { BLAME_UNKNOWN, 403, "{'error':{'type':'permission_error','details':{'error_code':'new'}}}" },
+    { BLAME_REQUEST, 400, "{'error':{'type':'server_error'}}" },
+    { BLAME_REQUEST, 413, "{'error':{'code':'new'}}" },
+    { BLAME_CREDIT, 402, "{'error':{'code':'new'}}" },
+    { BLAME_SERVER, 429, "{'error':{'code':'new'}}" },
+    { BLAME_SERVER, 500, "{'error':{'type':'invalid_request_error','code':'new'}}" },
+    { BLAME_MODEL, 400, "{'error':{'code':'new','message':'Model Not Exist'}}" },
+    { BLAME_MODEL, 400, "{'error':{'code':'model_decommissioned'}}" },
+    { BLAME_ACCOUNT, 400, "{'error':{'details':{'error_code':'cmek_key_disabled'}}}" },
+    { BLAME_STORED, 404, "{'error':{'details':{'error_code':'thread_not_found'}}}" },
+    { BLAME_REFUSED, 402,
+      "{'error':{'type':'billing_error','details':{'error_code':'linked_organization_spend_limit_"
+      "reached'}}}" },
     /* Echoes of a request. */
     { BLAME_REQUEST, 400, INVALID("You have reached your API usage limits: x") },
     { BLAME_REQUEST, 400, INVALID("Bearer Token has expired") },
@@ -197,15 +222,29 @@ each_error_blames_its_cause(void **state)
         assert_true(len <= sizeof(body));
         for (size_t k = 0; k < len; k++)
             body[k] = rows[i].body[k] == '\'' ? '"' : rows[i].body[k];
-        if (blame_error(rows[i].status, gs_slice(body, len)) != rows[i].blame)
+        if (blame_error(rows[i].status, gs_slice(body, len)).blame != rows[i].blame)
             fail_msg("%s", rows[i].body);
     }
+}
+
+static void
+a_body_may_have_a_delay(void **state)
+{
+#define DELAY(text) GS_SLICE("{\"error\":{\"details\":[{},{\"retryDelay\":\"" text "\"}]}}")
+    (void)state;
+    assert_int_equal(blame_error(429, DELAY("50s")).delay_ms, 50000);
+    assert_int_equal(blame_error(429, DELAY("0.25s")).delay_ms, 1000);
+    assert_int_equal(blame_error(429, DELAY("-1s")).delay_ms, 0);
+    assert_int_equal(blame_error(429, DELAY("50")).delay_ms, 0);
 }
 
 int
 main(void)
 {
-    const struct CMUnitTest tests[] = { cmocka_unit_test(each_error_blames_its_cause) };
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(each_error_blames_its_cause),
+        cmocka_unit_test(a_body_may_have_a_delay),
+    };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

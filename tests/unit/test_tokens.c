@@ -165,7 +165,7 @@ errors_are_found(void **state)
 {
     static const struct {
         const char *body;
-        bool stream, is_error, blames_request;
+        bool stream, is_error;
     } cases[] = {
         { "event: error\ndata: overloaded\n\n", true, true },
         { "event:error\r\n\r\n", true, true },
@@ -173,10 +173,9 @@ errors_are_found(void **state)
         { "data: {\"delta\":\"a\"}\n\ndata: {\"error\":{\"message\":\"a\"}}\n\n", true, true },
         { "data: {\"response\":{\"status\":\"failed\",\"error\":{\"code\":1}}}\n\n", true, true },
         { "data: {\"a\":1}\n\n{\n  \"error\": {\n    \"code\": 503\n  }\n}\n", true, true },
-        { "data: {\"error\":{\"code\":400}}\n\n", true, true, true },
-        { "event: error\ndata: {\"error\":{\"type\":\"invalid_request_error\"}}\n\n", true, true,
-          true },
-        { "data: {\"type\":\"error\",\"code\":\"context_length_exceeded\"}\n\n", true, true, true },
+        { "data: {\"error\":{\"code\":400}}\n\n", true, true },
+        { "event: error\ndata: {\"error\":{\"type\":\"invalid_request_error\"}}\n\n", true, true },
+        { "data: {\"type\":\"error\",\"code\":\"context_length_exceeded\"}\n\n", true, true },
         { "data: {\"code\":400}\n\ndata: {\"error\":{\"code\":500}}\n\n", true, true },
         { "{\"error\": {}, \"response\": {\"error\": []}}", false, false },
         { "{\"error\": \"out of memory\"}", false, true },
@@ -194,7 +193,7 @@ errors_are_found(void **state)
 
         for (const char *c = cases[i].body; *c; c++)
             (void)tokens_feed(&t, gs_slice(c, 1));
-        if (t.has_error != cases[i].is_error || t.blames_request != cases[i].blames_request)
+        if (t.has_error != cases[i].is_error)
             fail_msg("%s", cases[i].body);
     }
 }

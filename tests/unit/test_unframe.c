@@ -99,6 +99,35 @@ bedrock_has_two_kinds_of_streams(void **state)
     }
 }
 
+static void
+bedrock_names_an_exception_in_a_header(void **state)
+{
+    const struct gs_slice headers = GS_SLICE("\1a\0\1b\4:err\1c\6\0\0"
+                                             "\17:exception-type\7\0\5busy\"");
+    char error[UNFRAME_ERROR_BYTES];
+    GS_BUF_LOCAL(body, 4096);
+
+    (void)state;
+    put_aws_frame(&body, "{\"role\":\"assistant\"}", false);
+    cursor_put_be(&body, 12 + headers.len + 2 + 4, 4);
+    cursor_put_be(&body, headers.len, 4);
+    (void)gs_buf_put_str(&body, "....");
+    (void)gs_buf_put_slice(&body, headers);
+    (void)gs_buf_put_str(&body, "{}....");
+    for (size_t step = 1; step <= body.len; step++) {
+        struct tokens t = { .is_list = true };
+        struct unframe_aws f = { false };
+
+        for (size_t at = 0; at < body.len; at += step) {
+            assert_false(t.has_error);
+            (void)unframe_feed_aws(&f, &t, piece(gs_buf_slice(&body), at, step));
+        }
+        assert_true(t.has_error);
+        assert_string_equal(unframe_aws_error(&f, GS_SLICE(""), error).ptr,
+                            "{\"error\":{\"code\":\"busy_\"}}");
+    }
+}
+
 /* A ping, a message in two fragments with a ping between them, an empty message, and a masked one
  * with a long length. */
 static void
@@ -136,6 +165,7 @@ main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(lists_have_their_count_in_the_last_document),
         cmocka_unit_test(bedrock_has_two_kinds_of_streams),
+        cmocka_unit_test(bedrock_names_an_exception_in_a_header),
         cmocka_unit_test(a_socket_has_messages),
     };
 

@@ -494,8 +494,8 @@ on_end(struct side *to)
     struct exchange *x = s->exchange;
 
     x->attempt.upstream = NULL; /* its connection returns to the pool */
-    if (s->head.status == 400 && blame_error(400, gs_slice(s->body, s->len)) == BLAME_STORED &&
-        search_on(x, s))
+    if (s->head.status == 400 &&
+        blame_error(400, gs_slice(s->body, s->len)).blame == BLAME_STORED && search_on(x, s))
         return;
     if (release(s))
         side_end(to);

@@ -6,6 +6,7 @@
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/providers/failover.h"
 #include "proxy/agents/read/blame.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/unframe.h"
@@ -377,7 +378,7 @@ framing_of(const struct exchange *x, const struct head *h)
         return api_path_of(x->head.path)->traits & API_ARRAY ? AS_LIST : AS_DOCUMENT;
     if (gs_slice_starts_nocase(type, GS_SLICE("application/x-ndjson")))
         return api_path_of(x->head.path)->kind != LLM_PATH_OTHER ? AS_LIST : AS_DOCUMENT;
-    if (gs_slice_starts_nocase(type, GS_SLICE("application/vnd.amazon.eventstream")))
+    if (gs_slice_starts_nocase(type, GS_SLICE(UNFRAME_AWS_TYPE)))
         return api_path_of(x->head.path)->kind != LLM_PATH_OTHER ? AS_AWS_FRAMES : AS_DOCUMENT;
     return AS_DOCUMENT;
 }
@@ -577,7 +578,9 @@ static void
 judge_error(struct exchange *x, struct gs_slice bytes)
 {
     struct llm_watch *l = x->llm;
+    char exception[UNFRAME_ERROR_BYTES];
     bool is_of_request;
+    struct blamed b;
 
     if (l->error_len > 0) {
         keep_piece(x, bytes);
@@ -585,8 +588,15 @@ judge_error(struct exchange *x, struct gs_slice bytes)
     }
     if (l->error_len > ERROR_BYTES && !x->attempt.is_error_cut)
         counter_add(&x->worker->counters.llm_long_errors, 1);
-    is_of_request = l->tokens.blames_request || l->error_len > ERROR_BYTES ||
-                    blame_error(200, bytes) == BLAME_MODEL;
+    if (l->error_len > ERROR_BYTES)
+        bytes = GS_SLICE("");
+    b = blame_stream_error(unframe_aws_error(l->aws, bytes, exception));
+    /* An instance is ejected only if it fails more often than its peers, so an unknown error may
+     * count against it. */
+    is_of_request = l->error_len > ERROR_BYTES ||
+                    (b.blame == BLAME_UNKNOWN ? x->to.origin[0] : blame_may_be_callers(b.blame));
+    if (b.blame == BLAME_UNKNOWN && x->failover && l->error_len <= ERROR_BYTES)
+        failover_on_unknown_error(x, b.code);
     fail(x, REASON_STREAM_ERROR, is_of_request ? BLAME_REQUEST : BLAME_SERVER);
 }
 

@@ -5,6 +5,8 @@
  *
  *     cause of the error        is the next target tried?    does it count towards ejection?
  *     the request               only if a fallback sent it   no
+ *     a refused prompt          no                           no
+ *     unknown                   no                           if several callers get only that
  *     a missing stored object   yes                          no
  *     the model                 yes                          no
  *     the server                yes                          yes, unless it is a 429
@@ -258,6 +260,21 @@ refusal_of(const struct exchange *x, enum blame b)
     return b == BLAME_ACCOUNT ? REASON_ACCOUNT_REFUSED : REASON_NONE;
 }
 
+/* Is this error for the caller alone? No other target gets the request, and no earlier error
+ * replaces this one, because the caller's SDK would then send the request again. */
+static bool
+ends_call(const struct preview *p)
+{
+    return p->blame == BLAME_REFUSED || p->blame == BLAME_UNKNOWN;
+}
+
+void
+failover_on_unknown_error(struct exchange *x, uint32_t code)
+{
+    if (!x->failover->has_callers_key && !x->attempt.is_inner)
+        x->attempt.unknown_code = code;
+}
+
 static enum rank
 rank_of(const struct preview *p)
 {
@@ -363,9 +380,9 @@ is_at_fallback(const struct exchange *x)
 static bool
 wants_next(const struct exchange *x, const struct preview *p)
 {
-    /* The target is a service of the mesh, and a policy of the mesh has refused the prompt. The
-     * prompt must not go to an outside provider instead. */
-    if (x->attempt.is_inner && p->head.status == 403)
+    /* A 403 of a service of the mesh means that a policy has refused the prompt. The prompt must not
+     * go to an outside provider instead. */
+    if (ends_call(p) || (x->attempt.is_inner && p->head.status == 403))
         return false;
     /* The request names a stored object that this target lacks. Try the next target even if it has
      * recently sent no content (silence.h), because it may be the only one that has the object. */
@@ -401,7 +418,8 @@ record_error(struct exchange *x, const struct preview *p)
     result_response(x, x->result.status, REASON_NONE);
     if (p->blame == BLAME_SERVER && !x->attempt.is_inner &&
         (x->result.status == 429 || x->result.status == 503))
-        cooling_on_response(x->worker, x->attempt.endpoint, &x->retries.tried, &p->head, true);
+        cooling_on_response(x->worker, x->attempt.endpoint, &x->retries.tried, &p->head,
+                            x->attempt.asked_delay_ms, true);
     return r;
 }
 
@@ -438,11 +456,14 @@ failover_on_response(struct exchange *x, const struct head *h)
 
     if (p->blame == BLAME_NOBODY)
         return attempt_judge_status(x, h);
-    if (h->status == 404 && x->failover->storage != STORAGE_NONE)
+    if (h->status == 404 && x->failover->storage != STORAGE_NONE) {
         p->blame = BLAME_STORED;
+        x->attempt.unknown_code = 0;
+    }
     x->attempt.lacks_object = p->blame == BLAME_STORED;
     x->failover->has_left_home |= x->attempt.lacks_object;
-    is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST);
+    is_ordinary = h->status >= 400 && (p->blame == BLAME_SERVER || p->blame == BLAME_REQUEST ||
+                                       p->blame == BLAME_UNKNOWN);
     if (is_ordinary && (exchange_retries(x) != x->route.subset->failover || h->status == 508)) {
         if (attempt_judge_status(x, h)) /* `retries` of the rule decides */
             return true;
@@ -455,7 +476,7 @@ failover_on_response(struct exchange *x, const struct head *h)
     }
     x->result.status = h->status;
     x->result.reason = r;
-    if (x->failover->kept.rank < rank_of(p) ||
+    if (ends_call(p) || x->failover->kept.rank < rank_of(p) ||
         (rank_of(p) == RANK_RETRYABLE && !x->failover->kept.response))
         return false;
     send_kept(x, r);

@@ -12,6 +12,7 @@
 
 #include "proxy/agents/models/prompt.h"
 #include "proxy/agents/providers/failover.h"
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/origin.h"
@@ -101,6 +102,7 @@ is_follow_up(struct exchange *x)
 #define FOLLOW_UP(collection, prefix, key, wrapper) LEXER_FIELD("." key, STORED),
 #include "proxy/agents/read/apis.def"
         LEXER_FIELD(".conversation", STORED),
+        LEXER_FIELD(".thread.previous_message_id", STORED),
         LEXER_FIELD(".input[].encrypted_content", STORED),
         LEXER_FIELD(".input[].type", TYPE),
         LEXER_FIELD(".input[].content[].file_id", STORED),
@@ -131,8 +133,10 @@ is_follow_up(struct exchange *x)
 static bool
 may_lack_object(const struct preview *p)
 {
-    return p->head.status == 404 ||
-           (p->head.status == 400 && failover_may_ask_drained(p->exchange));
+    if (p->head.status == 404)
+        return p->blame == BLAME_REQUEST || p->blame == BLAME_UNKNOWN;
+    return p->head.status == 400 && p->blame == BLAME_REQUEST &&
+           failover_may_ask_drained(p->exchange);
 }
 
 /* Might this response of an instance mean "model not found"? */
@@ -149,17 +153,22 @@ judge(struct preview *p)
 {
     struct gs_slice body = gs_slice(p->body, p->len);
     bool is_cut = p->len == HELD_BYTES_MAX && (p->head.status < 400 || p->body[0] == '{');
+    char exception[UNFRAME_ERROR_BYTES];
+    struct blamed b = p->tokens.has_error
+                          ? blame_stream_error(unframe_aws_error(p->aws, body, exception))
+                          : blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
 
-    p->blame = blame_error(p->head.status, p->is_compressed ? GS_SLICE_NONE : body);
-    if (p->tokens.has_error && (p->blame == BLAME_NOBODY || p->blame == BLAME_SERVER))
-        p->blame = p->tokens.blames_request ? BLAME_REQUEST : BLAME_SERVER;
+    p->blame = b.blame;
+    p->exchange->attempt.asked_delay_ms = b.delay_ms;
     /* Gemini's error does not show what it has not found. If this turn has no time left to read the
      * request, we assume a follow-up, which at worst asks the other targets in vain. */
-    if (may_lack_object(p) && p->blame == BLAME_REQUEST &&
+    if (may_lack_object(p) &&
         (pace_is_spent(p->exchange, p->exchange->body.kept.len) || is_follow_up(p->exchange)))
         p->blame = BLAME_STORED;
-    if (is_cut && p->blame == BLAME_SERVER) {
-        p->blame = BLAME_MODEL;
+    if (p->blame == BLAME_UNKNOWN && !is_cut && p->exchange->failover)
+        failover_on_unknown_error(p->exchange, b.code);
+    if (is_cut && (p->blame == BLAME_SERVER || p->blame == BLAME_UNKNOWN)) {
+        p->blame = p->blame == BLAME_SERVER ? BLAME_MODEL : BLAME_UNKNOWN;
         p->exchange->attempt.is_error_cut = true;
         counter_add(&p->exchange->worker->counters.llm_long_errors, 1);
     }
@@ -227,7 +236,7 @@ release_part(struct preview *p)
 static bool
 is_other_type(const struct preview *p, const struct field *type)
 {
-    return type && !p->tokens.events &&
+    return type && !p->tokens.events && !p->aws &&
            !gs_slice_starts_nocase(type->value, GS_SLICE("application/json"));
 }
 
@@ -270,6 +279,11 @@ on_head(struct side *to, struct head *h)
     p->keys = origin_keys(x);
     p->is_compressed = coding && !gs_slice_starts_nocase(coding->value, GS_SLICE("identity"));
     p->tokens.events = type && gs_slice_starts_nocase(type->value, GS_SLICE("text/event-stream"));
+    if (type && gs_slice_starts_nocase(type->value, GS_SLICE(UNFRAME_AWS_TYPE))) {
+        p->aws = gs_arena_zalloc(&x->arena, sizeof(*p->aws));
+        p->aws->is_wrapped = api_path_of(x->head.path)->traits & API_BASE64;
+        p->tokens.is_list = true;
+    }
     p->is_opaque = p->reads_only_errors || x->head.idempotent || is_other_type(p, type);
     if (!gs_timer_armed(&p->timer))
         p->limit_ms = 0;
@@ -286,7 +300,8 @@ on_head(struct side *to, struct head *h)
     gs_loop_disarm(loop_of(p), &x->attempt.timer);
     if (h->status >= 400 || p->limit_ms == 0)
         gs_loop_arm(loop_of(p), &p->timer,
-                    h->status == 200 && p->tokens.events ? ERROR_EVENT_MS : ERROR_BODY_MS);
+                    h->status == 200 && (p->tokens.events || p->aws) ? ERROR_EVENT_MS
+                                                                     : ERROR_BODY_MS);
 }
 
 static bool
@@ -327,6 +342,10 @@ find_content(struct preview *p, struct gs_slice bytes)
         return true;
     if (p->tokens.events)
         return tokens_feed(&p->tokens, bytes) > 0 && !p->tokens.has_error;
+    /* The first frame only names the role. The call of a tool has no text, but further frames. */
+    if (p->aws)
+        return (unframe_feed_aws(p->aws, &p->tokens, bytes) > 0 || p->tokens.messages > 1) &&
+               !p->tokens.has_error;
     return find_in_document(p, bytes);
 }
 
@@ -493,7 +512,7 @@ preview_new_for_errors(struct exchange *x)
 bool
 preview_blames_caller(const struct preview *p)
 {
-    if (p->blame == BLAME_REQUEST || p->blame == BLAME_MODEL || p->blame == BLAME_STORED)
+    if (blame_may_be_callers(p->blame))
         return true;
     return p->head.status == 401 && (p->is_compressed || p->exchange->head.is_head);
 }

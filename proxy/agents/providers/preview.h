@@ -8,7 +8,7 @@
 #pragma once
 
 #include "proxy/agents/read/blame.h"
-#include "proxy/agents/read/tokens.h"
+#include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/exchange.h"
 
 struct preview { /* of one attempt; in the arena of the exchange */
@@ -41,7 +41,8 @@ struct preview { /* of one attempt; in the arena of the exchange */
     uint64_t content_ms; /* when content last arrived, or else when the attempt began */
     uint64_t longest_ms; /* the longest wait for content so far */
     struct gs_timer timer;
-    struct tokens tokens; /* reads the response up to its first content */
+    struct tokens tokens;    /* reads the response up to its first content */
+    struct unframe_aws *aws; /* for an event stream of Amazon; otherwise NULL */
 };
 
 /* If the first content takes longer than limit_ms, the call fails over. 0: no limit. */

@@ -51,8 +51,7 @@ enum key {
     KEY_OUTPUTS,
     KEY_MODALITY,
     KEY_SEARCHES,
-    KEY_CODE, /* this key and the following ones may have a number as their value */
-    KEY_HOUR_WRITE,
+    KEY_HOUR_WRITE, /* this key and the following ones have a number as their value */
     KEY_TOOL_USES,
     KEY_AUDIO,
     KEY_COUNT,
@@ -117,35 +116,12 @@ note_surcharge(struct tokens *t, enum surcharge which, bool applies)
     t->surcharges |= (uint8_t)(applies << which);
 }
 
-static bool
-is_bad_request(struct gs_slice type_or_code)
-{
-    return gs_slice_among(type_or_code, "invalid_request_error BadRequestError 400 "
-                                        "context_length_exceeded request_too_large content_filter "
-                                        "content_policy_violation invalid_prompt");
-}
-
-static bool
-is_bad_request_status(uint64_t status)
-{
-    return status == 400 || status == 413 || status == 422;
-}
-
-static bool
-may_describe_error(const struct tokens_document *d)
-{
-    return scope_of(d) == SCOPE_ERROR || scope_of(d) == SCOPE_ROOT;
-}
-
-/* Records the error of the document that has ended, unless an earlier document had one. An error of
- * JSON-RPC does not count, because it is no error of a model. */
+/* Records the error of the document that has ended. An error of JSON-RPC does not count, because it
+ * is no error of a model. */
 static void
 end_document(struct tokens *t)
 {
-    if (t->has_error || !t->doc.has_error || t->doc.is_rpc)
-        return;
-    t->has_error = true;
-    t->blames_request = t->doc.blames_request;
+    t->has_error = t->has_error || (t->doc.has_error && !t->doc.is_rpc);
 }
 
 static void
@@ -358,8 +334,6 @@ end_string(struct tokens *t, struct gs_slice text)
     t->has_end |= d->key == KEY_FINISH && text.len > 0;
     if (d->key == KEY_TYPE && gs_slice_ends(text, GS_SLICE("delta")) && !t->is_list)
         return;
-    if ((d->key == KEY_TYPE || d->key == KEY_CODE) && may_describe_error(d) && is_bad_request(text))
-        d->blames_request = true;
     read_surcharge(t, text);
     if (d->key == KEY_TYPE && scope_of(d) == SCOPE_ITERATION) {
         d->is_extra = gs_slice_among(text, "compaction advisor_message");
@@ -434,8 +408,6 @@ end_number(struct tokens *t)
     int field = d->key - (is_at_root ? KEY_ROOT_COUNT : KEY_COUNT);
 
     d->state = IN_SPACE;
-    if (d->key == KEY_CODE && may_describe_error(d) && is_bad_request_status(d->number))
-        d->blames_request = true;
     if ((d->key == KEY_TOOL_USES || d->key == KEY_AUDIO) && is_in_usage(d))
         note_surcharge(t, d->key == KEY_AUDIO ? SURCHARGE_AUDIO : SURCHARGE_TOOLS, d->number > 0);
     if (d->key == KEY_HOUR_WRITE && d->number <= UINT32_MAX)
@@ -484,7 +456,7 @@ feed_json(struct tokens *t, char c)
         feed_string(t, c);
         return;
     }
-    if (d->key >= KEY_CODE && c >= '0' && c <= '9') {
+    if (d->key >= KEY_HOUR_WRITE && c >= '0' && c <= '9') {
         if (d->state != IN_NUMBER)
             d->number = 0;
         if (d->number <= UINT32_MAX)
@@ -557,7 +529,7 @@ skim_values(struct tokens *t, const char *p, const char *end)
                 d->key = KEY_NONE;
             else
                 p--;
-        } else if (is_filler[(uint8_t)*p] && d->key < KEY_CODE) {
+        } else if (is_filler[(uint8_t)*p] && d->key < KEY_HOUR_WRITE) {
             d->key = KEY_NONE;
             if (!t->events) /* in a stream, the end of a line has a meaning */
                 p = json_scan_numbers(p + 1, end) - 1;

@@ -59,7 +59,6 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool is_first_count;          /* a later event must complete the usage, as with Anthropic */
     bool is_running_count;        /* the usage came with generated text, so more may follow */
     bool has_error;               /* the response, or one of its events, reports an error */
-    bool blames_request;          /* that error is like a 400: a prompt that is too long, say */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
     uint32_t id;                  /* a hash of the response's id; 0: it has none */
     /* How many events or items of a list have ended, apart from pings and blank ones. */
@@ -94,7 +93,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         uint8_t scopes[6]; /* the scope at each depth */
         uint8_t state, key, len;
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
-        bool has_data, has_text, has_details, blames_request;
+        bool has_data, has_text, has_details;
         bool is_ping;
         bool has_choice; /* "choices" is not empty */
         /* The document has token counts in its root, outside any "usage", as Ollama sends them. */

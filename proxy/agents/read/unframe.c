@@ -2,6 +2,10 @@
  * what it does not need, such as checksums: the client gets the same bytes, and checks them. */
 #include "proxy/agents/read/unframe.h"
 
+#include <ctype.h>
+#include <stdio.h>
+
+#include <gossamer/base/check.h>
 #include <gossamer/base/cursor.h>
 
 /* ---- WebSockets ---- */
@@ -133,12 +137,67 @@ feed_payload(struct unframe_aws *f, struct tokens *t, struct gs_slice bytes)
     return events;
 }
 
+static void
+begin_part(struct unframe_header *h, unsigned part, unsigned bytes)
+{
+    h->part = bytes > 0 ? part : HEADER_NAME_LENGTH;
+    h->left = (uint16_t)bytes;
+}
+
+/* A header is name length:u8 | name | type:u8 | value. A string or an array of bytes begins with
+ * its length:u16. The value of each other type has a fixed size. */
+static void
+feed_header(struct unframe_aws *f, uint8_t byte)
+{
+    static const uint8_t value_bytes[] = { 0, 0, 1, 2, 4, 8, [8] = 8, 16 };
+    struct unframe_header *h = &f->header;
+
+    switch (h->part) {
+    case HEADER_NAME_LENGTH:
+        *h = (struct unframe_header){ byte > 0 ? HEADER_NAME : HEADER_TYPE, byte };
+        break;
+    case HEADER_NAME:
+        if (h->name_len < sizeof(h->name))
+            h->name[h->name_len++] = (char)byte;
+        h->part = --h->left > 0 ? HEADER_NAME : HEADER_TYPE;
+        break;
+    case HEADER_TYPE:
+        if (byte == 6 || byte == 7)
+            begin_part(h, HEADER_LENGTH, 2);
+        else
+            begin_part(h, HEADER_VALUE, byte < sizeof(value_bytes) ? value_bytes[byte] : 0);
+        break;
+    case HEADER_LENGTH:
+        h->value_len = (uint16_t)(h->value_len << 8 | byte);
+        if (--h->left == 0)
+            begin_part(h, HEADER_VALUE, h->value_len);
+        break;
+    case HEADER_VALUE:
+        if (f->code_len < sizeof(f->code) &&
+            gs_slice_among(gs_slice(h->name, h->name_len), ":exception-type :error-code"))
+            f->code[f->code_len++] = (char)(isalnum(byte) ? byte : '_');
+        begin_part(h, HEADER_VALUE, h->left - 1U);
+        break;
+    }
+}
+
+struct gs_slice
+unframe_aws_error(const struct unframe_aws *f, struct gs_slice body,
+                  char out[static UNFRAME_ERROR_BYTES])
+{
+    if (!f || !f->has_failed)
+        return body;
+    (void)snprintf(out, UNFRAME_ERROR_BYTES, "{\"error\":{\"code\":\"%.*s\"}}",
+                   (int)GS_MIN((size_t)f->code_len, sizeof(f->code)), f->code);
+    return gs_slice_str(out);
+}
+
 size_t
 unframe_feed_aws(struct unframe_aws *f, struct tokens *t, struct gs_slice bytes)
 {
     size_t events = 0;
 
-    while (bytes.len > 0) {
+    while (bytes.len > 0 && !f->has_failed) {
         uint64_t end = gs_get_be((const char *)f->prelude, 4);
         uint64_t payload = PRELUDE_BYTES + gs_get_be((const char *)f->prelude + 4, 4);
         bool in_payload = f->at >= payload && (uint64_t)f->at + CHECKSUM_BYTES < end;
@@ -149,19 +208,16 @@ unframe_feed_aws(struct unframe_aws *f, struct tokens *t, struct gs_slice bytes)
         } else if (f->at >= end) {
             *f = (struct unframe_aws){ f->is_wrapped };
             continue;
-        } else {
-            uint64_t part_end = end;
-
-            if (in_payload)
-                part_end = end - CHECKSUM_BYTES;
-            else if (f->at < payload && payload < end)
-                part_end = payload;
-            len = part_end - f->at;
-            len = len < bytes.len ? len : bytes.len;
+        } else if (f->at >= payload) {
+            len = GS_MIN(end - (in_payload ? CHECKSUM_BYTES : 0) - f->at, (uint64_t)bytes.len);
+        } else if (f->at >= PRELUDE_BYTES) {
+            feed_header(f, (uint8_t)bytes.ptr[0]);
         }
-        if (in_payload)
+        if (in_payload && f->code_len == 0)
             events += feed_payload(f, t, gs_slice_head(bytes, len));
         f->at += (uint32_t)len;
+        if (f->code_len > 0 && f->at == end)
+            f->has_failed = t->has_error = true;
         bytes = gs_slice_from(bytes, len);
     }
     return events;

@@ -1,6 +1,6 @@
 /* unframe.h - takes JSON documents out of the two binary framings in which models respond. Both
- * readers accept any bytes, split in any way, and buffer none of them. Zero a reader's struct
- * before its first use. */
+ * readers accept any bytes, split in any way, and buffer no payload. Zero a reader's struct before
+ * its first use. */
 #pragma once
 
 #include "proxy/agents/read/tokens.h"
@@ -36,6 +36,8 @@ bool unframe_is_between(const struct unframe_socket *f);
 /* ---- application/vnd.amazon.eventstream, in which Amazon Bedrock streams ----
  * Source: the specification "Amazon Event Stream" of Smithy. */
 
+#define UNFRAME_AWS_TYPE "application/vnd.amazon.eventstream"
+
 struct unframe_aws {
     /* ConverseStream has its documents as the payloads. InvokeModelWithResponseStream wraps each
      * one again, as {"bytes": "BASE64"}. */
@@ -44,8 +46,23 @@ struct unframe_aws {
     uint8_t prelude[8]; /* the lengths of the frame and of its headers */
     uint8_t matched, bit_count;
     uint32_t at, bits;
+    struct unframe_header {
+        enum { HEADER_NAME_LENGTH, HEADER_NAME, HEADER_TYPE, HEADER_LENGTH, HEADER_VALUE } part;
+        uint16_t left, value_len; /* `left` counts the bytes that the part still lacks */
+        uint8_t name_len;
+        char name[16];
+    } header;
+    uint8_t code_len;
+    char code[48];   /* the name of the frame's exception */
+    bool has_failed; /* that frame has ended, and with it the stream */
 };
 
 /* Feeds the documents in the frames to t, which must have is_list. Returns the same as
  * tokens_feed(). */
 size_t unframe_feed_aws(struct unframe_aws *f, struct tokens *t, struct gs_slice bytes);
+
+#define UNFRAME_ERROR_BYTES 80
+/* A frame names its exception only in a header, and sets t->has_error. This returns that exception
+ * as a JSON error for blame.h, in `out`. If there was none, it returns `body`. f may be NULL. */
+struct gs_slice unframe_aws_error(const struct unframe_aws *f, struct gs_slice body,
+                                  char out[static UNFRAME_ERROR_BYTES]);

@@ -266,10 +266,11 @@ do_chunked(struct visit *v)
 static void
 do_error_event(struct visit *v)
 {
-    v->arrival->length = strlen("event: error\ndata: {}\n\n");
+#define OVERLOADED "event: error\ndata: {\"type\":\"overloaded_error\"}\n\n"
+    v->arrival->length = strlen(OVERLOADED);
     v->arrival->answered = v->arrival->is_text = true;
     write_head(v, 200, "content-type: text/event-stream\r\ntransfer-encoding: chunked");
-    visit_write(v, "17\r\nevent: error\ndata: {}\n\n\r\n0\r\n\r\n");
+    visit_write(v, "30\r\n" OVERLOADED "\r\n0\r\n\r\n");
     visit_next(v);
 }
 
