@@ -12,6 +12,17 @@ permissions:
   contents: read
 
 jobs:
+  tables:
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    container:
+      image: python:3.15-slim-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: ./run outside tables
+
   newest:
     runs-on: ubuntu-latest
     timeout-minutes: 60

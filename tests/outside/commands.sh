@@ -9,6 +9,7 @@ usage: ./run outside NAME [ARGUMENT...]
 These tests use the real programs of other projects. tests/outside/README.md explains each one.
 
   agents [PART...]       real SDKs, frameworks, llama.cpp and Ollama; --newest tries new versions
+  tables                 the paths and error codes of the newest SDKs that the node does not know
   grpc [PART...]         gRPC's interoperability cases in Go and Java, grpcio and grpcurl
   h2spec                 the HTTP/2 conformance cases
   manifests CHECKOUT...  compare with Istio on the manifests of public repositories
@@ -187,6 +188,10 @@ cmd_outside() {
         prepare debootstrap musl-tools python3-venv
         BUILD_DIR=$build/package "$here/run" deb
         start "$name.py" --package "$build"/package/gossamer_*.deb "$@"
+        ;;
+    tables)
+        [ "$python" != "$system_python" ] || ensure python3-pip
+        exec "$python" -B "$here/tests/outside/tables.py" "$@"
         ;;
     upgrade-bill)
         prepare
