@@ -433,6 +433,7 @@ PAGES_WITH_YAML = [
     "security/invites.md",
     "security/jwt.md",
     "security/mtls.md",
+    "traffic/multi-cluster.md",
 ]
 
 
