@@ -1,4 +1,6 @@
 # Calls that wait for an event get no timeout. All other calls to Temporal get one.
+#
+# `gossamer stat temporal --by route` shows the two rules apart, so polls do not hide the latency of other calls.
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: { name: temporal }

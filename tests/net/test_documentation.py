@@ -234,34 +234,17 @@ def test_the_pipeline_of_a_rollout_removes_no_version_with_requests(mesh, event,
 
 
 def test_the_grpc_example(copy, tmp_path):
-    """The commands of its page, in one shell. GOSSAMER_PYVENV: a Python that has grpcio."""
+    """GOSSAMER_PYVENV: a Python that has grpcio."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
     if subprocess.run([python, "-c", "import grpc, grpc_health"], capture_output=True).returncode:
         pytest.skip("grpcio is not installed: examples/grpc was not tested")
-    folder, _ = copy("grpc", page="traffic/grpc-tcp.md")
-    for name in "page", "gossamer.yaml":
-        (folder / name).write_text((folder / name).read_text().replace("/tmp/gossamer-grpc", str(tmp_path / "s")))
-    lines = re.findall(r"^    (.*)", (folder / "page").read_text(), re.M)
-    wait = f"""timeout {DEADLINE_S} sh -c 'until [ "$(gossamer endpoints | grep -c " healthy")" = 4 ]
-               do sleep 0.05; done' 2>/dev/null"""
-    script = [
-        "trap 'kill $v1 $v2 $node 2>/dev/null; wait' EXIT",
-        *lines[:3],
-        wait,
-        *(f"{line} && echo ====" for line in lines[3:]),
-    ]
+    folder, _ = copy("grpc")
     path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
     p = subprocess.run(
-        ["sh", "-c", "\n".join(script)],
-        cwd=folder,
-        capture_output=True,
-        text=True,
-        env=environment(
-            PATH=path, GOSSAMER_SOCKET=str(tmp_path / "admin.sock"), RUNTIME_DIRECTORY=str(tmp_path), no_proxy=""
-        ),
+        ["sh", folder / "run.sh"], capture_output=True, text=True, env=environment(PATH=path, no_proxy="")
     )
-    assert p.stdout.count("====\n") == len(lines[3:]), p.stdout + p.stderr
-    outputs = list(zip(lines[3:], p.stdout.split("====\n")))
+    assert p.returncode == 0, p.stdout + p.stderr
+    outputs = [step.split("\n", 1) for step in re.split(r"^\$ ", p.stdout, flags=re.M)[1:]]
     calls = [{k: int(n) for n, k in map(str.split, text.splitlines())} for line, text in outputs if " call " in line]
     assert calls[0].keys() == {"v1", "v2"} and calls[1]["UNAVAILABLE"] in (20, 21), calls
     assert calls[2].keys() == {"v1", "v2"} and abs(calls[2]["v2"] - 20) <= 2, calls
@@ -433,6 +416,7 @@ PAGES_WITH_YAML = [
     "security/invites.md",
     "security/jwt.md",
     "security/mtls.md",
+    "traffic/grpc-tcp.md",
     "traffic/multi-cluster.md",
 ]
 
