@@ -418,6 +418,7 @@ PAGES_WITH_YAML = [
     "security/mtls.md",
     "traffic/grpc-tcp.md",
     "traffic/multi-cluster.md",
+    "traffic/rate-limits.md",
 ]
 
 
