@@ -1,5 +1,5 @@
 #!/bin/sh
-# run.sh [GOSSAMER] - runs all steps of docs/traffic/routing.md. After each step it sends 200 requests
+# run.sh [GOSSAMER] - shifts traffic by weight and by header. After each step it sends 200 requests
 # and counts the responses of each version. It cleans up at the end. GOSSAMER is the path of the
 # program, if it is not in PATH.
 set -eu

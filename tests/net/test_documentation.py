@@ -419,6 +419,7 @@ PAGES_WITH_YAML = [
     "traffic/grpc-tcp.md",
     "traffic/multi-cluster.md",
     "traffic/rate-limits.md",
+    "traffic/routing.md",
 ]
 
 

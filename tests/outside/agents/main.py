@@ -42,6 +42,7 @@ PAGES = {
         "agents/sample-system",
         "agents/a2a",
         "traffic/rate-limits",
+        "traffic/routing",
         "security/authorization",
         "security/least-privilege",
     ],

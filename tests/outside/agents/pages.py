@@ -34,7 +34,8 @@ BEGINS_WITH = {
     "agents/budgets": ("agents/providers", "## 3."),
     "agents/cost": ("agents/providers", "## 3."),
 }
-FOLDERS = {"quickstart": ".", "traffic/rate-limits": "examples/limits"}  # other pages run in the example of their name
+# Other pages run in the example of their name.
+FOLDERS = {"quickstart": ".", "traffic/rate-limits": "examples/limits", "traffic/routing": "examples/canary"}
 
 
 def steps(page, until=None):
