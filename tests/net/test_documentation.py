@@ -417,6 +417,7 @@ PAGES_WITH_YAML = [
     "security/jwt.md",
     "security/mtls.md",
     "traffic/grpc-tcp.md",
+    "traffic/ingress-egress.md",
     "traffic/multi-cluster.md",
     "traffic/rate-limits.md",
     "traffic/routing.md",
