@@ -1,5 +1,5 @@
 /* confirm.c - confirms to another node that the workers of this node use what that node has
- * written.
+ * written. For policy, it also confirms that this node has saved it.
  *
  * For example, `gossamer apply` writes new versions of some objects on one node, the writer. Gossip
  * spreads them. Meanwhile, the writer sends the list of those versions to each member
@@ -12,7 +12,8 @@
  *   active    all workers use these versions or higher ones; a higher one adds "superseded": true
  *   pending   like active, but some versions cannot take effect yet, neither here nor on the writer
  *   rejected  this node cannot use one of the versions
- *   lacking   `wait` has run out before all workers used the versions
+ *   unsaved   the workers use the versions, but this node cannot save them
+ *   lacking   `wait` has run out before the versions were saved and used by all workers
  *   closed    `wait` has run out, and this node is not ready
  *   stopping  this node is shutting down
  *
@@ -20,6 +21,9 @@
  *
  *   WAITING --all are in the snapshot--> ADOPTING --workers use it--> FINISHING --> responded
  *      +--rejected, stopping, time is up-------------------------------------------------^
+ *
+ * ADOPTING also waits for the disk, unless the request has owner=. That node would announce its
+ * endpoints again.
  *
  * In FINISHING, a request with until=answered waits until no request to a draining instance of the
  * owner is in flight. One with named=1 waits until the hosts file has the names of the services. If
@@ -220,6 +224,29 @@ on_use_changed(struct instance_watch *watch)
     admin_continue(w->call, &w->turn);
 }
 
+/* After this error, the asking node repeats its request, which then reaches the next process. */
+static void
+leave_to_successor(struct waiting *w)
+{
+    gs_loop_disarm(w->node->loop, &w->deadline);
+    admin_error(w->call, 503, "GS0503", NULL, "a new process has taken over");
+    waiting_free(w);
+}
+
+static void
+refuse_unsaved(struct waiting *w)
+{
+    if (w->commit.saved != GS_E_CLOSED) {
+        (void)snprintf(w->why, sizeof(w->why), "uses the change, but cannot save it: %s",
+                       w->commit.why);
+        answer(w, "unsaved", w->why);
+    } else if (gs_fsm_is(&w->node->phase, NODE_DRAINING) && w->node->duty != NODE_RETIRED) {
+        answer(w, "stopping", "is shutting down");
+    } else {
+        leave_to_successor(w);
+    }
+}
+
 static void
 on_adopted(struct node_commit *c)
 {
@@ -227,6 +254,10 @@ on_adopted(struct node_commit *c)
 
     if (!w->call) {
         waiting_free(w);
+        return;
+    }
+    if (c->saved != GS_E_OK) {
+        refuse_unsaved(w);
         return;
     }
     w->state = WAIT_FINISHING;
@@ -245,12 +276,8 @@ on_adopted(struct node_commit *c)
 static bool
 refuse_stopping(struct waiting *w)
 {
-    /* This process has been replaced by a new one. After this error, the asking node repeats its
-     * request, which then reaches the new process. */
     if (w->node->duty == NODE_RETIRED) {
-        gs_loop_disarm(w->node->loop, &w->deadline);
-        admin_error(w->call, 503, "GS0503", NULL, "a new process has taken over");
-        waiting_free(w);
+        leave_to_successor(w);
         return true;
     }
     if (!gs_fsm_is(&w->node->phase, NODE_DRAINING))
@@ -268,7 +295,10 @@ settle(struct waiting *w)
     } else if (count_met(w) == w->count) {
         w->state = WAIT_ADOPTING;
         w->commit.done = on_adopted;
-        node_when_adopted(w->node, &w->commit);
+        if (w->owned)
+            node_when_adopted(w->node, &w->commit);
+        else
+            node_when_saved(w->node, &w->commit);
     }
 }
 
@@ -311,7 +341,9 @@ on_deadline(struct gs_timer *t)
     char why[128];
 
     if (w->state == WAIT_ADOPTING) { /* In this state, on_adopted() frees w later. */
-        reply(w, "lacking", "has workers that do not use the change yet");
+        reply(w, "lacking",
+              gs_list_linked(&w->commit.link) ? "has workers that do not use the change yet"
+                                              : "has not saved the change yet");
         return;
     }
     if (w->state == WAIT_FINISHING) {

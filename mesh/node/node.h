@@ -164,7 +164,7 @@ struct totals node_take_spent(struct node *n, struct gs_wake *next);
 const char *node_refuses(const struct node *n, const char **hint);
 
 /* One wait for a change to take effect. The caller sets `done`, and passes the struct to
- * node_commit(), node_when_adopted() or node_when_drained(). */
+ * node_commit(), or to one of the functions node_when_...(). */
 struct node_commit {
     struct persist_waiter waiter;
     struct gs_list link; /* in the list of those that wait for workers */
@@ -221,6 +221,8 @@ void node_commit(struct node *n, struct node_commit *c);
 /* Calls c->done when all workers have adopted the current snapshot, and all features have put it
  * into effect. c->done is never called before this function returns. */
 void node_when_adopted(struct node *n, struct node_commit *c);
+/* The same, but it also waits until the records that have arrived are saved. It sets c->saved. */
+void node_when_saved(struct node *n, struct node_commit *c);
 /* Calls c->done when this node has no request in flight to a draining instance of the node `owner`.
  * That may be before this function returns. To cancel the wait, remove c->link from its list. */
 void node_when_drained(struct node *n, const struct gs_id *owner, struct node_commit *c);

@@ -303,6 +303,20 @@ persist_save(struct persist *p, struct persist_waiter *w)
 }
 
 void
+persist_await(struct persist *p, struct persist_waiter *w)
+{
+    bool is_writing =
+        (gs_fsm_is(&p->fsm, FREEZING) || gs_fsm_is(&p->fsm, WRITING)) && !p->reserving;
+
+    if (p->requested || gs_timer_armed(&p->soon) || p->error[0] || gs_fsm_is(&p->fsm, CLOSED))
+        persist_save(p, w);
+    else if (is_writing)
+        gs_list_push_back(&p->writing, &w->link);
+    else
+        w->done(w, GS_E_OK, "");
+}
+
+void
 persist_reserve(struct persist *p, struct persist_waiter *w)
 {
     if (gs_fsm_is(&p->fsm, CLOSED)) {

@@ -38,6 +38,9 @@ struct persist_options {
 struct persist *persist_new(const struct persist_options *o);
 void persist_free(struct persist *p); /* not during a write; accepts NULL */
 void persist_save(struct persist *p, struct persist_waiter *w); /* w may be NULL */
+/* Like persist_save(), but only for the changes that this module has been told of. So it begins no
+ * write if they are on disk, or in the current write. It may call w->done before it returns. */
+void persist_await(struct persist *p, struct persist_waiter *w);
 /* Allocate the disk space for a change before it is made. If w->done reports GS_E_OK, nothing is
  * written until persist_release(), which saves the state into that space. */
 void persist_reserve(struct persist *p, struct persist_waiter *w);

@@ -761,6 +761,26 @@ node_commit(struct node *n, struct node_commit *c)
     persist_save(n->persist, &c->waiter);
 }
 
+static void
+on_awaited(struct persist_waiter *w, gs_err e, const char *why)
+{
+    struct node_commit *c = GS_CONTAINER(w, struct node_commit, waiter);
+
+    c->saved = e;
+    (void)snprintf(c->why, sizeof(c->why), "%s", why);
+    gs_list_push_back(&c->node->records->commits, &c->link);
+    gs_wake_send(c->node->adopted);
+}
+
+void
+node_when_saved(struct node *n, struct node_commit *c)
+{
+    c->node = n;
+    c->seq = snapshot_current(n->hub)->seq;
+    c->waiter.done = on_awaited;
+    persist_await(n->persist, &c->waiter);
+}
+
 void
 node_when_adopted(struct node *n, struct node_commit *c)
 {

@@ -366,6 +366,19 @@ def test_a_full_disk(mesh):
     assert n.json("get", "Note", "a")["spec"] == {"text": "b"}
 
 
+def test_a_member_confirms_only_what_it_has_saved(mesh):
+    first, second = mesh.node(), mesh.node()
+    wait_for("the member", lambda: first.api("POST", "apply", note("a", "old"))["confirmed"] == 2)
+    resource.prlimit(second.process.pid, resource.RLIMIT_FSIZE, (100, resource.RLIM_INFINITY))
+    result = first.api("POST", "apply", note("a", "new"))
+    assert result["confirmed"] == 1 and "cannot save it" in str(result["unconfirmed"])
+    resource.prlimit(second.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+    for text in "new", "newer":
+        assert first.api("POST", "apply", note("a", text))["confirmed"] == 2
+    second.kill()
+    assert b"newer" in next(second.file.parent.rglob("mesh.state")).read_bytes()
+
+
 def test_the_descriptor_limit_is_raised(mesh):
     n = mesh.node(start=False).spawn(wrapper=["prlimit", "--nofile=32:500"])
     wait_for("the start", n.is_ready)
