@@ -671,7 +671,9 @@ struct policy_object {
     struct gs_slice ns, name;
     struct policy_metadata metadata;
     const char *file; /* the manifest file; NULL: the object came from a record */
-    union {           /* the spec */
+    /* The manifest's metadata.resourceVersion, which marks an export. It is not stored. */
+    struct gs_slice exported_version;
+    union { /* the spec */
         struct policy_place place;
         struct virtual_service vs;
         struct http_route route; /* also of a GRPCRoute */

@@ -130,7 +130,7 @@ answer_saved(struct edit *e, bool confirmed)
     else if (e->commit.saved == GS_E_OK)
         answer(e, 200, confirmed, confirmed ? NULL : "has workers that do not use the change yet");
     else
-        answer(e, 500, confirmed, confirmed ? NULL : e->commit.why);
+        answer(e, 500, false, e->commit.why);
 }
 
 /* Responds with the edit's errors and frees the edit. Nothing was changed. */
@@ -244,12 +244,16 @@ check_change(struct edit *e)
                                    .deletes = e->deletes,
                                    .delete_count = e->delete_count,
                                    .force = e->force };
+    gs_err error;
 
     decisions_warn(e);
     if (e->dry_run && e->node->config->kubernetes.enabled)
         rollout_warn_unrouted(e->node->model, &change, &e->problems);
-    return e->plan ? model_check_change(e->node->model, &change, &e->problems)
-                   : change_check_files(e->node->model, &e->in_effect, &change, &e->problems);
+    if (e->plan)
+        return model_check_change(e->node->model, &change, &e->problems);
+    error = change_check_files(e->node->model, &e->in_effect, &change, &e->problems);
+    edit_refuse_mistakes(e->node->model, &change, &e->problems);
+    return error == GS_E_OK && e->problems.errors > 0 ? GS_E_INVALID : error;
 }
 
 /* Refuses a change of policy that Kubernetes owns: it sends 409, frees the edit and returns false.

@@ -164,6 +164,10 @@ bool edit_read_set(struct edit *e, const struct admin_request *r);
 /* Completes an edit without `plan`, when its turn has come: adds the pruned objects and the
  * WeightOverrides that end, and sets e->in_effect. Errors go into e->problems. */
 void edit_plan_files(struct edit *e);
+/* Turns the warnings about values that never match, and without c->force about routes that lack a
+ * backend, into errors. It spares the objects that are stored or restored. m may be NULL. */
+void edit_refuse_mistakes(const struct model *m, const struct model_change *c,
+                          struct gs_problems *problems);
 /* Does Kubernetes own the object of e->outcomes[i], and have it as the file does? Its record would
  * differ anyway, because the nodes add annotations. */
 bool edit_matches_cluster(const struct edit *e, size_t i);

@@ -7,6 +7,7 @@
 #include "mesh/api/params.h"
 #include "mesh/model/admin/reapply.h"
 #include "mesh/model/admin/sets.h"
+#include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
 /* Once a response has this size, further objects get no manifests. */
@@ -46,6 +47,42 @@ edit_plan_files(struct edit *e)
                         GS_ANY(i, c.delete_count, c.deletes[i].kind == POLICY_WEIGHT_OVERRIDE);
     reapply_plan(m, &c, e->conditional, &e->in_effect, &e->arena, &e->problems);
     edit_set_change(e, &c);
+}
+
+/* Has the operator just written or edited this object? Not so if the mesh has it already, or if it
+ * is the export of another version than the current one, as in a backup or a rollback. */
+static bool
+is_newly_written(const struct model *m, const struct policy_object *o)
+{
+    GS_BUF_LOCAL(before, OBJECT_BYTES_MAX);
+    GS_BUF_LOCAL(after, OBJECT_BYTES_MAX);
+    struct model_object stored;
+
+    if (!m || !model_find_object(m, o->kind, o->ns, o->name, &stored))
+        return o->exported_version.len == 0;
+    if (o->exported_version.len > 0 &&
+        !gs_slice_eq(o->exported_version, gs_slice_str(GS_VERSION_TEXT_OF(&stored.version))))
+        return false;
+    return !stored.object || policy_encode(stored.object, &before) != GS_E_OK ||
+           policy_encode(o, &after) != GS_E_OK ||
+           !gs_slice_eq(gs_buf_slice(&before), gs_buf_slice(&after));
+}
+
+void
+edit_refuse_mistakes(const struct model *m, const struct model_change *c,
+                     struct gs_problems *problems)
+{
+    GS_VEC_EACH(struct gs_problem, p, problems) {
+        bool is_mistake = strcmp(p->code, CODE_POLICY_NO_MATCH) == 0 ||
+                          (!c->force && strcmp(p->code, CODE_POLICY_NO_BACKEND) == 0);
+        size_t i = is_mistake ? edit_object_of(c->objects, c->object_count, p) : SIZE_MAX;
+
+        if (p->severity != GS_SEV_WARNING || i == SIZE_MAX || !is_newly_written(m, c->objects[i]))
+            continue;
+        p->severity = GS_SEV_ERROR;
+        problems->warnings--;
+        problems->errors++;
+    }
 }
 
 /* Writes o without the metadata that cannot be compared if Kubernetes owns the stored object. The

@@ -5,6 +5,7 @@
 #include <gossamer/model.h>
 #include <gossamer/policy.h>
 
+#include "mesh/api/edit.h"
 #include "mesh/api/server.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/files.h"
@@ -70,6 +71,10 @@ analyze_files(const struct files *f, struct manifest_options o, enum cli_format 
     /* Do this even if some documents have errors, because the valid ones may conflict with each
      * other. */
     model_analyze_files((const struct policy_object *const *)m.objects, m.count, &problems);
+    edit_refuse_mistakes(NULL,
+                         &(struct model_change){ (const struct policy_object *const *)m.objects,
+                                                 m.count, .force = true },
+                         &problems);
     print_findings(&m, &problems, format);
     code = problems.errors > 0 ? CLI_REFUSED : CLI_GOOD;
     manifest_fini(&m);

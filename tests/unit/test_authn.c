@@ -626,7 +626,9 @@ mistakes_are_reported(void **state)
         { LOGIN(RULE("fromHeaders: [{ prefix: a }]")), "GS0105" },
         { LOGIN(RULE("outputPayloadToHeader: Content_Length")), "GS0106" },
         { LOGIN(RULE(CLAIM("x-forwarded-client-cert", "sub"))), "GS0106" },
-        { USERS("'https://i*'"), "GS0201" },
+        { USERS("'https://i*'"), "GS0142" },
+        { LOGIN(RULE("audiences: [\u201ca\u201d]")), "GS0142 spec.jwtRules[0].audiences[0]" },
+        { POLICY("ALLOW", WHEN("auth.claims[\u201cgroups\u201d]", "a")), "GS0142" },
         { POLICY("ALLOW", WHEN("auth.claims[]", "a")), "GS0103" },
     };
 

@@ -154,6 +154,9 @@ check_parent(const struct analyzing *z, struct reader *r, const struct hr_parent
     }
 }
 
+#define BACKEND_HINT                                                                               \
+    "name the service in a rule's backendRefs; if they are meant to fail, use --force"
+
 static bool
 can_respond(const struct hr_rule *rule)
 {
@@ -332,11 +335,27 @@ effect_of_bad_reference(enum field_type type)
     return type == TYPE_gr_backend ? ": calls for it get UNAVAILABLE" : ": requests for it get 500";
 }
 
+/* Linkerd sends the requests of a rule without backends to the parent, but the Gateway API does
+ * not. */
+static void
+report_unanswered(struct reader *r, const struct hr_rule *rule, bool is_grpc)
+{
+    const char *effect = is_grpc ? "calls get UNAVAILABLE" : "requests get 500";
+
+    if (rule->backends.count > 0) {
+        reader_problem(r, GS_SEV_WARNING, CODE_POLICY_WEIGHT, rule->place,
+                       "no backend has a weight above 0: %s", effect);
+        return;
+    }
+    reader_problem(r, GS_SEV_WARNING, CODE_POLICY_NO_BACKEND, rule->place,
+                   "the rule has no backendRefs: %s", effect);
+    gs_problem_hint(r->problems, BACKEND_HINT);
+}
+
 static void
 check_part(struct reader *r, enum field_type type, const void *message, void *arg)
 {
     const struct hr_ref *to = http_route_backend(type, message);
-    const struct policy_place *at = message;
     const struct hr_edits *edits = type == TYPE_hr_edits ? message : NULL;
 
     GS_ASSERT(message);
@@ -349,10 +368,7 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
     else if (type == TYPE_hr_parent && http_route_is_service(message))
         check_parent(arg, r, message);
     else if (field_base(type) == TYPE_hr_rule && !can_respond(message))
-        reader_warning(r, NULL, CODE_POLICY_WEIGHT, *at,
-                       type == TYPE_gr_rule
-                           ? "no backend has a weight above 0: calls get UNAVAILABLE"
-                           : "no backend has a weight above 0: requests get 500");
+        report_unanswered(r, message, type == TYPE_gr_rule);
 }
 
 void
@@ -364,10 +380,12 @@ analyze_http_route(const struct analyze_set *s, struct reader *r, const struct a
     if (!http_route_is_for_mesh(route))
         return;
     field_visit(r, kind_get(a->o->kind)->spec, route, check_part, &z);
-    if (route->rules.count == 0 && !route->rules.place.reported)
-        reader_warning(r, "rules", CODE_POLICY_WEIGHT, route->place,
+    if (route->rules.count == 0 && !route->rules.place.reported) {
+        reader_warning(r, "rules", CODE_POLICY_NO_BACKEND, route->place,
                        a->o->kind == POLICY_GRPC_ROUTE ? "without rules, calls get UNAVAILABLE"
                                                        : "without rules, requests get 500");
+        gs_problem_hint(r->problems, BACKEND_HINT);
+    }
 }
 
 /* ---- RateLimit ---- */

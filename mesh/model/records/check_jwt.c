@@ -7,7 +7,7 @@
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
-#include "mesh/model/records/security.h"
+#include "mesh/model/records/mistakes.h"
 
 static bool
 read_authority(struct gs_slice host, struct key_url *out)
@@ -124,6 +124,15 @@ check_header(struct reader *r, const char *field, const struct policy_text *name
 }
 
 static void
+check_spelling(struct reader *r, const char *field, const struct policy_text *t)
+{
+    const char *mistake = t->text.len > 0 ? mistakes_in_text(t->text) : NULL;
+
+    if (mistake)
+        reader_warning(r, field, CODE_POLICY_NO_MATCH, t->place, mistake);
+}
+
+static void
 check_texts(struct reader *r, const char *field, const struct policy_text *items, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -131,6 +140,7 @@ check_texts(struct reader *r, const char *field, const struct policy_text *items
 
         (void)reader_enter_index(r, i);
         reader_require(r, items[i].text.len > 0, NULL, items[i].place, "must not be empty");
+        check_spelling(r, NULL, &items[i]);
     }
 }
 
@@ -138,6 +148,7 @@ static void
 check_rule(struct reader *r, const struct ra_rule *rule)
 {
     check_source(r, rule);
+    check_spelling(r, "issuer", &rule->issuer);
     check_texts(r, "audiences", rule->audiences.items, rule->audiences.count);
     check_texts(r, "fromParams", rule->parameters.items, rule->parameters.count);
     check_texts(r, "fromCookies", rule->cookies.items, rule->cookies.count);
@@ -160,6 +171,7 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ar
         check_header(r, "header", &output->header);
         reader_require(r, output->claim.text.len > 0, "claim", output->claim.place,
                        "the name of a claim is required");
+        check_spelling(r, "claim", &output->claim);
     }
 }
 

@@ -24,8 +24,10 @@
 #define CODE_POLICY_ROLLOUT "GS0132"     /* a rollout cannot start or change */
 #define CODE_POLICY_TARGET "GS0130"      /* the target of a Maintenance is unknown or ambiguous */
 #define CODE_POLICY_NOBODY "GS0131"      /* no endpoint of a service is left for new requests */
-#define CODE_POLICY_SET "GS0140"   /* an object cannot join a set, or a set cannot be pruned */
-#define CODE_POLICY_OPENS "GS0141" /* pruning would open a service */
+#define CODE_POLICY_SET "GS0140"        /* an object cannot join a set, or a set cannot be pruned */
+#define CODE_POLICY_OPENS "GS0141"      /* pruning would open a service */
+#define CODE_POLICY_NO_MATCH "GS0142"   /* a value in a security policy can never match */
+#define CODE_POLICY_NO_BACKEND "GS0143" /* a route or one of its rules has no backend */
 
 /* Warnings */
 #define CODE_POLICY_UNREACHED "GS0201"  /* a rule or match that no request reaches */

@@ -174,10 +174,13 @@ static void
 read_metadata(struct loading *l, const struct tree *doc, struct policy_object *o)
 {
     const struct tree *t = tree_find(doc, "metadata");
+    const struct tree *version = tree_at(doc, "metadata.resourceVersion");
     struct policy_metadata *m = &o->metadata;
     struct reader *r = &l->r;
     size_t mark = reader_enter(r, GS_SLICE("metadata")), inner;
 
+    o->exported_version = gs_arena_copy(
+        r->arena, version && version->kind == TREE_SCALAR ? version->text : GS_SLICE(""));
     field_clear(TYPE_policy_metadata, m, reader_place(t ? t : doc));
     if (t && t->kind == TREE_MAP)
         parse_message(r, t, TYPE_policy_metadata, m);

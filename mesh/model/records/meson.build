@@ -17,6 +17,7 @@ model_records_lib = static_library('model_records', files(
     'endpoints.c',
     'export.c',
     'fields.c',
+    'mistakes.c',
     'parse.c',
     'host.c',
     'http_route.c',

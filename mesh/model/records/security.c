@@ -6,6 +6,7 @@
 
 #include "mesh/model/records/checks.h"
 #include "mesh/model/records/codes.h"
+#include "mesh/model/records/mistakes.h"
 
 #define DRY_RUN "istio.io/dry-run"
 #define TRUE_WORDS "true True TRUE t T 1" /* as Istio reads the annotation */
@@ -237,51 +238,28 @@ security_value(enum authz_key key, struct gs_slice text, struct authz_value *out
 
 /* ---- checks ---- */
 
-/* Why a valid value will not match what its author expects; NULL: no reason. */
-static const char *
-find_mistake(enum authz_key key, const struct authz_value *v)
-{
-    static const char *const removed[] = { "//", "/./", "/../", ";", "?", "%2F", "%2f" };
-    ptrdiff_t slash = gs_slice_rfind(v->text, '/');
-
-    if (key != AUTHZ_HEADER && v->form != AUTHZ_TEMPLATE && v->form != AUTHZ_GLOB &&
-        gs_slice_contains(v->text, "*"))
-        return "only one '*' at the beginning or at the end is a wildcard; others are plain text";
-    if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !gs_slice_contains(v->text, "/"))
-        return "no caller has this principal: write cluster.local/ns/NAMESPACE/sa/SERVICE";
-    if (key == AUTHZ_USER && v->form != AUTHZ_SUFFIX &&
-        (slash < 0 ? v->form == AUTHZ_EXACT
-                   : gs_slice_ends(gs_slice_head(v->text, (size_t)slash), GS_SLICE(":/"))))
-        return "no token matches this: write ISSUER/SUBJECT, or ISSUER/* for all subjects";
-    if (key == AUTHZ_PATH && v->form != AUTHZ_SUFFIX && !gs_slice_starts(v->text, GS_SLICE("/")))
-        return "no path matches this, because every path begins with '/'";
-    for (size_t i = 0; key == AUTHZ_PATH && i < GS_COUNT(removed); i++) {
-        if (gs_slice_contains(v->text, removed[i]))
-            return "paths are compared in normal form: write it without a query, ';', '//', dot "
-                   "segments and %2F";
-    }
-    return NULL;
-}
-
 static void
-check_values(struct reader *r, const char *field, enum authz_key key,
-             const struct policy_text *items, size_t count)
+check_values(struct reader *r, const struct security_field *f, bool is_negated, bool allows)
 {
+    const struct policy_text *items = is_negated ? f->values->none.items : f->values->any.items;
+    size_t count = is_negated ? f->values->none.count : f->values->any.count;
+
     for (size_t i = 0; i < count; i++) {
         struct authz_value v;
-        const char *wrong = security_value(key, items[i].text, &v);
-        const char *mistake = wrong ? NULL : find_mistake(key, &v);
-        READER_IN(r, gs_slice_str(field));
+        const char *wrong = security_value(f->key, items[i].text, &v);
+        const char *mistake =
+            wrong ? NULL : mistakes_in_value(f, items[i].text, allows == is_negated);
+        READER_IN(r, gs_slice_str(is_negated ? f->not_name : f->name));
 
         (void)reader_enter_index(r, i);
         reader_require(r, !wrong, NULL, items[i].place, wrong);
         if (mistake)
-            reader_warning(r, NULL, CODE_POLICY_UNREACHED, items[i].place, mistake);
+            reader_warning(r, NULL, CODE_POLICY_NO_MATCH, items[i].place, mistake);
     }
 }
 
 static void
-check_fields(struct reader *r, enum field_type type, const void *message)
+check_fields(struct reader *r, enum field_type type, const void *message, bool allows)
 {
     struct security_field fields[SECURITY_FIELDS_MAX];
     size_t count = security_fields(type, message, fields);
@@ -290,8 +268,8 @@ check_fields(struct reader *r, enum field_type type, const void *message)
     for (const struct security_field *f = fields; f < fields + count; f++) {
         const struct az_values *v = f->values;
 
-        check_values(r, f->name, f->key, v->any.items, v->any.count);
-        check_values(r, f->not_name, f->key, v->none.items, v->none.count);
+        check_values(r, f, false, allows);
+        check_values(r, f, true, allows);
         if (v->any.count + v->none.count > 0 || v->any.place.reported || v->none.place.reported)
             empty = false;
     }
@@ -317,9 +295,13 @@ check_key(struct reader *r, const struct policy_text *key)
     struct security_field f;
 
     (void)reader_missing(r, "key", key->place, "a key is required");
-    if (!key->place.given ||
-        (read_key(key->text, &f) && (f.key != AUTHZ_HEADER || is_visible(f.header))))
+    if (!key->place.given)
         return;
+    if (read_key(key->text, &f) && (f.key != AUTHZ_HEADER || is_visible(f.header))) {
+        if (mistakes_in_key(&f))
+            reader_warning(r, "key", CODE_POLICY_NO_MATCH, key->place, mistakes_in_key(&f));
+        return;
+    }
     READER_IN(r, GS_SLICE("key"));
     reader_problem(r, GS_SEV_ERROR, CODE_POLICY_UNSUPPORTED, key->place,
                    "the key %.*s is not supported in this version", GS_SLICE_FMT(key->text));
@@ -384,13 +366,20 @@ check_selector(struct reader *r, const struct az_selector *s)
     check_pairs(r, "matchLabels", s->labels.items, s->labels.count, label_check_value);
 }
 
+struct scope { /* of the object that is checked */
+    struct gs_slice ns;
+    bool allows;
+};
+
 static void
-check_part(struct reader *r, enum field_type type, const void *message, void *ns)
+check_part(struct reader *r, enum field_type type, const void *message, void *arg)
 {
+    const struct scope *s = arg;
+
     if (type == TYPE_az_selector)
         check_selector(r, message);
     else if (type == TYPE_az_target)
-        check_target(r, message, *(const struct gs_slice *)ns);
+        check_target(r, message, s->ns);
     else if (type == TYPE_az_rule)
         check_rule(r, message);
     else if (type == TYPE_az_source)
@@ -405,7 +394,7 @@ check_part(struct reader *r, enum field_type type, const void *message, void *ns
         check_key(r, &((const struct az_when *)message)->key);
     else if (type == TYPE_pa_mtls)
         check_mtls(r, message);
-    check_fields(r, type, message);
+    check_fields(r, type, message, s->allows);
 }
 
 static void
@@ -428,12 +417,13 @@ void
 security_check_scope(struct reader *r, const struct policy_object *o, enum field_type spec)
 {
     const struct authorization *a = &o->authz;
-    struct gs_slice ns = o->ns;
+    struct scope s = { o->ns, o->kind == POLICY_AUTHORIZATION &&
+                                  !gs_slice_among(a->action.text, "DENY AUDIT") };
 
     check_dry_run(r, o);
     reader_require(r, a->selector.place.given + a->target.place.given + (a->targets.count > 0) <= 1,
                    NULL, a->place, "only one of selector, targetRef and targetRefs may be given");
-    field_visit(r, spec, a, check_part, &ns);
+    field_visit(r, spec, a, check_part, &s);
 }
 
 void
@@ -456,7 +446,7 @@ void
 check_peer_authentication(struct reader *r, const struct policy_object *o)
 {
     const struct peer_authentication *p = &o->peer;
-    struct gs_slice ns = o->ns;
+    struct scope s = { o->ns };
 
     check_dry_run(r, o);
     reader_require(r, !p->ports.place.given || (p->ports.count > 0 && p->selector.labels.count > 0),
@@ -466,5 +456,5 @@ check_peer_authentication(struct reader *r, const struct policy_object *o)
 
         reader_require(r, !wrong, "portLevelMtls", p->ports.items[i].name_place, wrong);
     }
-    field_visit(r, TYPE_peer_authentication, p, check_part, &ns);
+    field_visit(r, TYPE_peer_authentication, p, check_part, &s);
 }
