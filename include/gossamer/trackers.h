@@ -119,8 +119,8 @@ struct tracker_evidence {
     /* The enum reason of the last failure that the response's status did not show, such as an error
      * inside a stream. A success resets this to 0. */
     _Atomic uint8_t hidden_failure;
-    /* The last error with an unknown code, and who has got it (proxy/exchange/result.c). A success
-     * resets this to 0. */
+    /* The last error with an unknown code, and who has got it (see failover.c). A success resets
+     * this to 0. */
     _Atomic uint64_t unknown_error;
     /* For an endpoint that we have only guessed to speak HTTP (may_be_tls): it has responded to
      * plain HTTP with 2xx. */

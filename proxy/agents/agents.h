@@ -388,6 +388,13 @@ agents_on_status(struct exchange *x, unsigned status)
         x->attempt.caller_erred = true;
 }
 
+/* Call it once if x->attempt.unknown_code is set. True: the error counts against the target. */
+static inline bool
+agents_share_unknown_error(const struct exchange *x, struct tracker_evidence *evidence)
+{
+    return failover_shares_unknown_error(x, evidence);
+}
+
 /* A target has responded with 401 to the key that the node has added. */
 static inline void
 agents_on_key_refused(struct exchange *x)

@@ -561,9 +561,8 @@ void result_failure(struct exchange *x, enum reason r); /* no response, or an in
 /* Call it when a reused connection has closed before the response. Returns true if the connection
  * was probably just stale, and false if this counts as a failure of the endpoint. */
 bool result_forgive_stale(struct exchange *x);
-/* Call it for the data of an event stream while result.sent, which does not include these bytes
- * yet, is less than RESULT_FIRST_EVENT_BYTES. An id or a comment may precede the event's name. */
-void result_first_event(struct exchange *x, struct gs_slice bytes);
+/* The start of a stream in which the name of its first event is looked for. An id or a comment may
+ * precede that name. */
 #define RESULT_FIRST_EVENT_BYTES 512
 /* The stream that answers a POST has had content. Only the first call has an effect. */
 void result_on_content(struct exchange *x);

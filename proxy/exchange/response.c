@@ -141,6 +141,30 @@ response_head(struct side *to, struct head *h)
 #undef PASS
 }
 
+/* With MCP's old transport, a client keeps a GET open and sends its calls in further requests.
+ * Nothing in that GET shows what it is, but the server's first event does. */
+static void
+look_for_mcp(struct exchange_result *r, struct gs_slice bytes)
+{
+    static const char line[] = "event:endpoint";
+
+    bytes.len = GS_MIN(bytes.len, RESULT_FIRST_EVENT_BYTES - r->sent);
+    for (size_t i = 0; i < bytes.len && !r->is_mcp_session; i++) {
+        if (bytes.ptr[i] != ' ')
+            r->matched = bytes.ptr[i] == line[r->matched] ? r->matched + 1 : 0;
+        r->is_mcp_session = line[r->matched] == '\0';
+    }
+}
+
+static void
+on_first_event(struct exchange *x, struct gs_slice bytes)
+{
+    if (x->head.idempotent)
+        look_for_mcp(&x->result, bytes);
+    else if (!agents_read_content(x))
+        result_on_content(x);
+}
+
 static void
 response_data(struct side *to, struct gs_slice bytes)
 {
@@ -148,7 +172,7 @@ response_data(struct side *to, struct gs_slice bytes)
     bool must_forward;
 
     if (x->result.sent < RESULT_FIRST_EVENT_BYTES && x->result.is_event_stream)
-        result_first_event(x, bytes);
+        on_first_event(x, bytes);
     x->result.sent += bytes.len;
     x->time.moved_ms = x->worker->loop->now_ms;
     if (x->tunnel)

@@ -210,22 +210,6 @@ record_fault(struct exchange *x, enum outlier_fault f)
         blame_endpoint(x, f, x->worker->loop->now_ms);
 }
 
-/* Records a target's error whose code we do not know. One caller may have caused it, so this
- * returns true only once different callers have got that code, and no call has succeeded since.
- * evidence->unknown_error has the code in its upper half, and a hash of the only caller, or 0 for
- * several, in its lower half. */
-static bool
-record_unknown_error(const struct exchange *x, struct tracker_evidence *evidence)
-{
-    const char *name = exchange_billed_name(x) ?: "";
-    uint64_t of_several = (uint64_t)x->attempt.unknown_code << 32, was = evidence->unknown_error;
-    uint64_t of_one = of_several | (uint32_t)gs_hash(name, strlen(name), x->worker->opts->seed) | 1;
-    bool has_several = was >> 32 == x->attempt.unknown_code && was != of_one;
-
-    evidence->unknown_error = has_several ? of_several : of_one;
-    return has_several;
-}
-
 static void
 record_success(struct exchange *x, struct endpoint_state *at)
 {
@@ -666,7 +650,8 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
                       status == 429 || status >= 500 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
         return;
     }
-    if (x->attempt.unknown_code != 0 && status >= 400 && record_unknown_error(x, at->evidence)) {
+    if (x->attempt.unknown_code != 0 && status >= 400 &&
+        agents_share_unknown_error(x, at->evidence)) {
         balance_count(x->worker, at, BALANCE_FAILURE);
         record_fault(x, OUTLIER_GATEWAY);
         return;
@@ -759,21 +744,6 @@ record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t to
                            now_ms);
 }
 
-/* With MCP's old transport, a client keeps a GET open and sends its calls in further requests.
- * Nothing in that GET shows what it is, but the server's first event does. */
-static void
-look_for_mcp(struct exchange_result *r, struct gs_slice bytes)
-{
-    static const char line[] = "event:endpoint";
-
-    bytes.len = GS_MIN(bytes.len, RESULT_FIRST_EVENT_BYTES - r->sent);
-    for (size_t i = 0; i < bytes.len && !r->is_mcp_session; i++) {
-        if (bytes.ptr[i] != ' ')
-            r->matched = bytes.ptr[i] == line[r->matched] ? r->matched + 1 : 0;
-        r->is_mcp_session = line[r->matched] == '\0';
-    }
-}
-
 void
 result_on_content(struct exchange *x)
 {
@@ -781,15 +751,6 @@ result_on_content(struct exchange *x)
         return;
     x->time.content_ns = x->worker->loop->now_ns;
     record_answer(x, x->attempt.undecided->evidence, waited_ns(x, x->time.content_ns));
-}
-
-void
-result_first_event(struct exchange *x, struct gs_slice bytes)
-{
-    if (x->head.idempotent)
-        look_for_mcp(&x->result, bytes);
-    else if (!agents_read_content(x))
-        result_on_content(x);
 }
 
 /* Has the caller got all that it wanted? A stream that only listens has no such end. */
@@ -833,8 +794,9 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         (grpc > 0 && decide_by_trailers(x, at, grpc)))
         return;
     if (r == REASON_STREAM_ERROR || (is_broken && !is_tunnel)) {
-        bool is_callers = x->attempt.unknown_code != 0 ? !record_unknown_error(x, at->evidence)
-                                                       : x->attempt.caller_erred;
+        bool is_callers = x->attempt.unknown_code != 0
+                              ? !agents_share_unknown_error(x, at->evidence)
+                              : x->attempt.caller_erred;
 
         if (!exchange_is_balanced(x) || tracker_is_unreachable(x->attempt.tracker) || is_callers ||
             (is_broken && caller_was_slow(x)) ||

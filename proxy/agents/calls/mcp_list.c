@@ -17,7 +17,7 @@ static const struct kind {
     { "prompts/list", "prompts", "name", "prompts/get" },
     { "resources/list", "resources", "uri", "resources/read" },
     { "resources/templates/list", "resourceTemplates", "uriTemplate", "resources/read" },
-    /* The extension Skills (SEP-2640). A skill has the URI of its SKILL.md, which is a resource. */
+    /* The extension Skills (SEP-2640). A skill has the URI of its main file, a resource. */
     { "resources/directory/read", "resources", "uri", "resources/read" },
     { "skills/list", "skills", "uri", "resources/read" },
 };

@@ -275,6 +275,20 @@ failover_on_unknown_error(struct exchange *x, uint32_t code)
         x->attempt.unknown_code = code;
 }
 
+/* evidence->unknown_error has the code in its upper half. Its lower half has a hash of the only
+ * caller, or 0 for several. */
+bool
+failover_shares_unknown_error(const struct exchange *x, struct tracker_evidence *evidence)
+{
+    const char *name = exchange_billed_name(x) ?: "";
+    uint64_t of_several = (uint64_t)x->attempt.unknown_code << 32, was = evidence->unknown_error;
+    uint64_t of_one = of_several | (uint32_t)gs_hash(name, strlen(name), x->worker->opts->seed) | 1;
+    bool has_several = was >> 32 == x->attempt.unknown_code && was != of_one;
+
+    evidence->unknown_error = has_several ? of_several : of_one;
+    return has_several;
+}
+
 static enum rank
 rank_of(const struct preview *p)
 {
@@ -380,8 +394,8 @@ is_at_fallback(const struct exchange *x)
 static bool
 wants_next(const struct exchange *x, const struct preview *p)
 {
-    /* A 403 of a service of the mesh means that a policy has refused the prompt. The prompt must not
-     * go to an outside provider instead. */
+    /* A 403 of a service of the mesh means that a policy has refused the prompt. The prompt must
+     * not go to an outside provider instead. */
     if (ends_call(p) || (x->attempt.is_inner && p->head.status == 403))
         return false;
     /* The request names a stored object that this target lacks. Try the next target even if it has
