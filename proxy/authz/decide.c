@@ -21,6 +21,8 @@
 #include <gossamer/base/path.h>
 #include <gossamer/serving.h>
 
+#include "proxy/agents/read/api_paths.h"
+
 struct request {
     const struct authz_ruleset *ruleset;
     const struct authz_source *from;
@@ -352,7 +354,37 @@ lists_request(const struct authz_policy *p, const struct authz_condition *c,
 /* ---- rules ---- */
 
 static bool
-holds(const struct authz_policy *p, const struct authz_condition *c, const struct request *r)
+names_paths(const struct authz_rule *u)
+{
+    GS_EACH(const struct authz_clause, to, u->to, u->to_count) {
+        if (!GS_ANY(i, to->count,
+                    to->conditions[i].key == AUTHZ_PATH && !to->conditions[i].negated))
+            return false;
+    }
+    return u->to_count > 0;
+}
+
+/* A caller can add an allowed `model` to any request, such as one that manages the server. So a
+ * model speaks for a request only on a path that apis.def or the rule itself names. */
+static bool
+is_model_beside_the_point(const struct authz_rule *u, const struct authz_condition *c,
+                          const struct head *h)
+{
+    const struct api_path *row;
+    bool is_known;
+
+    if (!h->mcp || !h->mcp->values[MCP_MODEL].ptr || mcp_key_of(c->header) != MCP_MODEL ||
+        billing_of(h) != UNCOUNTED_OTHER)
+        return false;
+    row = api_path_of(h->path);
+    is_known = row->end.len > 0 &&
+               (gs_slice_eq(h->method, GS_SLICE("POST")) || (row->traits & API_MANAGES));
+    return !is_known && !names_paths(u);
+}
+
+static bool
+holds(const struct authz_policy *p, const struct authz_rule *u, const struct authz_condition *c,
+      const struct request *r)
 {
     bool is_on_token = c->key == AUTHZ_USER || c->key == AUTHZ_CLAIM;
     bool is_waived = r->from->waiver == AUTHZ_WAIVE_REQUEST ||
@@ -364,6 +396,8 @@ holds(const struct authz_policy *p, const struct authz_condition *c, const struc
         return true;
     if (r->from->doubt && r->from->doubt->lacks(r->from->doubt, c))
         return (p->action == AUTHZ_ALLOW) != r->from->doubt->is_against;
+    if (c->key == AUTHZ_HEADER && !is_blocklist(p, c) && is_model_beside_the_point(u, c, r->head))
+        return c->negated;
     return lists_request(p, c, r) != c->negated;
 }
 
@@ -385,14 +419,14 @@ rule_needs_http(const struct authz_rule *u)
 }
 
 static bool
-one_holds(const struct authz_policy *p, const struct authz_clause *clauses, uint32_t count,
-          const struct request *r)
+one_holds(const struct authz_policy *p, const struct authz_rule *u,
+          const struct authz_clause *clauses, uint32_t count, const struct request *r)
 {
     for (uint32_t i = 0; i < count; i++) {
         const struct authz_condition *c = clauses[i].conditions;
         uint32_t held = 0;
 
-        while (held < clauses[i].count && holds(p, &c[held], r))
+        while (held < clauses[i].count && holds(p, u, &c[held], r))
             held++;
         if (held == clauses[i].count)
             return true;
@@ -419,8 +453,8 @@ find_rule(const struct request *r, enum authz_action action, enum scope scope)
         for (const struct authz_rule *u = p->rules; u < p->rules + p->rule_count; u++) {
             if (r->head->is_connect && action == AUTHZ_ALLOW && rule_needs_http(u))
                 continue;
-            if (one_holds(p, u->from, u->from_count, r) && one_holds(p, u->to, u->to_count, r) &&
-                one_holds(p, &u->when, 1, r))
+            if (one_holds(p, u, u->from, u->from_count, r) &&
+                one_holds(p, u, u->to, u->to_count, r) && one_holds(p, u, &u->when, 1, r))
                 return &u->name;
         }
     }

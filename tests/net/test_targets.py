@@ -3,6 +3,8 @@
 import json
 import socket
 import threading
+
+import pytest
 from concurrent.futures import ThreadPoolExecutor
 
 from lib import http1
@@ -188,6 +190,23 @@ def policy(action, host, **values):
             "rules": [{"when": [{"key": "request.headers[x-gateway-model-name]", **values}]}],
         },
     )
+
+
+@pytest.mark.parametrize("action, key", [("ALLOW", "values"), ("DENY", "notValues")])
+def test_an_allowed_model_opens_no_unknown_path(mesh, action, key):
+    n = mesh.node([service("model", v1=server(mesh, "own"))])
+
+    def is_allowed(path, method="POST"):
+        fields = [("Content-Type", "application/json")]
+        return n.ask(method, path, host="model", fields=fields, body=b'{"model": "own-1"}').status != 403
+
+    rule = policy(action, "model", **{key: ["own-1"]})
+    mesh.apply(n, rule)
+    assert is_allowed("/v1/chat/completions")
+    assert not is_allowed("/sleep") and not is_allowed("/v1/embeddings", "PUT")
+    rule["spec"]["rules"][0]["to"] = [{"operation": {"paths": ["/sleep"]}}]
+    mesh.apply(n, rule)
+    assert is_allowed("/sleep")
 
 
 def test_a_policy_names_models(mesh):
