@@ -367,7 +367,8 @@ response_head(struct side *to, struct head *h)
     h1_write_response(out, h, c->minor, c->keep_alive, framing, GS_SLICE(""));
     if (!STREAM_HOLDS(c->conn.stream, !out->failed))
         return;
-    stream_write_slice(c->conn.stream, gs_buf_slice(out));
+    stream_write_slice(c->conn.stream, gs_slice_from(gs_buf_slice(out), c->early_bytes));
+    c->early_bytes = 0;
     c->endpoint = side_endpoint(c->request);
     c->connecting = h->tunnel == TUNNEL_HTTP;
     if (c->connecting) {
@@ -740,8 +741,8 @@ sink_ended(void *sink, enum stream_end how)
 
     while (how == STREAM_RESET && takes_raw_bytes(c) && stream_read_rest(c->conn.stream, &rest))
         sink_data(c, rest);
-    if (how == STREAM_RESET || (how == STREAM_EOF && server_fin_is_late(c)) ||
-        server_is_abandoned(c)) {
+    if (how == STREAM_RESET || server_is_abandoned(c) ||
+        (how == STREAM_EOF && server_fin_is_late(c) && !server_test_client(c))) {
         count_incomplete(c);
         server_close(c, REASON_CLIENT_LEFT, true);
     } else if (how == STREAM_EOF) {

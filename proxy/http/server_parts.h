@@ -42,6 +42,7 @@ struct server_conn {
     uint8_t response_state;
     uint8_t minor;         /* the request's minor HTTP version */
     uint8_t preface_bytes; /* bytes of the HTTP/2 preface seen so far, or PREFACE_DECIDED */
+    uint8_t early_bytes;   /* of the next head, which server_test_client() has sent ahead */
     bool is_head;          /* the method of the request is HEAD */
     bool keep_alive;       /* keep the connection open after this response */
     bool is_last;          /* the request has no body, and announces that no other follows */
@@ -52,6 +53,7 @@ struct server_conn {
     bool feeding;     /* inside h1_feed */
     bool shut;        /* the client has sent FIN, and waits for responses */
     bool eof;         /* The client has sent FIN, and all of its input was read. */
+    bool is_in_doubt; /* its FIN came late, so it has probably given up; see server_test_client() */
     bool has_left;    /* the client closed the whole connection right after its request */
     bool switched;    /* the connection has switched to another protocol */
     bool relays;      /* it has switched to relaying a TCP connection, which has no timeouts here */
@@ -95,7 +97,10 @@ void server_try_hand_over(struct server_conn *c); /* call it in the state IDLE *
  * response has been sent, this is false, so that the server still gets the rest of the upload. */
 bool server_is_abandoned(const struct server_conn *c);
 /* Call this when the input ends. Returns true if the client has waited for a response for more than
- * HALF_CLOSE_MS, so that its FIN means that it has given up. */
+ * HALF_CLOSE_MS, so that its FIN probably means that it has given up. */
 bool server_fin_is_late(const struct server_conn *c);
+/* Begins to find out whether the client of a late FIN still reads. If not, its host resets the
+ * connection. Returns false if that cannot be tested. */
+bool server_test_client(struct server_conn *c);
 /* Arms the timer to call server_is_abandoned() again later. */
 void server_watch_leaving(struct server_conn *c);

@@ -50,8 +50,8 @@ server_watch_leaving(struct server_conn *c)
 }
 
 /* A client that gives up and one that only half-closes send the same FIN. The kernel can show the
- * difference, but not for a client in a container, in a pod or on another host. The time shows it
- * too: a program such as `nc -N` half-closes as soon as it has sent its request, while a client
+ * difference, but not for a client in a container, in a pod or on another host. The time is a
+ * sign: a program such as `nc -N` half-closes as soon as it has sent its request, while a client
  * that gives up has waited first. */
 bool
 server_fin_is_late(const struct server_conn *c)
@@ -60,6 +60,27 @@ server_fin_is_late(const struct server_conn *c)
                  c->response_state != RESPONSE_ENDED && !c->switched;
 
     return waits && !c->shut && c->loop->now_ms - c->request_end_ms > HALF_CLOSE_MS;
+}
+
+/* Every response begins alike, so its first bytes can be sent before it is known. A closed socket
+ * answers them with a reset. They go one at a time, because a relay in between, such as Docker's
+ * for a published port, notices that its client has left only at a later write. */
+static void
+send_early_byte(struct server_conn *c)
+{
+    const struct gs_slice start = GS_SLICE("HTTP/1.");
+
+    if (c->is_in_doubt && c->response_state == RESPONSE_AWAITED && c->early_bytes < start.len)
+        stream_write_slice(c->conn.stream, gs_slice(start.ptr + c->early_bytes++, 1));
+}
+
+bool
+server_test_client(struct server_conn *c)
+{
+    /* Another node never half-closes, and a response that has begun has no bytes to spare. */
+    c->is_in_doubt = !c->opts->client_drains && c->response_state == RESPONSE_AWAITED;
+    send_early_byte(c);
+    return c->is_in_doubt;
 }
 
 bool
@@ -87,6 +108,7 @@ body_timer(struct server_conn *c)
         server_close(c, REASON_CLIENT_LEFT, true);
         return;
     }
+    send_early_byte(c);
     if (c->request_state == REQUEST_ENDED || (c->switched && c->response_state != RESPONSE_ENDED)) {
         slow_client_timer(c);
         return;

@@ -38,8 +38,8 @@
  * operators, connect to instances and open files. */
 #define DESCRIPTORS_KEPT 16
 #define DRAIN_PEER_MS 1000 /* time for a node to close its idle streams after a drain notice */
-/* An HTTP/1 client may half-close its connection for this long after the end of its request, and
- * still gets its response. A later FIN means that the client has given up. */
+/* An HTTP/1 client that sends FIN later than this after the end of its request has probably given
+ * up, so the node tests whether it still reads. */
 #define HALF_CLOSE_MS 1000
 /* How often to check whether a half-closed client has left. The first check is early, because the
  * FIN of a closing client may arrive before its kernel has released the socket. */
