@@ -10,6 +10,8 @@
 #include "proxy/exchange/upgrade.h"
 #include "proxy/upstream/fair.h"
 
+#define SHARED_BODY_BYTES 32768 /* half of the smallest window that a connection has */
+
 /* Chooses HTTP/1.1 or HTTP/2 for the attempt. A gRPC call that arrives in HTTP/2 is forwarded in
  * HTTP/2, whatever the service declares, because gRPC servers need that. So is an HTTP/2 request
  * from another node, because that node has already chosen the version by the service's connection
@@ -46,10 +48,25 @@ connection_may_lack_http2(const struct exchange *x, enum reason r)
            protocol_for(x, false) != &upstream_http2;
 }
 
+/* An upload that the server does not read uses up the window of its whole connection, and so stalls
+ * the other uploads. Servers of gRPC return that window on receipt. If maxConnections is set, the
+ * operator prefers few connections. */
+static bool
+may_fill_window(const struct exchange *x)
+{
+    const struct connection_policy *policy = x->route.subset->connections;
+    const struct head *h = &x->head;
+
+    if (!head_has_body(h) || h->is_grpc || (policy && policy->max_connections > 0))
+        return false;
+    return !h->has_length || h->length > SHARED_BODY_BYTES;
+}
+
 /* Restricts which requests may share an HTTP/2 connection with this request, if it has large
- * headers or authenticates its whole connection, as NTLM does (see struct upstream_options). A
- * connection to another node needs no such restriction. That node accepts any headers that this
- * node accepts, and applies the restriction itself when it connects to its instance. */
+ * headers or a large body, or authenticates its whole connection, as NTLM does (see struct
+ * upstream_options). A connection to another node needs no such restriction. That node accepts any
+ * headers that this node accepts, and applies the restriction itself when it connects to its
+ * instance. */
 static void
 limit_sharing(const struct exchange *x, struct upstream_options *o)
 {
@@ -63,6 +80,7 @@ limit_sharing(const struct exchange *x, struct upstream_options *o)
     if (is_shared && x->head.count > HEAD_FIELDS_USUAL)
         o->head_kib += HEAD_WRITTEN_MAX / 1024;
     o->is_exclusive = is_shared && origin_logs_in(&x->head);
+    o->is_upload = is_shared && may_fill_window(x);
 }
 
 void

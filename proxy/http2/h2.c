@@ -8,6 +8,7 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include <gossamer/base/cursor.h>
 #include <gossamer/base/path.h>
 
 #include "proxy/http2/h2_parts.h"
@@ -18,6 +19,7 @@
 /* When a node forwards a client's or server's keep-alive PING to another node, it uses this
  * payload, so that the other node can distinguish it from ordinary PINGs. */
 #define PROBE_DATA "liveness"
+#define NAME_DATA "name" /* the id of a stream follows */
 
 /* nghttp2 has this option since version 1.67. A distribution can update the library without
  * building gossamer again, so the loader looks for the function, and leaves it NULL if it is
@@ -268,8 +270,14 @@ static void
 on_ping(struct h2 *m, const nghttp2_ping *ping)
 {
     bool is_probe = memcmp(ping->opaque_data, PROBE_DATA, sizeof(ping->opaque_data)) == 0;
+    bool is_name = m->to_node && memcmp(ping->opaque_data, NAME_DATA, strlen(NAME_DATA)) == 0;
 
-    if (!(ping->hd.flags & NGHTTP2_FLAG_ACK)) {
+    if (is_name) {
+        int32_t id = (int32_t)(gs_get_be(ping->opaque_data + strlen(NAME_DATA), 4) & INT32_MAX);
+
+        if (!(ping->hd.flags & NGHTTP2_FLAG_ACK))
+            h2_request_on_named(m, find_stream(m, id));
+    } else if (!(ping->hd.flags & NGHTTP2_FLAG_ACK)) {
         if (is_probe || !m->to_node)
             h2_request_on_ping(m);
     } else if (m->awaits_ping && !is_probe) {
@@ -557,6 +565,16 @@ h2_ping(struct h2 *m)
         return;
     (void)nghttp2_submit_ping(m->session, NGHTTP2_FLAG_NONE, NULL);
     h2_flush_later(m);
+}
+
+void
+h2_wire_name(struct h2_stream *hs)
+{
+    uint8_t data[8];
+
+    (void)gs_put_be(mempcpy(data, NAME_DATA, strlen(NAME_DATA)), (uint64_t)hs->id, 4);
+    (void)nghttp2_submit_ping(hs->h2->session, NGHTTP2_FLAG_NONE, data);
+    h2_flush_later(hs->h2);
 }
 
 void

@@ -92,6 +92,7 @@ struct h2_stream {
     /* The connection at the other end of this stream's request has sent a keep-alive PING, which is
      * passed on to this stream's peer. If the peer does not answer, this stream is reset. */
     bool is_probed;
+    bool is_named, was_named; /* a PING to, or from, the other node has asked for its keep-alive */
     /* The stream carries raw bytes, which are delivered even if a reset follows. */
     bool is_unframed;
     bool reset_due; /* RST_STREAM is to be sent after the queued output. */
@@ -122,6 +123,9 @@ struct h2 {
     /* When a PING from this peer was last passed on to other connections, and when we last sent
      * this peer a keep-alive probe. */
     uint64_t pinged_ms, probed_ms;
+    uint64_t named_ms;   /* since when named_count counts */
+    uint8_t named_count; /* streams that we have named to the peer for keep-alive */
+    bool names_streams;  /* the peer has named one to us */
     /* When h2_sweep_dead() last sent a PING, and how often it has been called since. */
     uint64_t tested_ms;
     uint32_t silent_sweeps;
@@ -221,6 +225,7 @@ void h2_wire_terminate(struct h2 *m); /* the final GOAWAY; the connection closes
 /* Tests that the peer is alive, by sending a frame that it must acknowledge: a PING to another
  * node, or else an empty SETTINGS. */
 void h2_wire_probe(struct h2 *m);
+void h2_wire_name(struct h2_stream *hs); /* asks the other node to probe this stream's other end */
 void h2_wire_allow_streams(struct h2 *m, uint32_t count);
 void h2_wire_free(struct h2 *m);
 
@@ -301,6 +306,7 @@ struct side *h2_request_peer(const struct h2_stream *hs);
 /* Call this when a PING arrives. It passes the PING on to the connection at the other end of each
  * quiet stream. */
 void h2_request_on_ping(struct h2 *m);
+void h2_request_on_named(struct h2 *m, struct h2_stream *hs); /* hs is NULL if it has ended */
 void h2_request_on_silence(struct gs_timer *t); /* the callback of the timer h2.probe */
 /* Returns the reason for a timeout, which depends on the side that keeps the stream from moving.
  * Returns REASON_NONE if the request is complete and the stream only waits for the service. */

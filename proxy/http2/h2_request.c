@@ -7,6 +7,10 @@
 
 #include "proxy/http2/h2_parts.h"
 
+/* Streams that are named to another node for keep-alive within H2_PROBE_QUIET_MS, at most. That is
+ * well below H2_ACKS_MAX and H2_IDLE_FRAMES_PER_S. */
+#define NAMES_MAX 64
+
 struct h2_request {
     /* On a server, this receives the response. On a client, it receives the rest of the request. */
     struct side side;
@@ -16,8 +20,10 @@ struct h2_request {
     struct h2_stream *hs;
     struct gs_cache *cache;
     struct gs_defer deferred_free;
-    bool head_done; /* the final response head was sent or received */
-    bool is_head;   /* client: the method is HEAD */
+    bool head_done;  /* the final response head was sent or received */
+    bool is_head;    /* client: the method is HEAD */
+    bool is_grpc;    /* client: the end of the response ends the call */
+    bool wants_rest; /* client: the response is a success, so the server may read on after it */
     bool request_ended, response_ended;
 };
 
@@ -41,7 +47,7 @@ do_free(struct gs_defer *g)
     gs_cache_free(c->cache, c, sizeof(*c));
 }
 
-/* Server: closes the stream once both messages have ended. The handler gets no further event. */
+/* Closes the stream once both messages have ended. The handler gets no further event. */
 static void
 maybe_close(struct h2_request *c)
 {
@@ -69,8 +75,8 @@ request_received(struct h2_request *c)
     maybe_close(c);
 }
 
-/* Client: the response is complete. The server then needs nothing more of the request, so any part
- * that is not sent yet is cancelled. */
+/* Client: the response is complete. After a success, the rest of the request is still sent, until
+ * the server resets the stream (RFC 9113 8.1). Otherwise it is cancelled. */
 static void
 response_received(struct h2_request *c)
 {
@@ -78,7 +84,12 @@ response_received(struct h2_request *c)
     bool cuts_request = c->hs->h2->forwards && !c->request_ended;
     struct side *peer = cuts_request ? c->peer : take_peer(c);
 
-    if (!cuts_request && c->hs->output_ended && s->queue.bytes == 0)
+    if (cuts_request && c->wants_rest && peer && c->hs->in_session) {
+        c->response_ended = true;
+        side_end(peer);
+        return;
+    }
+    if (!cuts_request && c->hs->output_ended && (s->queue.bytes == 0 || c->wants_rest))
         stream_close(s);
     else
         stream_abort(s);
@@ -254,6 +265,9 @@ input_resume(struct side *to)
  *
  *     client ──PING──▶ node ──PING──▶ node ──empty SETTINGS──▶ server
  *
+ * A connection between nodes carries the streams of many clients. So a further PING names each
+ * stream whose client uses keep-alive, once. A node that names none gets all its streams probed.
+ *
  * An application gets SETTINGS, which it must acknowledge (RFC 9113 6.5.3). gRPC servers close a
  * connection after too many pings, so one caller could otherwise end the calls of all. */
 
@@ -292,9 +306,38 @@ h2_request_on_ping(struct h2 *m)
         return;
     m->pinged_ms = now_ms;
     GS_LIST_EACH_ENTRY(const struct h2_stream, hs, &m->streams, link) {
-        if (hs->request && stream_quiet_ms(&hs->base, hs->opened_ns / 1000000) >= H2_PROBE_QUIET_MS)
+        if (hs->request && (hs->was_named || !m->names_streams) &&
+            stream_quiet_ms(&hs->base, hs->opened_ns / 1000000) >= H2_PROBE_QUIET_MS)
             side_probe(hs->request->peer);
     }
+}
+
+void
+h2_request_on_named(struct h2 *m, struct h2_stream *hs)
+{
+    m->names_streams = true;
+    if (!hs || !hs->request || hs->was_named || !m->forwards || !h2_running(m))
+        return;
+    hs->was_named = true;
+    side_probe(hs->request->peer);
+}
+
+/* Each PING needs an acknowledgement, so only a few streams are named at a time. The others follow
+ * with the next PINGs of their clients. */
+static void
+name_stream(struct h2_stream *hs)
+{
+    struct h2 *m = hs->h2;
+
+    if (m->loop->now_ms - m->named_ms >= H2_PROBE_QUIET_MS) {
+        m->named_ms = m->loop->now_ms;
+        m->named_count = 0;
+    }
+    if (m->named_count == NAMES_MAX)
+        return;
+    m->named_count++;
+    hs->is_named = true;
+    h2_wire_name(hs);
 }
 
 static void
@@ -306,6 +349,8 @@ probe(struct side *to)
     bool is_unanswered = gs_timer_armed(&m->probe) && m->heard_ms < m->probed_ms;
 
     hs->is_probed = true;
+    if (m->to_node && hs->in_session && !hs->is_named)
+        name_stream(hs);
     if (!hs->in_session || is_unanswered || m->loop->now_ms - m->probed_ms < pause_ms)
         return;
     m->probed_ms = m->loop->now_ms;
@@ -470,6 +515,7 @@ request_end(struct side *to)
 {
     request_of(to)->request_ended = true;
     output_end(to);
+    maybe_close(request_of(to));
 }
 
 static size_t
@@ -502,6 +548,7 @@ h2_forward(struct h2 *m, const struct head *h, const struct field *extra, struct
     c = request_new(hs, &request_ops);
     c->peer = reply;
     c->is_head = h->is_head;
+    c->is_grpc = h->is_grpc;
     return &c->side;
 }
 
@@ -544,6 +591,7 @@ h2_request_response(struct h2_stream *hs)
         return;
     }
     c->head_done = !head_is_interim(h);
+    c->wants_rest = hs->h2->forwards && h->status / 100 == 2 && !c->is_grpc;
     if (c->head_done)
         gs_fsm_move(&hs->fsm, HS_OPEN);
     if (c->peer)

@@ -1,7 +1,8 @@
 /* client.c - speaks HTTP/1.1 to an endpoint. The connection carries one exchange at a time.
  *
- * The response may end before the request does. If the connection is kept alive, the rest of the
- * request is still sent. If not, reset(REASON_NONE) makes the exchange stop sending it.
+ * The response may end before the request does. If the connection is kept alive, or the response is
+ * a success, the rest of the request is still sent until the server closes. If not,
+ * reset(REASON_NONE) makes the exchange stop sending it.
  *
  * After 101 (Switching Protocols), both messages continue as bytes, and each ends with a FIN. */
 #include <gossamer/tls.h>
@@ -27,7 +28,7 @@ struct client_conn {
     struct upstream up;    /* first member */
     struct side request;   /* the exchange sends the request here */
     struct side *response; /* of the exchange; NULL: discard the response */
-    /* Armed while an upgraded connection has ended but still has output to send; see
+    /* Armed while the connection has ended but still has output to send; see
      * close_when_sent(). */
     struct gs_timer linger;
     struct gs_list link;     /* in worker.upstream.lingering, while `linger` is armed */
@@ -42,6 +43,7 @@ struct client_conn {
     bool request_ended;
     bool is_feeding; /* the codec is reading, so its callbacks are on the stack */
     bool keep_alive; /* The last response allows the connection to be reused. */
+    bool wants_rest; /* the response is a success, and the server has not closed since */
     bool upgrade;    /* the request asks for another protocol */
     bool switched;   /* The server has switched to the protocol that the request asked for. */
     struct h1 codec;
@@ -103,7 +105,7 @@ client_fail(struct client_conn *c, enum reason why)
         side_reset(response, responded ? REASON_NONE : why);
 }
 
-/* Closes an upgraded connection once its output is sent. Both sides have ended their bytes, but
+/* Closes a connection once its output is sent. Both sides have ended their bytes, but
  * closing a TCP connection at once would drop what is still queued. */
 static void
 close_when_sent(struct client_conn *c)
@@ -168,12 +170,12 @@ on_direction_ended(struct client_conn *c)
     if (!c->busy || c->is_feeding || c->progress != RESPONSE_ENDED)
         return;
     if (!c->request_ended) {
-        if (!c->keep_alive && !c->switched)
+        if (!c->keep_alive && !c->switched && !c->wants_rest)
             client_fail(c, REASON_NONE);
         return;
     }
     c->response = NULL;
-    if (c->switched) {
+    if (c->switched || (!c->keep_alive && c->wants_rest && c->up.stream->queue.bytes > 0)) {
         close_when_sent(c);
         return;
     }
@@ -212,6 +214,7 @@ on_head(void *sink, struct head *h)
     if (!head_is_interim(h)) {
         c->progress = RESPONSE_HEADERS;
         c->keep_alive = h->keep_alive && !c->up.last;
+        c->wants_rest = h->status / 100 == 2;
         /* After HEAD or 304, a faulty instance may still send the body, so check before reuse. */
         c->up.doubtful = h->framing == FRAMING_NONE && h->has_length;
     }
@@ -482,7 +485,7 @@ sink_ended(void *sink, enum stream_end how)
     struct gs_why why = { "" };
     struct gs_slice rest;
 
-    c->keep_alive = false;
+    c->keep_alive = c->wants_rest = false;
     while (how == STREAM_RESET && c->progress == RESPONSE_HEADERS &&
            stream_read_rest(c->up.stream, &rest))
         sink_data(c, rest);

@@ -81,7 +81,7 @@ static uint64_t
 key_of(const struct upstream_options *l)
 {
     uint64_t key = (l->dial ? l->dial->key : 0) + l->tunnel_key + l->path_key + l->is_exclusive +
-                   2u * l->head_kib;
+                   2u * l->is_upload + 4u * l->head_kib;
 
     return l->protocol->streams > 1 ? ~key : key;
 }

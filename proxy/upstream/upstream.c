@@ -348,7 +348,7 @@ upstream_new(struct worker *w, struct pool_queue *q, const struct upstream_optio
     u->idle_since_ms = w->loop->now_ms;
     u->idle_ms = policy->idle_ms;
     u->expires_ms = policy->lifetime_ms > 0 ? w->loop->now_ms + policy->lifetime_ms : 0;
-    u->streams_limit = o->is_exclusive ? 1 : policy->streams_max;
+    u->streams_limit = o->is_exclusive || o->is_upload ? 1 : policy->streams_max;
     u->has_large_heads = o->head_kib > 0;
     u->probes = policy->keeps_alive;
     u->probing = policy->keep_alive;

@@ -80,6 +80,9 @@ struct upstream_options {
     /* For HTTP/2: the request authenticates its whole connection, as NTLM does. So that connection
      * carries only one request at a time. */
     bool is_exclusive;
+    /* For HTTP/2: the request's body could use up the connection's window. So it gets a connection
+     * that carries one such request at a time. */
+    bool is_upload;
     bool has_slot; /* the request has one of the `slots` of an instance on this node */
 };
 

@@ -1,6 +1,7 @@
 """Servers that respond early, slowly, or with very large headers."""
 
 import contextlib
+import select
 import socket
 
 import pytest
@@ -19,10 +20,11 @@ def listener():
         yield s
 
 
-def offer(mesh, listener, protocol="http"):
+def offer(mesh, listener, protocol="http", **config):
     address = "%s:%d" % listener.getsockname()
     node = mesh.node(
-        [{"name": "web", "protocol": protocol, "instances": [{"address": address, "health": {"enabled": False}}]}]
+        [{"name": "web", "protocol": protocol, "instances": [{"address": address, "health": {"enabled": False}}]}],
+        **config,
     )
     mesh.wait_endpoints("web", {address: "healthy"})
     return node
@@ -55,6 +57,82 @@ def test_an_upload_outlives_a_client_that_has_its_response(mesh, listener):
                 part = server.recv(16384)
                 assert part, f"{unread} bytes are missing"
                 unread -= len(part)
+
+
+def h2_frame(kind, flags, stream, payload=b""):
+    return len(payload).to_bytes(3, "big") + bytes((kind, flags)) + stream.to_bytes(4, "big") + payload
+
+
+def h2_next(reader, kind):
+    """Returns the flags, the stream and the payload of the next frame of that kind."""
+    while True:
+        header = reader.read(9)
+        payload = reader.read(int.from_bytes(header[:3], "big"))
+        assert header and header[3] != 3, "the stream was reset"
+        if header[3] == kind:
+            return header[4], int.from_bytes(header[5:], "big"), payload
+
+
+@contextlib.contextmanager
+def h2_accept(listener):
+    with accept(listener) as server, server.makefile("rb") as reader:
+        reader.read(24)
+        server.sendall(h2_frame(4, 0, 0))
+        yield server, reader
+
+
+def test_an_upload_goes_on_after_the_last_response(mesh, listener):
+    with offer(mesh, listener).client() as c:
+        c.send(UPLOAD % 4)
+        with accept(listener) as server:
+            server.recv(4096)
+            server.sendall(b"HTTP/1.1 202 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+            assert c.response_head().status == 202
+            c.send(b"rest")
+            assert server.recv(4) == b"rest" and server.recv(1) == b""
+
+
+def test_an_upload_goes_on_after_a_response_in_http2(mesh, listener):
+    node = offer(mesh, listener, "http2")
+    with node.client() as c:
+        c.send(UPLOAD % 4)
+        with h2_accept(listener) as (server, reader):
+            server.sendall(h2_frame(1, 5, h2_next(reader, 1)[1], b"\x88"))
+            assert c.response().status == 200
+            c.send(b"rest")
+            flags, _, payload = h2_next(reader, 0)
+            assert payload == b"rest" and (flags or h2_next(reader, 0)[0]) == 1
+            node.wait_counter(0, "gossamer_requests_in_flight")
+
+
+def test_an_unread_upload_stalls_no_other_in_http2(mesh, listener):
+    """The server returns no window, so a shared connection could carry only 65,535 bytes of the two."""
+    node = offer(mesh, listener, "http2", proxy={"workers": 1})
+    with contextlib.ExitStack() as stack:
+        readers = []
+        clients = [stack.enter_context(node.client()) for _ in range(2)]
+        for c in clients:
+            c.send(UPLOAD % 60000)
+            readers.append(stack.enter_context(h2_accept(listener))[1])
+            h2_next(readers[-1], 1)
+        for c, reader in zip(clients, readers):
+            c.send(bytes(60000))
+            received = 0
+            while received < 60000:
+                received += len(h2_next(reader, 0)[2])
+
+
+def test_a_client_that_half_closes_late_gets_its_response(mesh, listener):
+    node = offer(mesh, listener)
+    with node.client() as c:
+        c.send(request("GET", "/", "web"))
+        with accept(listener) as server:
+            server.recv(4096)
+            assert not select.select([c.sock], [], [], 1.2)[0]  # longer than HALF_CLOSE_MS
+            c.sock.shutdown(socket.SHUT_WR)
+            assert c.sock.recv(1, socket.MSG_PEEK) == b"H"
+            server.sendall(b"HTTP/1.1 204 No Content\r\n\r\n")
+            assert c.response().status == 204
 
 
 def test_a_client_may_finish_a_refused_upload(mesh, listener):
@@ -110,8 +188,7 @@ def test_a_health_check_logs_that_it_cuts_a_body(mesh, listener, size, interval,
 
 
 def test_a_huge_field_fails_only_its_stream(mesh, listener):
-    def frame(kind, flags, stream, payload=b""):
-        return len(payload).to_bytes(3, "big") + bytes((kind, flags)) + stream.to_bytes(4, "big") + payload
+    frame = h2_frame
 
     def next_stream():
         while True:

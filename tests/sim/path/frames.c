@@ -265,6 +265,25 @@ pings_find_a_frozen_server(struct mesh *m)
     line_close(l);
 }
 
+/* Both streams share a connection between the nodes, but only one client uses keep-alive. */
+static void
+pings_spare_the_stream_of_a_neighbour(struct mesh *m)
+{
+    struct line *l = http2_line(m), *patient = http2_line(m);
+
+    begin_call(patient, call_new(m, &(struct ask){ .how = "hold" }), "\x82", END_STREAM, 1);
+    begin_call(l, call_new(m, &(struct ask){ .how = "hold" }), "\x82", END_STREAM, 1);
+    mesh_run(m, 10 * SECOND);
+    loop_freeze(m->instances[0].loop, true);
+    frame(l, PING, 0, 0, GS_SLICE("12345678"));
+    mesh_run(m, 2 * H2_PROBE_MS * MS);
+    expect(m, node_stat(&m->nodes[0]).failed == 1);
+    expect(m, node_counters(&m->nodes[0]).exchanges_open == 1);
+    loop_freeze(m->instances[0].loop, false);
+    line_close(l);
+    line_close(patient);
+}
+
 static void
 pings_work_while_the_client_sends(struct mesh *m)
 {
@@ -574,6 +593,8 @@ const struct scenario_of_path frame_scenarios[] = {
       .setup = { GRPC, .instances = 1 } },
     { "grpc.pings_find_a_frozen_server", pings_find_a_frozen_server, .where = ONLY_THERE,
       .setup = { GRPC, .instances = 1 } },
+    { "grpc.pings_spare_the_stream_of_a_neighbour", pings_spare_the_stream_of_a_neighbour,
+      .where = ONLY_THERE, .setup = { GRPC, .instances = 1 } },
     { "grpc.pings_work_while_the_client_sends", pings_work_while_the_client_sends,
       .where = ONLY_THERE, .setup = { GRPC, .instances = 1 } },
     { "grpc.pings_find_a_frozen_client", pings_find_a_frozen_client,

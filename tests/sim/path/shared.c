@@ -59,6 +59,8 @@ a_head_above_the_announced_limit_fails_alone(struct mesh *m)
 {
     struct call *held = hold(m, (struct ask){ 0 }), *large;
 
+    /* An upload of unknown length has a connection of its own. */
+    (void)ask(m, &(struct ask){ .method = "POST", .body = 10, .chunked = true });
     set(m, &m->instances[0], SETTING_HEAD_BYTES, 4000);
     for (int i = 0; i < 2 * OUTLIER_ERRORS; i++) {
         large = ask(m, &(struct ask){ .fields = "x-pad: 5000\r\n" });
@@ -71,7 +73,7 @@ a_head_above_the_announced_limit_fails_alone(struct mesh *m)
                                   .fields = "x-pad-trailers: 5000\r\n" });
     expect(m, large->status == 431);
     expect(m, ask(m, &(struct ask){ .fields = "x-pad: 3000\r\n" })->status == 200);
-    expect(m, m->instances[0].accepted == 1 && node_stat(&m->nodes[0]).failed == 0);
+    expect(m, m->instances[0].accepted == 2 && node_stat(&m->nodes[0]).failed == 0);
     expect_complete(m, held);
 }
 
