@@ -1033,6 +1033,15 @@ def test_a_used_up_budget_and_a_tenants_prices_get_events(mesh, api):
     wait_for("the Events", lambda: reported() >= {("BudgetUsedUp", "RateLimit"), ("Inactive", "Pricing")})
 
 
+def test_a_policy_for_a_pod_on_a_later_page_is_not_inactive(mesh, api):
+    selector = {"selector": {"matchLabels": {"app": "job"}}}
+    api.put(kube_node("n1"), namespace("default", meshed=True), pod("job", "n2", "10.8.1.2", {"app": "job"}))
+    api.put(manifest("AuthorizationPolicy", "job", selector))
+    mesh.node(kubernetes=api.config())
+    wait_for("the next page", lambda: any({"labelSelector", "continue"} <= q.keys() for q in api.queries("pods")))
+    assert "Inactive" not in {e["reason"] for e in api.all("events")}
+
+
 def test_only_a_refusal_by_rbac_is_a_missing_permission(mesh, api):
     def is_reported_after(count):
         wait_for("the Event", lambda: sum(r[1] == "events" for r in api.requests) >= count)

@@ -233,15 +233,19 @@ static void
 pods_with_a_network_stack_of_their_own_are_not_captured(void **state)
 {
     static const struct {
-        const char *runtime;
+        const char *spec;
         bool is_captured;
-    } rows[] = { { "gvisor", false },    { "runsc-kvm", false }, { "kata", false },
-                 { "kata-qemu", false }, { "nvidia", true },     { "", true } };
+    } rows[] = {
+        { "'runtimeClassName':'gvisor'", false }, { "'runtimeClassName':'runsc-kvm'", false },
+        { "'runtimeClassName':'kata'", false },   { "'runtimeClassName':'kata-qemu'", false },
+        { "'runtimeClassName':'nvidia'", true },  { "'runtimeClassName':''", true },
+        { "'podNetwork':'Isolated'", false },     { "'podNetwork':'Default'", true },
+    };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct kube_object *whole = kube_object_new(
-            KUBE_POD, json(TEXT("{" META ",'spec':{'runtimeClassName':'%s'}}", rows[i].runtime)));
+        struct kube_object *whole =
+            kube_object_new(KUBE_POD, json(TEXT("{" META ",'spec':{%s}}", rows[i].spec)));
         struct kube_object *saved = kube_object_new(KUBE_POD, json(whole->text.ptr));
 
         assert_int_equal(!whole->pod->spec.why_not, rows[i].is_captured);

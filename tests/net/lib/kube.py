@@ -99,7 +99,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             items = [o for _, o in sorted(api.objects.items()) if self.selects(o)]
             if version != api.version and any(self.selects(o) for _, o in api.history[version:]):
                 return self.reply(410, status(410))
-        end = first + min(api.page, int(self.query["limit"]))
+        is_empty = "labelSelector" in self.query and "continue" not in self.query  # the API may send such a page
+        end = first + (0 if is_empty else min(api.page, int(self.query["limit"])))
         more = {"continue": f"{version}/{end}"} if end < len(items) else {}
         return self.reply(200, {"items": items[first:end], "metadata": {"resourceVersion": str(version), **more}})
 

@@ -622,6 +622,8 @@ stop(void *self)
     kube_request_stop(&k->event);
     kube_request_stop(&k->status.request);
     kube_request_stop(&k->search.request);
+    gs_free(k->search.next_page);
+    k->search.next_page = NULL;
     kube_request_stop(&k->untaint);
 }
 

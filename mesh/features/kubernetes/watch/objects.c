@@ -51,7 +51,7 @@ const struct kube_resource kube_resources[KUBE_KINDS] = {
       "ownerReferences{kind,name,controller},"
       "annotations{gossamer.dev/*,traffic.sidecar.istio.io/*,ambient.istio.io/redirection," MIRROR
       "}},"
-      "spec{serviceAccountName,hostNetwork,runtimeClassName,containers" CONTAINER
+      "spec{serviceAccountName,hostNetwork,podNetwork,runtimeClassName,containers" CONTAINER
       ",initContainers" CONTAINER "},"
       "status{phase,podIPs,conditions{type,status},containerStatuses{containerID},"
       "initContainerStatuses{containerID}},tooLarge" },
@@ -607,6 +607,8 @@ why_not_of(const struct tree *t)
 
     if (kube_is(t, "spec.hostNetwork", "true"))
         return "it uses the host's network";
+    if (kube_is(t, "spec.podNetwork", "Isolated"))
+        return "it has no network";
     if (metadata(t, "annotations", MIRROR)[0])
         return "it is a static pod, which has no service account";
     if (strcmp(metadata(t, "annotations", "ambient.istio.io/redirection"), "enabled") == 0)

@@ -190,6 +190,7 @@ struct kube {
         struct kube_request request;
         struct kube_policy *of; /* NULL if it was deleted */
         bool has_found;
+        char *next_page; /* the URL of the list's next page, or NULL */
     } search;
     struct kube_request untaint;
     /* The earliest time for the next attempt to remove the Node's startup taint. */

@@ -456,12 +456,37 @@ on_pod_found(struct kube_request *r, const struct tree *pod GS_UNUSED)
     GS_CONTAINER(r, struct kube, search.request)->search.has_found = true;
 }
 
+/* The API may return an empty page although later ones have pods. */
+static void
+on_pods_page(struct kube_request *r, const struct tree *envelope, const struct tree *item GS_UNUSED)
+{
+    struct kube *k = GS_CONTAINER(r, struct kube, search.request);
+    const char *token = kube_text(envelope, "metadata.continue");
+    const char *former = strstr(r->path, "&continue=");
+    GS_BUF_LOCAL(url, 4 * OBJECT_BYTES_MAX);
+
+    if (!token[0] || k->search.next_page)
+        return;
+    (void)gs_buf_put(&url, r->path, former ? (size_t)(former - r->path) : strlen(r->path));
+    (void)gs_buf_put_str(&url, "&continue=");
+    put_escaped(&url, gs_slice_str(token));
+    k->search.next_page = gs_strdup(gs_buf_cstr(&url));
+}
+
 static void
 on_searched(struct kube_request *r)
 {
     struct kube *k = GS_CONTAINER(r, struct kube, search.request);
     struct kube_policy *p = k->search.of;
+    char *next_page = k->search.next_page;
+    bool goes_on = p && next_page && !k->search.has_found && !r->error.text[0];
 
+    k->search.next_page = NULL;
+    if (goes_on)
+        kube_request_start(r, "GET", next_page, GS_SLICE(""));
+    gs_free(next_page);
+    if (goes_on)
+        return;
     k->search.of = NULL;
     if (!p || r->error.text[0])
         return;
@@ -694,7 +719,7 @@ void
 kube_writer_init(struct kube *k)
 {
     k->event = (struct kube_request){ &k->client, .done = on_reported };
-    k->search.request =
-        (struct kube_request){ &k->client, .on_item = on_pod_found, .done = on_searched };
+    k->search.request = (struct kube_request){ &k->client, .on_item = on_pod_found,
+                                               .on_envelope = on_pods_page, .done = on_searched };
     kube_status_init(k);
 }
