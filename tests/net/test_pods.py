@@ -200,8 +200,8 @@ class Pod:
         return "redirect to :4141" in self.rules()
 
     def is_guarded(self):
-        """The other table rejects connections too, whatever the policy is."""
-        return "reject with tcp reset" in self.rules().partition("table inet gossamer_guard")[2].partition("\n}")[0]
+        """Other chains reject connections too, whatever the policy is."""
+        return "reject with tcp reset" in self.inside(sh, "nft list chain inet gossamer_guard in || true")
 
     def call(self, host, port=PORT):
         self.sockets.append(self.inside(socket.create_connection, (host, port), DEADLINE_S))
@@ -765,7 +765,7 @@ def test_updates_crashes_and_the_end(machine):
     assert client.call(web.ip).is_proxied
 
     machine.node.stop()
-    assert not web.is_captured() and machine.has_entry() and not client.call(plain.ip).is_proxied
+    assert not web.is_captured() and machine.has_entry()
     ways = [(plain, web.ip, PORT), (plain, web.ip6, PORT), (plain, web.ip, PROBE_PORT), (None, web.ip, PORT)]
     assert not any(reaches(*way) for way in ways)
     assert reaches(None, web.ip, PROBE_PORT) and reaches(None, web.ip6, PROBE_PORT)
@@ -783,6 +783,108 @@ def test_updates_crashes_and_the_end(machine):
         left = web.rules()  # the next parent may start now
     machine.node.wait()
     assert left == clean and not client.call(web.ip).is_proxied
+
+
+def stop(machine, how):
+    """Ends gossamer's pod."""
+    if how == "killed":
+        machine.node.kill()
+    else:
+        machine.node.stop()
+    wait_for("the node to end", lambda: not sh(f"ss -xlH src {machine.node.socket}"))
+    wait_for("the redirects to end", lambda: not any(pod.is_captured() for pod in machine.pods))
+
+
+def waiting_call(caller, host):
+    """A socket whose first SYN has got no reply."""
+    s = caller.inside(socket.socket, socket.AF_INET6 if ":" in host else socket.AF_INET)
+    s.setblocking(False)
+    s.connect_ex((host, PORT))
+    wait_for("a repeated SYN", lambda: s.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 3)[::2] != b"\2\0")
+    assert s.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == b"\2"  # SYN_SENT
+    s.settimeout(DEADLINE_S)
+    return s
+
+
+@pytest.mark.parametrize("how, kernel", [("deleted", "machine"), ("killed", "machine"), ("deleted", "small_kernel")])
+def test_pods_fail_closed(request, how, kernel):
+    machine = request.getfixturevalue(kernel)
+    exclusions = {
+        "gossamer.dev/exclude-inbound-ports": str(EXCLUDED_PORT),
+        "gossamer.dev/exclude-outbound-ports": str(EXCLUDED_PORT),
+        "gossamer.dev/exclude-outbound-ranges": "10.8.0.4/32",
+    }
+    web = Pod(machine, "web", annotations=exclusions).run()
+    plain, excluded = Pod(machine, "plain", "plain").run(), Pod(machine, "excluded", "plain").run()
+    machine.run()
+    assert web.call(plain.ip).is_proxied and plain.call(web.ip).is_proxied
+    stop(machine, how)
+
+    waiting = [waiting_call(web, ip) for ip in (plain.ip, plain.ip6)]
+    ways_in = [(plain, web.ip, PORT), (plain, web.ip6, PORT), (plain, web.ip, PROBE_PORT), (None, web.ip, PORT)]
+    assert not any(reaches(*way) for way in ways_in)
+    assert reaches(None, web.ip, PROBE_PORT) and reaches(None, web.ip6, PROBE_PORT)
+    assert reaches(plain, web.ip, EXCLUDED_PORT) and reaches(web, plain.ip, EXCLUDED_PORT)
+    assert reaches(web, excluded.ip) and reaches(web, "127.0.0.1") and reaches(web, web.ip)
+    with contextlib.ExitStack() as stack:
+        ends = [
+            stack.enter_context(pod.inside(socket.socket, socket.AF_INET, socket.SOCK_DGRAM)) for pod in (web, plain)
+        ]
+        for s in ends:
+            s.bind(("", 53))
+            s.settimeout(DEADLINE_S)
+        ends[0].sendto(b"query", (plain.ip, 53))
+        ends[1].sendto(b"reply", ends[1].recvfrom(10)[1])
+        assert ends[0].recv(10) == b"reply"
+
+    machine.run()
+    assert all(Call(s).is_proxied for s in waiting) and all(reaches(*way) for way in ways_in)
+
+
+@pytest.mark.parametrize("how", ["deleted", "killed"])
+def test_pods_fail_open_on_request(machine, how):
+    web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    closed = machine.run()
+    machine.run(options=["--fail-open"])
+    closed.terminate()
+    assert closed.wait(DEADLINE_S) == 0 and web.call(plain.ip).is_proxied
+    stop(machine, how)
+    assert not web.call(plain.ip).is_proxied and not plain.call(web.ip).is_proxied
+
+
+def test_closed_pods_are_freed(machine):
+    web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    clean = web.rules()
+    machine.run()
+    stop(machine, "deleted")
+    machine.node.cli("pods", "uninstall", "--cni-conf-dir", str(machine.conf))
+    assert web.rules() == clean and reaches(web, plain.ip)
+
+    machine.run()
+    stop(machine, "deleted")
+    machine.api.put(kube.namespace("default"))
+    machine.run()
+    wait_for("a pod that has lost its label meanwhile to be clean", lambda: web.rules() == clean)
+
+
+def test_uninstalling_frees_the_pods_of_a_node_that_is_not_ready(machine):
+    web, plain = Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
+    (node,) = children(machine.run())
+    os.kill(node, signal.SIGSTOP)
+    (machine.node.state / "mesh.state").write_text("damaged")
+    os.kill(node, signal.SIGKILL)
+    wait_for("another node", lambda: len(machine.node.logged("node.started")) == 2)
+    machine.node.cli("pods", "uninstall")
+    stop(machine, "killed")
+    assert reaches(plain, web.ip) and reaches(web, plain.ip)
+
+
+def test_uninstalling_names_each_node_that_it_cannot_reach(machine):
+    others = [f"n{number}" for number in range(2, 8)]
+    machine.api.put(*(kube.kube_node(name) for name in others))
+    machine.run()
+    out, err = machine.node.cli("pods", "uninstall", "--all")
+    assert "left the mesh: 1" in out and f"stay closed: {', '.join(others)}\n" in err
 
 
 def test_an_update_captures_again_after_an_uninstallation(machine):

@@ -13,8 +13,8 @@ cni:
   # Gossamer refuses a binDir without any of the network's plugins, because no pod could start if the runtime did not search it.
   # Set this if the runtime searches several folders, and binDir is one of them.
   trustBinDir: false
-  # While gossamer is down on a node, or cannot capture pods on it, new pods of meshed namespaces wait there.
-  # With true they start without the mesh, so STRICT and AuthorizationPolicy do not protect them.
+  # While gossamer is down on a node, the connections of its meshed pods wait or are refused, and new meshed pods do not start.
+  # With true, pods connect directly instead, past routes, budgets and `egress: deny`, and new pods start without any protection.
   failOpen: false
   # Register new Nodes with the taint gossamer.dev/not-ready:NoSchedule, so that no pod starts there before gossamer.
   # With true, gossamer removes that taint when it is ready. This allows its service account to patch every Node.

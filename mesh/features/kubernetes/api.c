@@ -15,6 +15,8 @@
 #include "mesh/features/kubernetes/watch/kube.h"
 #include "mesh/peers/roster.h"
 
+#define UNREACHED_BYTES_MAX (1u << 20)
+
 /* ---- findings ---- */
 
 void
@@ -159,43 +161,32 @@ put_findings(struct check_lines *l, const struct node *n)
 
 /* ---- uninstalling ---- */
 
-/* Writes the names of this cluster's Nodes that are dead or not in the mesh. They cannot be asked
- * to uninstall, so the CNI entry stays on them, and their pods keep gossamer's guard table
- * (parent/rules.h). */
-static void
-write_unreached(const struct node *n, struct json_out *j)
-{
-    struct check_names names = { .count = 0 }, ignored = { .count = 0 };
-    const struct roster_node *m;
-
-    for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
-        if (!gossip_is_live(m->state) && m->state != GOSSIP_LEFT && clusters_is_own_node(n, m))
-            check_names_add(&names, "%.*s", GS_SLICE_FMT(m->name));
-    }
-    clusters_find_missing(n, &names, &ignored);
-    if (names.count > 0)
-        json_kstr(j, "unreached", check_names_text(&names));
-}
-
 /* Starts or continues to uninstall this node, and writes to j whether that is done. `gossamer pods
- * uninstall` repeats its request until all nodes are done. A machine without pods writes nothing.
- * `arg` is used as a flag: it is not NULL on the node that passes the request on to all the
- * others. */
+ * uninstall` repeats its request until all nodes are done. `arg` is used as a flag: it is not NULL
+ * on the node that passes the request on to all the others. That node also names the Nodes that it
+ * cannot ask, whose pods stay closed. A machine without pods writes nothing else. */
 static void
 uninstall(struct node *n, void *arg, struct json_out *j)
 {
+    struct node_pods *pods = node_pods_of(n);
+    GS_BUF_LOCAL(unreached, UNREACHED_BYTES_MAX);
+    const char *why = NULL;
     struct gs_why refusal;
-    const char *why;
 
-    if (!node_pods_of(n))
+    if (arg)
+        clusters_list_unreached(n, &unreached);
+    if (pods)
+        why = kube_allows_uninstall(n, &refusal) ? node_pods_uninstall(pods) : refusal.text;
+    else if (unreached.len == 0)
         return;
-    why = kube_allows_uninstall(n, &refusal) ? node_pods_uninstall(node_pods_of(n)) : refusal.text;
     json_obj(j);
     json_kstr(j, "node", n->config->node);
     json_kbool(j, "done", !why);
     json_kstr(j, "why", why);
-    if (arg && kube_of(n))
-        write_unreached(n, j);
+    if (!pods)
+        json_kbool(j, "vm", true);
+    if (unreached.len > 0)
+        json_kstr(j, "unreached", gs_buf_cstr(&unreached));
     json_obj_end(j);
 }
 
@@ -210,15 +201,6 @@ api_pods_uninstall(struct node *n, struct admin_call *c, const struct admin_requ
     gather_reply(n, c, &uninstalling);
 }
 
-/* Whether a member must be asked to uninstall. A VM has no list of the Nodes, so it asks all
- * members of its site that have published the id of a cluster. */
-static bool
-is_node(const struct node *n, const struct roster_node *member)
-{
-    return kube_of(n) ? clusters_is_own_node(n, member)
-                      : member->cluster.len > 0 && !member->is_in_other_site;
-}
-
 void
 api_pods_uninstall_all(struct node *n, struct admin_call *c,
                        const struct admin_request *r GS_UNUSED)
@@ -226,7 +208,7 @@ api_pods_uninstall_all(struct node *n, struct admin_call *c,
     struct gather all = uninstalling;
 
     all.arg = n;
-    all.is_asked = is_node;
+    all.is_asked = clusters_is_node;
     if (!kube_of(n) && clusters_are_several(n))
         admin_error(c, 409, "GS0409", "run this on a Node of the cluster that you mean",
                     "this site has several clusters");

@@ -19,10 +19,12 @@
 #define CLUSTERS_SHOWN 4
 
 bool
-clusters_is_own_node(const struct node *n, const struct roster_node *member)
+clusters_is_node(const struct node *n, const struct roster_node *member)
 {
     const struct kube *k = kube_of(n);
 
+    if (!k)
+        return member->cluster.len > 0 && !member->is_in_other_site;
     if (terms_are_limited(&member->terms))
         return false;
     if (member->cluster.len > 0 && features_cluster(n)[0])
@@ -145,11 +147,15 @@ note_endpoints(struct census *c, const struct kube *k, const struct kube_object 
     }
 }
 
-/* A Node whose gossamer node is a dead member of the mesh does not count as missing. The risk with
+/* Finds the running Nodes of this cluster that are not members of the mesh. `apart` gets the names
+ * of those that run a gossamer pod. `without` gets those that run none, but have pods of namespaces
+ * that are labelled for the mesh. If we cannot find out where gossamer runs, `apart` gets both.
+ *
+ * A Node whose gossamer node is a dead member of the mesh does not count as missing. The risk with
  * a missing Node is that calls to its pods fall back to plaintext. Calls to the pods of a dead
  * member fail instead. */
-void
-clusters_find_missing(const struct node *n, struct check_names *apart, struct check_names *without)
+static void
+find_missing(const struct node *n, struct check_names *apart, struct check_names *without)
 {
     const struct kube *k = kube_of(n);
     const struct view_range *nodes = &k->view.kinds[KUBE_NODE],
@@ -162,7 +168,7 @@ clusters_find_missing(const struct node *n, struct check_names *apart, struct ch
         (void)gs_map_put(&c.by_name, gs_slice_str(nodes->items[i]->name), &c.facts[i]);
     note(&c, gs_slice_str(n->config->node), IS_MEMBER);
     for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
-        if (m->state != GOSSIP_LEFT && clusters_is_own_node(n, m))
+        if (m->state != GOSSIP_LEFT && clusters_is_node(n, m))
             note(&c, m->name, IS_MEMBER);
     }
     for (size_t i = 0; i < slices->count; i++)
@@ -182,12 +188,39 @@ clusters_find_missing(const struct node *n, struct check_names *apart, struct ch
     gs_free(c.facts);
 }
 
+/* Any Node may have had a gossamer pod once, so none is left out for lack of one. */
+void
+clusters_list_unreached(const struct node *n, struct gs_buf *out)
+{
+    const struct kube *k = kube_of(n);
+    const struct roster_node *m;
+    GS_MAP_LOCAL(seen, gs_rng_seed_from_system());
+
+    (void)gs_map_put(&seen, gs_slice_str(n->config->node), out);
+    for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
+        if (gossip_is_live(m->state) && clusters_is_node(n, m))
+            (void)gs_map_put(&seen, m->name, out);
+    }
+    for (size_t i = 0; k && i < k->view.kinds[KUBE_NODE].count; i++) {
+        const char *name = k->view.kinds[KUBE_NODE].items[i]->name;
+
+        if (!gs_map_put(&seen, gs_slice_str(name), out))
+            (void)gs_buf_printf(out, "%s%s", out->len > 0 ? ", " : "", name);
+    }
+    for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
+        bool is_deleted = k && m->state == GOSSIP_LEFT;
+
+        if (!is_deleted && clusters_is_node(n, m) && !gs_map_put(&seen, m->name, out))
+            (void)gs_buf_printf(out, "%s%.*s", out->len > 0 ? ", " : "", GS_SLICE_FMT(m->name));
+    }
+}
+
 static void
 put_missing(struct check_lines *l, const struct node *n)
 {
     struct check_names apart = { .count = 0 }, without = { .count = 0 };
 
-    clusters_find_missing(n, &apart, &without);
+    find_missing(n, &apart, &without);
     if (apart.count > 0)
         check_put(
             l, GROUP, "apart", CHECK_ERROR,

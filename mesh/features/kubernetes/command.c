@@ -58,7 +58,7 @@ static const struct cli_option run_options[] = {
     { 0, "trust-cni-bin-dir", CLI_SWITCH, &given.parent.trusts_bin_dir, NULL,
       "use it even without the network's plugins" },
     { 0, "fail-open", CLI_SWITCH, &given.parent.fails_open, NULL,
-      "start pods that cannot be captured" },
+      "let pods start and connect without the mesh" },
 };
 
 static int
@@ -90,8 +90,8 @@ static const struct command run_command = {
     .summary = "run a node that captures pods",
     .help = "Run a node that captures the pods of a Kubernetes node. This process needs root.\n"
             "It writes the rules in each pod, installs the CNI plugin, and runs the node as a\n"
-            "user without privileges. If another pod serves this node, it takes over. After\n"
-            "SIGTERM, pods connect directly, and their guards stay.",
+            "user without privileges. If another pod serves this node, it takes over. While\n"
+            "none runs, the connections of meshed pods wait or are refused.",
     CLI_OPTIONS(run_options),
     .shared = CLI_NEITHER,
     .run = run,
@@ -139,42 +139,43 @@ list_pending(const struct ask *a, FILE *to)
     return count;
 }
 
-static int
-await_uninstall(struct ask *a, const char *path)
-{
-    uint64_t until_ns = gs_clock_ns() + UNINSTALL_NS;
-    int code;
-
-    while ((code = ask_node(a, "POST", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS)) == CLI_GO_ON &&
-           list_pending(a, NULL) > 0) {
-        if (gs_clock_ns() >= until_ns)
-            return cli_fail(CLI_REFUSED,
-                            "repair these nodes, "
-                            "then run this again",
-                            "nodes that are not uninstalled: %zu", list_pending(a, stderr));
-        (void)poll(NULL, 0, UNINSTALL_AGAIN_MS);
-    }
-    if (code == CLI_GO_ON)
-        (void)printf("nodes whose pods have left the mesh: %zu\n",
-                     tree_list(a->root, "uninstall")->count);
-    return code;
-}
-
-/* Warns of the Nodes that could not be reached. The command still succeeds, because a Node that is
+/* Names the Nodes that could not be reached. They do not fail the command, because a Node that is
  * gone for good must not block `helm uninstall`. */
 static void
 warn_of_unreached(const struct ask *a)
 {
-    const struct tree *nodes = tree_list(a->root, "uninstall");
-
-    for (size_t i = 0; i < nodes->count; i++) {
-        if (tree_text(nodes->items[i], "unreached"))
+    GS_VEC_EACH_POINTER(const struct tree, node, tree_list(a->root, "uninstall")) {
+        if (tree_text(node, "unreached"))
             (void)fprintf(
                 stderr,
-                "warning: these Nodes cannot be reached, so they are not uninstalled: %s\n"
-                "If one of them comes back, install and uninstall again.\n",
-                tree_text(nodes->items[i], "unreached"));
+                "warning: no gossamer responds on these Nodes, so their meshed pods stay "
+                "closed: %s\n"
+                "To free the pods of such a Node, run: kubectl -n kube-system debug node/NODE "
+                "--profile=sysadmin --image=IMAGE -- gossamer pods uninstall\n",
+                tree_text(node, "unreached"));
     }
+}
+
+static int
+await_uninstall(struct ask *a, const char *path)
+{
+    uint64_t until_ns = gs_clock_ns() + UNINSTALL_NS;
+    size_t freed = 0;
+    int code;
+
+    while ((code = ask_node(a, "POST", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS)) == CLI_GO_ON &&
+           list_pending(a, NULL) > 0 && gs_clock_ns() < until_ns)
+        (void)poll(NULL, 0, UNINSTALL_AGAIN_MS);
+    if (code != CLI_GO_ON)
+        return code;
+    warn_of_unreached(a);
+    if (list_pending(a, NULL) > 0)
+        return cli_fail(CLI_REFUSED, "repair these nodes, then run this again",
+                        "nodes that are not uninstalled: %zu", list_pending(a, stderr));
+    GS_VEC_EACH_POINTER(const struct tree, node, tree_list(a->root, "uninstall"))
+        freed += !tree_is(node, "vm", "true");
+    (void)printf("nodes whose pods have left the mesh: %zu\n", freed);
+    return code;
 }
 
 static const struct cli_option uninstall_options[] = {
@@ -198,8 +199,6 @@ uninstall(struct invocation *in)
         code = cli_fail(CLI_REFUSED, NULL, "%s", why.text);
     else
         (void)puts("removed the guards, the routes and the CNI entry from this node");
-    if (given.all && code == CLI_GO_ON)
-        warn_of_unreached(a);
     return code;
 }
 

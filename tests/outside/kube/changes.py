@@ -192,7 +192,7 @@ def api_server():
 
 
 def mesh_down():
-    """while gossamer is down, guards stay, and only unmeshed pods start"""
+    """while gossamer is down, meshed pods stay closed, and only unmeshed pods start"""
     ns, pods, callers = web_and_clients("mesh-down", STRICT, stranger())
     plain = namespace("mesh-down-plain", {})
     expect("STRICT is in effect", pods["v1"].is_guarded, True)
@@ -209,7 +209,12 @@ def mesh_down():
         apply(ns, client("late", 1))
         apply(plain, pod("late", 1))
         late = ready(plain, 1)["late"]
-        expect("meshed pods reach unmeshed ones", lambda: callers[0].reaches(f"http://{late.ip}:8080/"), True, 0)
+        expect(
+            "only unmeshed pods reach an unmeshed one",
+            lambda: [p.reaches(f"http://{late.ip}:8080/", seconds=2) for p in (pods["stranger"], callers[0])],
+            [True, False],
+            0,
+        )
         expect(
             "a new meshed pod does not start",
             lambda: kubectl("-n", ns, "events", "--for", "pod/late"),

@@ -282,7 +282,7 @@ class Pod:
         return "redirect to :4141" in self.network("nft", "list", "ruleset")
 
     def is_guarded(self):
-        return "reject" in self.network("nft", "list", "table", "inet", "gossamer_guard")
+        return "reject" in self.network("nft", "list", "chain", "inet", "gossamer_guard", "in")
 
 
 def pods(ns, *args):

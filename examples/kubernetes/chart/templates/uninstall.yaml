@@ -7,6 +7,7 @@ metadata:
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-succeeded,hook-failed # the log names the Nodes that it could not reach
 spec:
   backoffLimit: 2
   template:

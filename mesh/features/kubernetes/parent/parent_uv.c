@@ -319,8 +319,8 @@ on_repair_pause(struct gs_timer *t)
 }
 
 /* The redirects of all pods end with this process, so it must outlive a node that runs out of
- * memory. Otherwise pods would connect directly, past `egress: deny` and budgets. The runtime may
- * restore its setting when it resizes the container, so this is repeated. */
+ * memory. Otherwise the pods would be without the mesh until kubelet has restarted the container.
+ * The runtime may restore its setting when it resizes the container, so this is repeated. */
 static void
 on_oom_group(struct gs_timer *t)
 {
@@ -698,6 +698,7 @@ start(struct parent *p, int listener)
         p->signals[i] = gs_signal_watch(p->loop, signal_numbers[i], on_signal, p);
     p->listener = gs_listener_new(
         p->loop, listener, &(struct gs_listener_events){ .accepted = on_accepted, .arg = p });
+    p->table.fails_open = p->o->fails_open;
     p->has_retired = is_noted_as_retired(p);
     sandbox_prove(&p->status);
     if (p->status.proof.text[0]) {

@@ -23,6 +23,7 @@
 #define PRIORITY_MANGLE (-150)
 #define PRIORITY_NAT (-110)   /* before the NAT rules of other programs */
 #define PRIORITY_LATE_NAT 200 /* after them */
+#define PRIORITY_CLOSED (PRIORITY_NAT + 1)
 #define DELIVERY_ZONE 1
 /* How long the pod remembers where its own NAT rules have sent a knock, which is a handshake that
  * only tests NetworkPolicy (rules.h). This is longer than the time for which the result of a knock
@@ -163,20 +164,27 @@ chain(struct nft *t, const char *name, const char *type, unsigned hook, int prio
     nft_flush_chain(t);
 }
 
+/* Accepts the pod's connections that are not captured. */
 static void
-put_outbound(struct nft *t, const struct rules *rules)
+accept_outbound_exempt(struct nft *t, const struct rules *rules)
 {
     const struct pod_plan *p = rules->plan;
 
-    chain(t, "out", "nat", NF_INET_LOCAL_OUT, PRIORITY_NAT);
-    if (p->mode == POD_DIRECT)
-        return;
     accept_meta(t, NFT_META_MARK, MARK_DIRECT);
     if (!rules->captures_loopback)
         accept_meta(t, NFT_META_OIF, LOOPBACK_DEVICE);
     accept_ports(t, &p->excluded_outbound, NULL);
     for (uint32_t i = 0; i < p->subnet_count; i++)
         accept_subnet(t, p->subnets[i]);
+}
+
+static void
+put_outbound(struct nft *t, const struct rules *rules)
+{
+    chain(t, "out", "nat", NF_INET_LOCAL_OUT, PRIORITY_NAT);
+    if (rules->plan->mode == POD_DIRECT)
+        return;
+    accept_outbound_exempt(t, rules);
     refuse_unserved(t, 4);
     refuse_unserved(t, 6);
     new_connection(t);
@@ -184,15 +192,34 @@ put_outbound(struct nft *t, const struct rules *rules)
     netlink_label(&t->request, "nft_redir");
 }
 
-/* Completes the current rule, which must match only the pod's own addresses. Connections that the
- * pod forwards to another host must not be redirected. The node would connect to that host from
- * inside the pod, as if the pod itself were the caller. to_listener() does not prevent that,
- * because a listener on a wildcard address matches every destination. */
+/* Adds the rules that match captured inbound connections, and ends each with `action`. They match
+ * only the pod's own addresses. Connections that the pod forwards to another host must not be
+ * redirected. The node would connect to that host from inside the pod, as if the pod itself were
+ * the caller. to_listener() does not prevent that, because a listener on a wildcard address matches
+ * every destination. */
 static void
-redirect_inbound(struct nft *t, const struct rules *rules)
+on_inbound(struct nft *t, const struct rules *rules, void (*action)(struct nft *t))
 {
-    if (!(rules->lacks & LACKS_NFT_SOCKET))
-        to_listener(t);
+    bool lists_addresses = rules->lacks & LACKS_NFT_FIB;
+
+    for (uint32_t i = 0; i < (lists_addresses ? rules->addresses->count : 1); i++) {
+        new_connection(t);
+        if (lists_addresses) {
+            const struct gs_addr *own = &rules->addresses->items[i].ip;
+
+            nft_to_range(t, own, own->family == 4 ? 32 : 128);
+        } else {
+            nft_to_this_host(t);
+        }
+        if (!(rules->lacks & LACKS_NFT_SOCKET))
+            to_listener(t);
+        action(t);
+    }
+}
+
+static void
+redirect_inbound(struct nft *t)
+{
     redirect(t, POD_INBOUND_PORT);
 }
 
@@ -207,18 +234,33 @@ put_inbound(struct nft *t, const struct rules *rules)
         if (rules->kubelet[i].family)
             accept_ports(t, &rules->closed[i], &rules->kubelet[i]);
     }
-    if (!(rules->lacks & LACKS_NFT_FIB)) {
-        new_connection(t);
-        nft_to_this_host(t);
-        redirect_inbound(t, rules);
-        return;
-    }
-    for (uint32_t i = 0; i < rules->addresses->count; i++) {
-        const struct gs_addr *own = &rules->addresses->items[i].ip;
+    on_inbound(t, rules, redirect_inbound);
+}
 
+static void
+accept_probes(struct nft *t, const struct rules *rules)
+{
+    for (size_t i = 0; i < GS_COUNT(rules->kubelet); i++) {
+        if (rules->kubelet[i].family)
+            accept_ports(t, &rules->plan->probes, &rules->kubelet[i]);
+    }
+}
+
+/* Writes the chains that stop the captured connections while nothing redirects them. */
+static void
+put_closed(struct nft *t, const struct rules *rules)
+{
+    chain(t, "closed_out", "nat", NF_INET_LOCAL_OUT, PRIORITY_CLOSED);
+    if (rules->plan->fails_closed) {
+        accept_outbound_exempt(t, rules);
         new_connection(t);
-        nft_to_range(t, own, own->family == 4 ? 32 : 128);
-        redirect_inbound(t, rules);
+        nft_drop(t);
+    }
+    chain(t, "closed_in", "nat", NF_INET_PRE_ROUTING, PRIORITY_CLOSED);
+    if (rules->plan->fails_closed) {
+        accept_ports(t, &rules->plan->excluded_inbound, NULL);
+        accept_probes(t, rules);
+        on_inbound(t, rules, nft_reset);
     }
 }
 
@@ -306,10 +348,7 @@ put_guard(struct nft *t, const struct rules *rules)
     if (p->guard == GUARD_OFF)
         return;
     accept_redirected_or_exempt(t, p);
-    for (size_t i = 0; i < GS_COUNT(rules->kubelet); i++) {
-        if (rules->kubelet[i].family)
-            accept_ports(t, &p->probes, &rules->kubelet[i]);
-    }
+    accept_probes(t, rules);
     new_connection(t);
     nft_reset(t);
 }
@@ -458,6 +497,7 @@ rules_write(int fd, const struct rules *rules, struct gs_why *why)
     nft_begin_update(&t, &no_text);
     nft_table(&t, RULES_GUARD_TABLE, NFT_LASTING);
     put_guard(&t, rules);
+    put_closed(&t, rules);
     nft_table(&t, RULES_TABLE, NFT_OWNED);
     refused_put_sets(&t);
     put_outbound(&t, rules);

@@ -4,7 +4,9 @@
  *
  * The kernel deletes the first table when the netlink socket that wrote it is closed, so that no
  * pod's connections are redirected to a dead process. The second table, the *guard*, stays until
- * the pod leaves the mesh.
+ * the pod leaves the mesh. It makes the pod *fail closed*: two of its chains match the same
+ * connections as the redirects, and run right after them. The kernel skips the remaining NAT chains
+ * once one has redirected a connection, so those two act only while the redirects are missing.
  *
  *     table inet gossamer
  *       out    new connections of the pod go to loopback:4141, except those of the node;
@@ -21,7 +23,12 @@
  *     table inet gossamer_guard
  *       keep   keeps NAT on when the first table is gone, so that clients see the end of
  *              their redirected connections to a dead process
- *       in     refuses connections that were not redirected, except kubelet's probes
+ *       in     under a policy, refuses connections that were not redirected, except kubelet's
+ *              probes
+ *       closed_out   drops what `out` would redirect; the client repeats its SYN, so connect()
+ *              waits for the next gossamer
+ *       closed_in    resets what `in` would redirect, except kubelet's probes, so that the caller
+ *              tries another pod at once
  *
  * The chain `in` of the first table uses two modules that several common kernels lack:
  *

@@ -534,7 +534,9 @@ find_lacks(const struct sandbox *s)
 void
 sandbox_prove(struct parent_status *out)
 {
-    static const struct pod_plan plan = { .mode = POD_CAPTURED, .guard = GUARD_ON };
+    static const struct pod_plan plan = { .mode = POD_CAPTURED,
+                                          .guard = GUARD_ON,
+                                          .fails_closed = true };
     struct sandbox s = { 0 };
 
     if (open_empty(&s, &out->proof) != GS_E_OK)

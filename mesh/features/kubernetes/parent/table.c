@@ -145,6 +145,8 @@ effective_plan(const struct pod *p)
     struct pod_plan plan = p->plan;
 
     plan.served = 0;
+    plan.fails_closed =
+        plan.mode == POD_CAPTURED && !p->table->fails_open && p->table->duty != TABLE_REMOVING;
     if (p->table->duty == TABLE_RELEASING) {
         plan.guard = GUARD_AS_IT_IS;
         plan.mode = POD_DIRECT;
@@ -350,7 +352,8 @@ table_clean_others(const struct table *t, struct gs_why *why)
         const struct pod *p = t ? find(t, s.found.items[i].uid) : NULL;
         struct sandbox box;
 
-        if ((p && has_rules(p)) || sandbox_open(&box, scan_open(&s.found.items[i])) != GS_E_OK)
+        if ((p && p->has_plan && has_rules(p)) ||
+            sandbox_open(&box, scan_open(&s.found.items[i])) != GS_E_OK)
             continue;
         if ((e = sandbox_clean(&box, why)) != GS_E_OK)
             result = e;

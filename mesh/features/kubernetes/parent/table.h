@@ -49,6 +49,7 @@ struct table {
     /* Why this machine cannot capture pods, or NULL if it can. Borrowed. The table then writes no
      * rules, and gives this reason to the CNI plugins of meshed pods, so that those pods wait. */
     const char *obstacle;
+    bool fails_open; /* the pods connect directly while no parent redirects them */
     /* What the table does with the node's plans for the pods. Only the parent of the active node
      * writes nftables rules. The usual transitions are these:
      *
@@ -57,8 +58,8 @@ struct table {
     enum table_duty {
         TABLE_WAITING, /* the table waits for the first plans of a node */
         TABLE_CAPTURING,
-        /* The node is stopping. New connections of the pods bypass it, but each pod keeps its guard
-         * table, which blocks inbound connections that bypass the node (rules.h). */
+        /* The node is stopping. New connections of the pods are no longer redirected to it, but
+         * each pod keeps its guard table, which decides whether they may go directly (rules.h). */
         TABLE_RELEASING,
         /* Gossamer is being uninstalled. Connections go directly, and the pods' guard tables
          * (rules.h) are removed too. */
@@ -108,5 +109,5 @@ void table_set_successor(struct table *t, struct gs_channel *successor);
 void table_inherit(struct table *t, const struct gs_message *m);
 
 /* Removes gossamer's guard table (rules.h) and routes from all running pods, except the pods whose
- * rules `t` holds. t may be NULL. */
+ * rules `t` keeps in line with a plan. t may be NULL. */
 gs_err table_clean_others(const struct table *t, struct gs_why *why) GS_MUST_CHECK;

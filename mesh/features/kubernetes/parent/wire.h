@@ -84,6 +84,9 @@ struct pod_plan {
      * then start. */
     uint64_t served;
     uint32_t mode, guard;
+    /* Not 0: the pod's connections do not go directly while nothing redirects them (rules.h). The
+     * parent sets this itself, whatever the node has sent. */
+    uint32_t fails_closed;
     struct port_ranges probes, excluded_inbound, excluded_outbound;
     uint32_t subnet_count;
     /* Outbound connections to these subnets are not captured. */
