@@ -60,7 +60,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             Handler.status = int(query["status"])
             self.served.clear()
         elif url.path == "/":
-            self.served.append(self.command)
+            self.served.append("x-forwarded-client-cert" in self.headers)
         time.sleep(float(query.get("sleep", 0)))
         body = (
             json.dumps(
@@ -69,6 +69,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
                     "peer": self.client_address[0].removeprefix("::ffff:"),
                     "port": self.server.server_address[1],
                     "served": len(self.served),
+                    "anonymous": self.served.count(False),
                     "key": self.headers.get("authorization"),
                     **({"data": [{"id": socket.gethostname()}]} if url.path == "/v1/models" else {}),
                 }
