@@ -131,6 +131,14 @@ struct authz_ruleset { /* all policies that apply to one instance */
     uint32_t jwt_rule_count;
 };
 
+/* Does an ALLOW or a DENY apply that is no dry run? */
+static inline bool
+authz_enforces(const struct authz_ruleset *g)
+{
+    return GS_ANY(i, g->policy_count,
+                  g->policies[i]->action != AUTHZ_AUDIT && !g->policies[i]->dry_run);
+}
+
 /* Selects conditions that are not evaluated for a request. Such a waived condition always counts in
  * the request's favor. */
 enum authz_waiver {

@@ -33,10 +33,12 @@ enum seen_field {
 #define SEEN_FROM_PLAINTEXT "plaintext"
 #define SEEN_FROM_UNIDENTIFIED "unidentified" /* it might have any principal */
 #define SEEN_FROM_LOCAL "local"               /* unidentified, but a process on a node's machine */
-/* Another host that is connected straight to the instance, past the proxy. STRICT refuses such a
- * host only if the capture process runs on the instance's machine. */
+/* Another host that is connected straight to the instance, past the proxy. Policy refuses such a
+ * host only if the capture process runs on the instance's machine. With `capture.guard: false`,
+ * only STRICT does. */
 #define SEEN_FROM_DIRECT "direct"
 #define SEEN_FROM_DIRECT_WITH_CAPTURE "direct-with-capture"
+#define SEEN_FROM_DIRECT_ONLY_STRICT "direct-only-strict"
 
 #define SEEN_TCP "CONNECT"
 
@@ -70,6 +72,14 @@ static inline bool
 seen_is_direct(const struct seen_call *c)
 {
     return gs_slice_starts(c->texts[SEEN_SOURCE], GS_SLICE(SEEN_FROM_DIRECT));
+}
+
+/* Such a record has no client. It stands for an instance that capture could guard, and does not.
+ * Its SEEN_CALLER is the name of the node. */
+static inline bool
+seen_is_unguarded(const struct seen_call *c)
+{
+    return seen_is_direct(c) && c->open == 0;
 }
 
 /* The principal of a verified caller as a policy names it, which is without "spiffe://". */

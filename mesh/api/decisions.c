@@ -115,7 +115,8 @@ add_direct(void *table, const struct seen_call *c)
                        [CLIENT] = c->texts[SEEN_CALLER] },
                      c->open };
 
-    add_row(table, split_service(r));
+    if (!seen_is_unguarded(c))
+        add_row(table, split_service(r));
 }
 
 static void

@@ -44,20 +44,20 @@ warnings_json(struct json_out *j, const struct edit *e, size_t object)
 }
 
 static bool
-is_about_override(const struct gs_problem *p)
+is_about_effect(const struct gs_problem *p)
 {
-    return strcmp(p->code, CODE_POLICY_OVERRIDE) == 0;
+    return strcmp(p->code, CODE_POLICY_OVERRIDE) == 0 || strcmp(p->code, CODE_POLICY_GUARDS) == 0;
 }
 
 /* Other notes are about the files alone, and `analyze` shows them. */
 static void
 notes_json(struct json_out *j, const struct edit *e)
 {
-    if (!GS_ANY(i, e->problems.count, is_about_override(&e->problems.items[i])))
+    if (!GS_ANY(i, e->problems.count, is_about_effect(&e->problems.items[i])))
         return;
     json_karr(j, "notes");
     GS_VEC_EACH(const struct gs_problem, p, &e->problems) {
-        if (is_about_override(p))
+        if (is_about_effect(p))
             gs_problem_json(j, p);
     }
     json_arr_end(j);

@@ -38,6 +38,7 @@ enum config_identity {
 };
 enum config_proxy { CONFIG_PROXY_ON, CONFIG_PROXY_OFF };
 enum config_egress { CONFIG_EGRESS_ALLOW, CONFIG_EGRESS_DENY };
+enum config_guard { CONFIG_GUARD_AUTO, CONFIG_GUARD_ALL, CONFIG_GUARD_STRICT };
 enum config_unhealthy { CONFIG_AVOID, CONFIG_REFUSE, CONFIG_CLOSE };
 enum config_protocol { CONFIG_HTTP, CONFIG_HTTP2, CONFIG_GRPC, CONFIG_TCP, CONFIG_AUTO };
 
@@ -246,7 +247,8 @@ struct config {
     } identity;
     struct {
         struct config_range range;
-        bool guard;
+        enum config_guard guard;
+        struct config_names guard_users; /* "*": all */
     } capture;
     struct {
         bool enabled;

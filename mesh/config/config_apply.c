@@ -464,6 +464,7 @@ apply_row(const struct config_apply *a, const struct place *at, const struct sch
         return;
     case VALUE_ADDRESSES:
     case VALUE_NAMES:
+    case VALUE_USERS:
     case VALUE_STATUSES:
         if (!tree_is_null(t))
             apply_texts(a, at, row, t);
@@ -569,7 +570,8 @@ config_apply_text(const struct config_apply *a, struct config *c, const struct s
 
     GS_ASSERT(!schema_in_list(row));
     GS_ASSERT(origin->source == CONFIG_ENV || origin->source == CONFIG_FLAG);
-    if (row->value.kind == VALUE_ADDRESSES || row->value.kind == VALUE_NAMES)
+    if (row->value.kind == VALUE_ADDRESSES || row->value.kind == VALUE_NAMES ||
+        row->value.kind == VALUE_USERS)
         e = parse_list(row, text, a->arena, out, &error);
     else
         e = value_parse(&row->value, text, a->arena, out, &error);

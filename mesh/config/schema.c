@@ -35,6 +35,7 @@ static const char required_marker[] = "";
 #define VALUE_C_RANGE struct config_range
 #define VALUE_C_ADDRESSES struct config_addrs
 #define VALUE_C_NAMES struct config_names
+#define VALUE_C_USERS struct config_names
 #define VALUE_C_TARGETS struct config_targets
 #define VALUE_C_LABELS struct config_labels
 #define VALUE_C_STATUSES const char *

@@ -564,8 +564,8 @@ parse_targets(const struct gs_slice *texts, size_t count, struct gs_arena *arena
 }
 
 static gs_err
-parse_names(const struct gs_slice *texts, size_t count, struct gs_arena *arena, void *out,
-            struct value_error *error)
+parse_names(enum value_kind kind, const struct gs_slice *texts, size_t count,
+            struct gs_arena *arena, void *out, struct value_error *error)
 {
     const char **items = gs_arena_alloc(arena, count * sizeof(*items));
     struct config_names list = { items, count };
@@ -573,8 +573,8 @@ parse_names(const struct gs_slice *texts, size_t count, struct gs_arena *arena, 
     for (size_t i = 0; i < count; i++) {
         items[i] = "*";
         if (!gs_slice_eq(texts[i], GS_SLICE("*")) &&
-            value_parse(&(struct value_type){ VALUE_LABEL, NULL, 1, 63 }, texts[i], arena,
-                        &items[i], error) != GS_E_OK) {
+            value_parse(&(struct value_type){ kind, NULL, 1, 63 }, texts[i], arena, &items[i],
+                        error) != GS_E_OK) {
             error->item = i;
             return GS_E_INVALID;
         }
@@ -634,7 +634,9 @@ value_parse_list(const struct value_type *type, const struct gs_slice *texts, si
     if (type->kind == VALUE_ADDRESSES)
         return parse_addresses(type, texts, count, arena, out, error);
     if (type->kind == VALUE_NAMES)
-        return parse_names(texts, count, arena, out, error);
+        return parse_names(VALUE_LABEL, texts, count, arena, out, error);
+    if (type->kind == VALUE_USERS)
+        return parse_names(VALUE_STRING, texts, count, arena, out, error);
     if (type->kind == VALUE_MODELS)
         return parse_models(texts, count, arena, out, error);
     if (type->kind == VALUE_STATUSES)

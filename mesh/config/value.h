@@ -23,6 +23,7 @@ enum value_kind {
     VALUE_RANGE,     /* struct config_range     10.0.0.0/8 */
     VALUE_ADDRESSES, /* struct config_addrs     list; from environment and flags: a,b */
     VALUE_NAMES,     /* struct config_names     list of labels or "*"; likewise */
+    VALUE_USERS,     /* struct config_names     list of user names, uids or "*"; likewise */
     VALUE_TARGETS,   /* struct config_targets   list of SCHEME://HOST[:PORT] */
     VALUE_LABELS,    /* struct config_labels    map of strings */
     VALUE_MODELS,    /* const char *     auto, or a list; see serving.h */

@@ -43,6 +43,7 @@ value_present(const struct value_type *type, const void *value)
     case VALUE_ADDRESSES:
         return ((const struct config_addrs *)value)->count > 0;
     case VALUE_NAMES:
+    case VALUE_USERS:
         return ((const struct config_names *)value)->count > 0;
     case VALUE_TARGETS:
         return ((const struct config_targets *)value)->count > 0;
@@ -285,6 +286,7 @@ value_print(const struct value_type *type, const void *value, struct gs_buf *out
         print_addresses(value, out);
         return;
     case VALUE_NAMES:
+    case VALUE_USERS:
         print_names(value, out);
         return;
     case VALUE_TARGETS:
@@ -322,6 +324,7 @@ value_describe(const struct value_type *type, struct gs_buf *out)
         [VALUE_INSTANCE] = "HOST:PORT",
         [VALUE_ADDRESSES] = "[HOST[:PORT], ...]",
         [VALUE_NAMES] = "[NAME, ...]",
+        [VALUE_USERS] = "[USER, ...]",
         [VALUE_RANGE] = "ADDRESS/BITS",
         [VALUE_TARGETS] = "[http|https|tcp|tls://HOST[:PORT], ...]",
         [VALUE_LABELS] = "{NAME: \"VALUE\", ...}",

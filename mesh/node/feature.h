@@ -87,8 +87,8 @@ struct feature {
     bool (*lacks_namespace)(const void *self, struct gs_slice ns);
     /* Adds a warning if applications could not call a new service by this name. */
     void (*check_name)(const void *self, const char *name, struct gs_problems *problems);
-    /* Reports the hosts that are connected straight to an instance of this node, past the proxy.
-     * Returns false if the list is incomplete. */
+    /* Reports the hosts that are connected straight to an instance of this node, past the proxy,
+     * and the records of seen_is_unguarded(). Returns false if the list is incomplete. */
     bool (*each_direct)(const void *self, seen_call_cb each, void *arg);
     /* Reports the nodes that have stopped or left since that time, and have not returned. */
     void (*each_departure)(void *self, uint64_t since_ms, departure_cb each, void *arg);

@@ -24,12 +24,13 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         rejected_decode(&rejected, payload, 0);
         if (guard_decode(payload, &l)) {
             *GS_VEC_PUSH(&host.listeners) = l;
-            guard_find(&host, &l.address, &none, &found);
+            guard_find(&host, &(struct plan_guard){ l.address, GS_UID_NONE }, &none, &found);
         }
     }
-    for (size_t i = 0; i < found.addresses.count; i++)
-        GS_ASSERT(!gs_addr_is_loopback(&found.addresses.items[i]));
-    gs_free(found.addresses.items);
+    for (size_t i = 1; i < found.addresses.count; i++)
+        GS_ASSERT(gs_addr_cmp_port_first(&found.addresses.items[i - 1], &found.addresses.items[i]) <
+                  0);
+    guard_set_fini(&found);
     gs_free(rejected.items);
     guard_host_fini(&host);
     return 0;

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import pwd
 import shutil
 import signal
 import socket
@@ -638,6 +639,7 @@ def test_the_guard(mesh, reaches, capture):
     )
     node.config["services"][0]["instances"][0]["labels"] = {"app": "strict"}
     node.config["services"].append(tcp("down", 1, f"{HERE}:8005"))
+    node.config["capture"] = {"guard": False}
 
     def reload():
         count = len(node.logged("config.reloaded"))
@@ -665,13 +667,104 @@ def test_the_guard(mesh, reaches, capture):
     node.kill()
     assert not any(reaches(*a) for a in [(HERE, 8001), (HERE, 8002), (HERE_TOO, 8003), (HERE_V6, 8004)])
     assert reaches(HERE, 2222) and reaches(HERE_TOO, 8005)
-    connect(HERE, 8003).close()  # local users pass
+    connect(HERE, 8003).close()  # the node's user passes
     listeners[1].close()
     listeners[1] = socket.create_server(("0.0.0.0", 8002))
     wait_for("the guard to follow the instance", lambda: not reaches(HERE_TOO, 8002))
     for s in listeners:
         s.close()
     shutil.rmtree("/etc/ssh")
+
+
+def test_an_enforced_policy_turns_the_guard_on(mesh, reaches, capture):
+    def apply(action, *options, dry_run=False):
+        policy = manifest("AuthorizationPolicy", "p", {"action": action, "rules": [{}], "targetRefs": [target]})
+        policy["metadata"]["annotations"] = {"istio.io/dry-run": "true"} if dry_run else {}
+        return " ".join("".join(other.cli("apply", *options, "-", stdin=documents(policy).decode())).split())
+
+    target = {"kind": "Service", "name": "db"}
+    with (
+        socket.create_server(("", 8031), backlog=1024),
+        socket.create_server(("", 8032), backlog=1024),
+        reaches.connect(HERE, 8031),
+    ):
+        node = mesh.node([tcp("db", 1, "127.0.0.1:8031"), tcp("cache", 1, "127.0.0.1:8032")])
+        other = mesh.node()
+        note = f"turns the guard on for default/db:1 on {node.name},"
+        text = apply("DENY", "--dry-run")
+        assert note not in text and "the guard would refuse it only once capture runs" in text
+        capture.start(node.socket)
+        wait_names("db")
+        assert "guard" not in apply("AUDIT") + apply("DENY", dry_run=True) and reaches(HERE, 8031)
+        for action in "DENY", "ALLOW":
+            assert note in apply(action, "--dry-run") and reaches(HERE, 8031)
+            text = apply(action)
+            assert note in text and "10.9.0.2 has" in text and "the guard would refuse its next one" in text
+            assert not reaches(HERE, 8031) and reaches(HERE, 8032)  # as soon as it is confirmed
+            assert "guard" not in apply("DENY") + apply("AUDIT") and reaches(HERE, 8031)
+        assert not [row for row in other.json("authz")["authz"] if row["client"] == node.name]
+
+        node.config["capture"] = {"guard": False}
+        node.write()
+        node.signal("HUP")
+        wait_for("the reload", lambda: node.logged("config.reloaded"))
+        assert "guard" not in apply("DENY") and reaches(HERE, 8031)
+
+
+def reaches_as(uid, host, port):
+    command = ["bash", "-c", f"exec 3<>/dev/tcp/{host}/{port}"]
+    return subprocess.run(command, user=uid, capture_output=True, timeout=DEADLINE_S, cwd="/").returncode == 0
+
+
+def test_the_guard_refuses_other_local_users(mesh, reaches, capture):
+    if int(pathlib.Path("/proc/self/uid_map").read_text().split()[2]) < 65536:
+        pytest.skip("other users need root")
+    own, declared, listed, stranger, nobody = 4241, 4242, 4243, 4244, pwd.getpwnam("nobody").pw_uid
+
+    def list_users(*users):
+        count = len(node.logged("config.reloaded"))
+        node.config["capture"] = {"guard_users": list(users)}
+        node.write()
+        node.signal("HUP")
+        wait_for("the reload", lambda: len(node.logged("config.reloaded")) > count)
+
+    def passing(host, port):
+        return {uid for uid in (0, own, declared, listed, stranger, nobody) if reaches_as(uid, host, port)}
+
+    with (
+        socket.create_server(("::", 8041), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024) as everywhere,
+        socket.create_server(("127.0.0.1", 8042), backlog=1024),
+        socket.create_server(("127.0.0.1", 8043), backlog=1024),
+    ):
+        os.fchown(everywhere.fileno(), own, 0)
+        node = mesh.node(
+            [
+                tcp("db", 8041, "127.0.0.1:8041"),
+                {**tcp("activated", 1, "127.0.0.1:8042"), "identity": {"uid": declared}},
+                tcp("open", 1, "127.0.0.1:8043"),
+            ],
+            capture={"guard_users": [listed, "nobody"]},
+        )
+        capture.start(node.socket)
+        wait_names("db")
+        targets = [{"kind": "Service", "name": name} for name in ("db", "activated")]
+        mesh.apply(node, manifest("AuthorizationPolicy", "all", {"targetRefs": targets, "rules": [{}]}))
+        for host in "127.0.0.1", "127.9.9.9", "0.0.0.0", HERE, "::1", "::ffff:127.0.0.1", HERE_V6:
+            assert passing(host, 8041) == {0, own, listed, nobody}, host
+        assert passing("127.0.0.1", 8042) == {0, declared, listed, nobody}
+        assert reaches_as(stranger, "127.0.0.1", 8043) and reaches_as(stranger, names()["db"], 8041)
+        name = "guard_refused_users"
+        wait_for("the finding", lambda: " to db at port 8041" in findings(node, name).get(name, ""))
+        assert {"uid": stranger, "port": 8041} in node.json("capture", "show")["process"]["rejected_users"]
+        shown = as_in_nft_1_0(sh("nft list ruleset"))
+        assert all(rule.rpartition(" tcp ")[2] in shown for rule in node.json("capture", "show")["process"]["rules"])
+
+        list_users("no_such_user", stranger)
+        assert "no_such_user" in wait_for("the finding", lambda: findings(node).get("users"))
+        assert passing("127.0.0.1", 8041) == {0, own, stranger}
+        list_users("*")
+        wait_for("all users to pass", lambda: len(passing("127.0.0.1", 8041)) == 6)
+        assert not reaches(HERE, 8041) and not findings(node)
 
 
 def test_direct_clients_are_named_before_and_after_strict(mesh, reaches, capture):

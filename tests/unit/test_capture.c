@@ -64,6 +64,9 @@ a_plan_adds_no_foreign_name_or_address(void **state)
         RANGE "host 240.66.1.1 a b c d e\n",
         RANGE "listener [::1]:4140\n",
         RANGE "guard 127.0.0.1:0\n",
+        RANGE "owner 1\n",
+        RANGE "guard 127.0.0.1:1\nowner 4294967295\n",
+        RANGE "user a\tb\n",
     };
     struct plan p;
 
@@ -267,7 +270,7 @@ static void
 expect_guard(const char *instance, const char *const listeners[3], struct guard_set *last,
              const char *expected)
 {
-    struct gs_addr address = addr(instance);
+    struct plan_guard address = { addr(instance), GS_UID_NONE };
     struct guard_set found = { { NULL } };
     struct guard_host h = { .is_unknown = listeners[0] && listeners[0][0] == '?' };
     char text[GS_ADDR_TEXT];
@@ -285,7 +288,7 @@ expect_guard(const char *instance, const char *const listeners[3], struct guard_
     assert_string_equal(gs_buf_cstr(&all), expected);
     gs_buf_fini(&all);
     guard_host_fini(&h);
-    gs_free(last->addresses.items);
+    guard_set_fini(last);
     *last = found;
 }
 
@@ -303,10 +306,10 @@ guarded_addresses_are_sorted_by_port(void **state)
         *GS_VEC_PUSH(&h.addresses) = instances[i];
     }
     for (size_t i = 0; i < GS_COUNT(instances); i++)
-        guard_find(&h, &instances[i], &last, &found);
+        guard_find(&h, &(struct plan_guard){ instances[i], GS_UID_NONE }, &last, &found);
     assert_int_equal(found.addresses.count, 2);
     assert_int_equal(found.addresses.items[0].port, 2222);
-    gs_free(found.addresses.items);
+    guard_set_fini(&found);
     guard_host_fini(&h);
 }
 
@@ -317,21 +320,27 @@ the_guard_covers_only_the_addresses_of_the_instance(void **state)
         const char *instance, *listeners[3], *guarded;
         const char *when_down; /* afterwards; NULL: not tested */
     } rows[] = {
-        { "127.0.0.1:80", { "i127.0.0.1:80", "u10.0.0.1:80", "c[::]:80" }, "", "" },
+        { "127.0.0.1:80",
+          { "i127.0.0.1:80", "u10.0.0.1:80", "c[::]:80" },
+          "127.0.0.1:80 ",
+          "127.0.0.1:80 " },
         { "127.0.0.1:80",
           { "i0.0.0.0:80", "u[::]:80", "i0.0.0.0:81" },
           "0.0.0.0:80 ",
           "0.0.0.0:80 " },
         { "127.0.0.1:80", { "d[::]:80" }, "0.0.0.0:80 [::]:80 " },
-        { "127.0.0.1:80", { "i127.0.0.1:80", "i10.0.0.1:80", "i[::]:80" }, "10.0.0.1:80 [::]:80 " },
+        { "127.0.0.1:80",
+          { "i127.0.0.1:80", "i10.0.0.1:80", "i[::]:80" },
+          "10.0.0.1:80 127.0.0.1:80 [::]:80 " },
         { "10.0.0.1:80", { "u0.0.0.0:80", "i10.0.0.1:80" }, "10.0.0.1:80 ", "10.0.0.1:80 " },
         { "[::1]:80", { "u0.0.0.0:80", "i[::]:80" }, "[::]:80 " },
         /* Ports that Docker publishes: of two containers, and of one. */
-        { "127.0.0.1:80", { "r127.0.0.1:80", "r10.0.0.1:80" }, "" },
+        { "127.0.0.1:80", { "r127.0.0.1:80", "r10.0.0.1:80", "r127.0.0.2:80" }, "127.0.0.1:80 " },
+        { "127.0.0.1:80", { "r127.0.0.1:80", "r[::1]:80" }, "127.0.0.1:80 [::1]:80 " },
         { "127.0.0.1:80", { "r0.0.0.0:80", "r[::]:80" }, "0.0.0.0:80 [::]:80 " },
         /* It does not listen, or not on this host. */
         { "127.0.0.1:80", { "u0.0.0.0:81" }, "0.0.0.0:80 [::]:80 " },
-        { "127.0.0.1:80", { "u10.0.0.1:80" }, "" },
+        { "127.0.0.1:80", { "u10.0.0.1:80" }, "127.0.0.1:80 " },
         { "10.0.0.1:80", { "u10.0.0.2:80" }, "10.0.0.1:80 " },
         { "10.0.0.1:80", { "?" }, "10.0.0.1:80 " },
         { "172.17.0.2:80", { "u0.0.0.0:80" }, "172.17.0.2:80 " },
@@ -344,8 +353,36 @@ the_guard_covers_only_the_addresses_of_the_instance(void **state)
         expect_guard(rows[i].instance, rows[i].listeners, &last, rows[i].guarded);
         for (int again = 0; again < 2 && rows[i].when_down; again++)
             expect_guard(rows[i].instance, (const char *[3]){ NULL }, &last, rows[i].when_down);
-        gs_free(last.addresses.items);
+        guard_set_fini(&last);
     }
+}
+
+static void
+a_user_owns_only_the_addresses_of_its_instance_also_while_that_is_down(void **state)
+{
+    const struct plan_guard instances[] = { { addr("127.0.0.1:80"), GS_UID_NONE },
+                                            { addr("127.0.0.2:80"), 7 } };
+    struct guard_set sets[3] = { 0 };
+    struct guard_host h = { .is_unknown = false };
+
+    (void)state;
+    *GS_VEC_PUSH(&h.listeners) = (struct guard_listener){ instances[0].address, .uid = 5 };
+    *GS_VEC_PUSH(&h.listeners) = (struct guard_listener){ instances[1].address, .uid = 0 };
+    for (size_t round = 1; round < GS_COUNT(sets); round++) {
+        const struct guard_owners *owners = &sets[round].owners;
+
+        for (size_t i = 0; i < GS_COUNT(instances); i++)
+            guard_find(&h, &instances[i], &sets[round - 1], &sets[round]);
+        assert_int_equal(owners->count, 2);
+        for (size_t i = 0; i < owners->count; i++) {
+            assert_true(gs_addr_eq(&owners->items[i].address, &instances[i].address));
+            assert_int_equal(owners->items[i].uid, i == 0 ? 5 : 7);
+        }
+        h.listeners.count = 0;
+    }
+    for (size_t i = 0; i < GS_COUNT(sets); i++)
+        guard_set_fini(&sets[i]);
+    guard_host_fini(&h);
 }
 
 static void
@@ -417,6 +454,7 @@ main(void)
         cmocka_unit_test(addresses_never_move_and_are_reused_last),
         cmocka_unit_test(guarded_addresses_are_sorted_by_port),
         cmocka_unit_test(the_guard_covers_only_the_addresses_of_the_instance),
+        cmocka_unit_test(a_user_owns_only_the_addresses_of_its_instance_also_while_that_is_down),
         cmocka_unit_test(the_ports_of_sshd_are_found),
         cmocka_unit_test(keep_alive_comes_before_nat_forgets_and_a_vanished_node_times_out),
     };

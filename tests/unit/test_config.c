@@ -135,6 +135,8 @@ static const struct refusal refusals[] = {
     { "capture.range", "capture: { range: 240.66.0.0 }\n", 1, 19, "capture.range", "GS0013" },
     { "capture.range", "capture: { range: 10.66.0.0/16 }\n", 1, 19, "capture.range", "GS0013" },
     { "capture.guard", "capture: { guard: maybe }\n", 1, 19, "capture.guard", "GS0013" },
+    { "capture.guard_users", "capture: { guard_users: [_apt, 7, a b] }\n", 1, 35,
+      "capture.guard_users", "GS0013" },
     { "kubernetes.enabled", "kubernetes: { enabled: true }\n", 1, 24, "kubernetes.enabled",
       "GS0015" },
     { "kubernetes.api", "kubernetes: { api: tcp://a:1, enabled: true }\n", 1, 20, "kubernetes.api",
@@ -440,7 +442,7 @@ test_defaults(void **state)
     assert_int_equal(config->identity.mode, CONFIG_IDENTITY_MESH);
     assert_int_equal(config->capture.range.base.ip[0], 240);
     assert_int_equal(config->capture.range.bits, 16);
-    assert_false(config->capture.guard);
+    assert_int_equal(config->capture.guard, CONFIG_GUARD_AUTO);
     assert_int_equal(config->services.count, 0);
     assert_int_equal(config->external.count, 0);
     assert_false(config_is_given(config, schema_find("timeouts.body_idle")));

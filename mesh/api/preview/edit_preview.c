@@ -44,9 +44,10 @@ struct edit_preview {
     void (*done)(struct edit *e, void *arg);
     void *arg;
     struct seen_calls *seen;
-    GS_VEC(struct row) rows; /* of the affected endpoints, by result and then by number */
-    uint64_t calls, open;    /* that were tested, at any endpoint */
-    unsigned warnings;       /* about single callers, including those that were left out */
+    GS_VEC(struct row) rows;    /* of the affected endpoints, by result and then by number */
+    uint64_t calls, open;       /* that were tested, at any endpoint */
+    struct check_names guarded; /* the services and nodes at which the edit turns the guard on */
+    unsigned warnings;          /* about single callers, including those that were left out */
 };
 
 /* ---- deciding ---- */
@@ -162,6 +163,17 @@ changes_routes(const struct edit *e)
 }
 
 static void
+note_guarded(struct edit_preview *p, const struct seen_call *c, struct gs_map *noted)
+{
+    struct gs_slice text =
+        GS_ARENA_SLICE(&p->seen->arena, "%.*s on %.*s", GS_SLICE_FMT(c->texts[SEEN_SERVICE]),
+                       GS_SLICE_FMT(c->texts[SEEN_CALLER]));
+
+    if (!gs_map_put(noted, text, p))
+        check_names_add(&p->guarded, "%s", text.ptr);
+}
+
+static void
 decide_all(struct edit_preview *p)
 {
     struct seen_calls *s = p->seen;
@@ -170,6 +182,7 @@ decide_all(struct edit_preview *p)
     struct model_trial *trial = new_trial(p->edit);
     struct present present = { &d.predictor, snapshot_current(s->node->hub), is_exhausted, &d,
                                changes_routes(p->edit) };
+    GS_MAP_LOCAL(guarded, gs_rng_next(&s->node->loop->rng));
 
     predict_init(&d.predictor, p->edit->node->model, trial, s->domain);
     for (size_t i = 0; trial && i < s->all.count; i++) {
@@ -182,6 +195,8 @@ decide_all(struct edit_preview *p)
             break;
         }
         own = predict_change(&d.predictor, c);
+        if (seen_is_unguarded(c) && own.result == PREDICT_DENIED)
+            note_guarded(p, c, &guarded);
         p->calls += c->allowed;
         p->open += seen_is_direct(c) ? 0 : c->open;
         add_row(p, (struct row){ c, i, own });
@@ -257,14 +272,17 @@ warn_direct(struct gs_problems *problems, const struct group *g, struct gs_arena
     const char *subject = gs_arena_printf(
         a, "%.*s has %s straight to an instance of %.*s", GS_SLICE_FMT(c->texts[SEEN_CALLER]),
         count_text(a, g->connections, "connection"), GS_SLICE_FMT(c->texts[SEEN_SERVICE]));
+    const char *cause = gs_slice_eq(gs_slice_str(g->first->is.why), GS_SLICE(PREDICT_GUARD))
+                            ? PREDICT_GUARD
+                            : "STRICT";
 
     if (g->first->is.result == PREDICT_DENIED) {
         GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_DENIES,
-                   "%s, and STRICT would refuse its next one", subject);
+                   "%s, and %s would refuse its next one", subject, cause);
         gs_problem_hint(problems, "let that host call the service through a node first");
     } else {
         GS_PROBLEM(problems, GS_SEV_WARNING, CODE_POLICY_DIRECT,
-                   "%s; STRICT would refuse it only once capture runs there", subject);
+                   "%s; %s would refuse it only once capture runs there", subject, cause);
         gs_problem_hint(problems, "let that host call through a node, and then start capture");
     }
 }
@@ -384,6 +402,14 @@ warn_all(struct edit_preview *p)
         gs_problem_hint(&p->edit->problems, "-o json lists their calls");
     }
     warn_incomplete(p);
+    if (p->guarded.count == 0)
+        return;
+    GS_PROBLEM(&p->edit->problems, GS_SEV_NOTE, CODE_POLICY_GUARDS,
+               "this change turns the guard on for %s, so other hosts and other local users can no "
+               "longer connect directly",
+               check_names_text(&p->guarded));
+    gs_problem_hint(&p->edit->problems,
+                    "capture.guard_users lists local users that may, such as an exporter's");
 }
 
 /* ---- callers that the model lacks ---- */
@@ -539,8 +565,9 @@ narrow(const struct edit *e, struct seen_query *q)
         is_wide |= gs_slice_eq(k.ns, gs_slice_str(e->node->config->root_namespace)) ||
                    (q->ns.len > 0 && !gs_slice_eq(q->ns, k.ns));
         q->ns = k.ns;
-        q->with_direct |= k.kind == POLICY_PEER_AUTHENTICATION;
+        q->with_direct |= k.kind == POLICY_PEER_AUTHENTICATION || k.kind == POLICY_AUTHORIZATION;
     }
+    q->with_unguarded = q->with_direct;
     q->ns = is_wide ? GS_SLICE("") : q->ns;
 }
 

@@ -403,14 +403,22 @@ denial(struct predictor *p, const struct place *at, struct authz_verdict v)
                                                              v.by->policy, v.by->rule) };
 }
 
-/* No proxy sees a direct client, so only STRICT can affect it, through the capture process. */
+/* No proxy sees a direct client, so policy affects it only by turning the guard of capture on. */
 static struct prediction
 predict_direct(struct predictor *p, const struct place *at, const struct seen_call *c)
 {
-    if (at->before.strict || !at->after.strict)
+    bool has_capture = !seen_is(c, SEEN_SOURCE, SEEN_FROM_DIRECT);
+    bool follows_policies = !seen_is(c, SEEN_SOURCE, SEEN_FROM_DIRECT_ONLY_STRICT);
+    bool adds_strict = !at->before.strict && at->after.strict;
+    bool adds_policy = follows_policies && !at->before.strict && !authz_enforces(&at->before) &&
+                       authz_enforces(&at->after);
+
+    if (!adds_strict && !adds_policy)
         return (struct prediction){ PREDICT_UNAFFECTED };
-    if (!seen_is(c, SEEN_SOURCE, SEEN_FROM_DIRECT_WITH_CAPTURE))
-        return (struct prediction){ PREDICT_BYPASSES };
+    if (!has_capture)
+        return (struct prediction){ PREDICT_BYPASSES, .why = adds_strict ? NULL : PREDICT_GUARD };
+    if (!adds_strict)
+        return (struct prediction){ PREDICT_DENIED, .why = PREDICT_GUARD };
     return denial(p, at, (struct authz_verdict){ AUTHZ_PLAINTEXT_REFUSED, at->after.strict });
 }
 

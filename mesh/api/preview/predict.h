@@ -25,7 +25,7 @@ void predict_fini(struct predictor *p);
 enum predict_result {
     PREDICT_DENIED,   /* the call was allowed, and would be denied */
     PREDICT_UNKNOWN,  /* that depends on something that the history lacks */
-    PREDICT_BYPASSES, /* STRICT should keep a direct client out, but cannot */
+    PREDICT_BYPASSES, /* policy should keep a direct client out, but cannot */
     PREDICT_ALLOWED,
     /* The change denies no such call that is allowed now. But other rules, such as one about paths,
      * may deny some. */
@@ -33,6 +33,9 @@ enum predict_result {
     PREDICT_STILL_DENIED, /* before and after the change */
     PREDICT_UNAFFECTED,   /* the change does not apply to the call's endpoint */
 };
+
+#define PREDICT_GUARD                                                                              \
+    "the guard" /* prediction.why for a direct client, unless STRICT is the cause */
 
 struct prediction {
     enum predict_result result;

@@ -1,12 +1,12 @@
 /* seen_calls.c - asks all nodes for the calls that they have seen, and responds to that question.
  *
- *     GET /api/v1/seen[?namespace=&service=&since=&direct=&workloads=&departed=]
+ *     GET /api/v1/seen[?namespace=&service=&since=&direct=&unguarded=&workloads=&departed=]
  *         {"seen": [{"key", "allowed", "refused", "open"}, ..., {"since": MS, "left_out": N}]}
  *
  * With workloads=true, the list also has items {"provider": "NS/NAME"} and {"account": "NS/NAME",
  * "started": MS, "needs_listener"}, and the last item has "workloads": true. With departed=true,
  * the calls of each node that has handed them over follow an item {"departed": ID, "boot", "since",
- * "limited"}. Older builds ignore both parameters. */
+ * "limited"}. Older builds ignore both parameters, and `unguarded`. */
 #include "mesh/api/preview/seen_calls.h"
 
 #include <inttypes.h>
@@ -67,7 +67,7 @@ add_call(void *arg, const struct seen_call *c)
     struct seen_call *sum;
     GS_BUF_LOCAL(key, SEEN_KEY_BYTES_MAX);
 
-    if (!is_asked_for(s, c))
+    if (!is_asked_for(s, c) || (seen_is_unguarded(c) && !s->query.with_unguarded))
         return;
     seen_put_key(c, &key);
     if (!(sum = gs_map_find(&s->by_key, gs_buf_slice(&key)))) {
@@ -359,6 +359,7 @@ api_seen(struct node *n, struct admin_call *c, const struct admin_request *r)
     struct response out;
 
     if (!params_period(c, r, &p) || !params_switch(c, r, "direct", &q.with_direct) ||
+        !params_switch(c, r, "unguarded", &q.with_unguarded) ||
         !params_switch(c, r, "workloads", &q.with_workloads) ||
         !params_switch(c, r, "departed", &with_departed))
         return;
@@ -546,10 +547,11 @@ seen_calls_start(struct node *n, const struct seen_query *q)
     struct seen_calls *s = read_own(n, q);
     const char *path = gs_arena_printf(
         &s->arena,
-        "/api/v1/seen?departed=true&since=%s&direct=%s&workloads=%s&namespace=%s&service=%s",
+        "/api/v1/"
+        "seen?departed=true&since=%s&direct=%s&unguarded=%s&workloads=%s&namespace=%s&service=%s",
         gs_time_text(s->query.since_ms, (char[GS_TIME_TEXT]){ 0 }),
-        q->with_direct ? "true" : "false", q->with_workloads ? "true" : "false", s->query.ns.ptr,
-        s->query.service.ptr);
+        q->with_direct ? "true" : "false", q->with_unguarded ? "true" : "false",
+        q->with_workloads ? "true" : "false", s->query.ns.ptr, s->query.service.ptr);
 
     features_each_departure(n, s->query.since_ms, add_departure, s);
     s->domain = read_domain(n, &s->arena);

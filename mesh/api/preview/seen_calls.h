@@ -12,6 +12,7 @@ struct seen_query {
     struct gs_slice ns, service; /* only calls to those; empty: to any. They are copied */
     uint64_t since_ms;           /* since 1970; 0: the last day */
     bool with_direct;            /* also list the hosts that are connected past the mesh */
+    bool with_unguarded;         /* with them, the records of seen_is_unguarded() */
     bool with_workloads;         /* also list the providers, and when the callers have started */
     /* A limited node is trusted only about its own services. But it also enforces policy for its
      * calls to servers outside the mesh. Set this if a false report of such a call does no harm. */

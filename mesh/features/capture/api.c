@@ -90,12 +90,12 @@ static void
 put_instance(struct json_out *j, const struct node *n, struct gs_slice service,
              const struct endpoint *e)
 {
-    if (!e->local || e->origin || (!e->ruleset && !capture_wants_guard(n, e)))
+    if (!e->local || e->origin || (!e->ruleset && !guarding_is_wanted(n, e)))
         return;
     json_obj(j);
     json_kslice(j, "service", service);
     json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
-    json_kbool(j, "guard", capture_wants_guard(n, e));
+    json_kbool(j, "guard", guarding_is_wanted(n, e));
     json_obj_end(j);
 }
 
@@ -330,6 +330,7 @@ const struct feature capture_feature = {
     .on_flush = on_flush,
     .stop = capture_stop,
     .free = capture_free,
+    .applied_seq = guarding_applied_seq,
     .when_named = capture_when_named,
     .check_name = check_name,
     .each_direct = direct_each,

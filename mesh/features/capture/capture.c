@@ -6,13 +6,11 @@
  * DNS lookup has shown that the name would not hide a real host. */
 #include "mesh/features/capture/capture.h"
 
-#include <gossamer/authz.h>
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/channel.h>
 #include <gossamer/base/file.h>
 #include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
-#include <gossamer/hidden.h>
 
 #include "mesh/features/capture/process/hosts_file.h"
 #include "mesh/config/config.h"
@@ -206,53 +204,6 @@ plan_hosts(struct capture *c, const struct snapshot *root, struct plan *p)
     return complete;
 }
 
-/* ---- the guard ---- */
-
-static void
-add_guard(struct capture *c, const struct gs_addr *instance, struct plan *p)
-{
-    for (size_t i = 0; i < c->listeners->count; i++) {
-        if (c->listeners->items[i].addr.port == instance->port)
-            return;
-    }
-    if (p->guards.count < PLAN_GUARDS_MAX)
-        *GS_VEC_PUSH(&p->guards) = *instance;
-    else
-        c->without_guard++;
-}
-
-/* Adds the instances to guard to the plan. We walk the endpoints and not the table of workloads,
- * because an instance that is still draining has already left that table, but is still an
- * endpoint. */
-static void
-plan_guards(struct capture *c, const struct snapshot *root, struct plan *p)
-{
-    bool guards_all = c->node->config->capture.guard;
-    const struct endpoint *hidden;
-
-    c->without_guard = 0;
-    for (uint32_t at = 0; (hidden = hidden_next(root, &at));) {
-        if (capture_wants_guard(c->node, hidden))
-            add_guard(c, &hidden->addr, p);
-    }
-    SNAPSHOT_EACH_SERVICE(s, root) {
-        for (uint32_t k = 0; (guards_all || s->has_rulesets) && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-
-            if (capture_wants_guard(c->node, e))
-                add_guard(c, &e->addr, p);
-        }
-    }
-}
-
-bool
-capture_wants_guard(const struct node *n, const struct endpoint *e)
-{
-    if (!e->local || e->origin)
-        return false;
-    return n->config->capture.guard || (e->ruleset && e->ruleset->strict);
-}
-
 /* ---- the plan ---- */
 
 static void
@@ -314,8 +265,10 @@ on_update(struct gs_timer *t)
     if (n->duty != NODE_ACTIVE || !gs_fsm_is(&n->phase, NODE_READY))
         return;
     complete = plan_hosts(c, snapshot_current(n->hub), &p);
-    plan_guards(c, snapshot_current(n->hub), &p);
+    guarding_plan(c, &p);
     send_plan(c, &p, complete);
+    if (c->unconfirmed == 0)
+        guarding_on_applied(c);
     plan_fini(&p);
     save(c);
     real_names_ask(&c->real);
@@ -355,6 +308,7 @@ detach(struct capture *c)
     gs_loop_disarm(c->node->loop, &c->update);
     real_names_stop(&c->real);
     c->unconfirmed = 0;
+    guarding_stop(c);
     wake_waiting(c);
 }
 
@@ -366,7 +320,8 @@ on_received(void *arg, const struct gs_message *m)
     if (m->fd >= 0)
         gs_fd_close(m->fd);
     if (m->type == PLAN_MESSAGE_APPLIED && c->unconfirmed > 0) {
-        c->unconfirmed--;
+        if (--c->unconfirmed == 0)
+            guarding_on_applied(c);
         wake_waiting(c);
     }
     if (m->type == PLAN_MESSAGE_REFUSING)
@@ -439,6 +394,7 @@ capture_new(struct node *n)
     gs_arena_init(&c->status_arena, NULL, 0, 1024);
     gs_list_init(&c->waiting);
     gs_timer_init(&c->update, on_update);
+    guarding_init(c);
     address_book_init(&c->book, &n->config->capture.range.base, n->config->capture.range.bits);
     real_names_init(&c->real, n->loop, &c->book, on_real_names);
     if (address_book_load(&c->book, n->config->state_dir))

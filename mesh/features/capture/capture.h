@@ -10,6 +10,7 @@
 #include <gossamer/base/work.h>
 
 #include "mesh/node/feature.h"
+#include "mesh/features/capture/guarding.h"
 #include "mesh/features/capture/host_names.h"
 #include "mesh/features/capture/real_names.h"
 
@@ -30,6 +31,7 @@ struct capture {
     struct gs_addr listener;
     struct address_book book;
     struct real_names real;
+    struct guarding guarding;
     /* The connection to the capture process, or NULL if none is connected. */
     struct gs_channel *process;
     struct gs_timer update;
@@ -76,7 +78,6 @@ void capture_attach(struct capture *c, int fd);
 /* Schedules an update of the plan, which is the names, addresses and instances that the capture
  * process is sent. Call it when the snapshot, the members or the settings have changed. */
 void capture_on_change(struct capture *c);
-bool capture_wants_guard(const struct node *n, const struct endpoint *e);
 
 /* ---- for capture_feature ---- */
 

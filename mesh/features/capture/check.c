@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <glob.h>
 #include <netdb.h>
+#include <pwd.h>
 #include <unistd.h>
 
 #include <gossamer/addresses.h>
@@ -76,6 +77,7 @@ put_problems(struct check_lines *l, const struct tree *process)
         { "range", "set capture.range to a part of the other block, and reload the node: "
                    "198.18.0.0/16 if the route is in 240.0.0.0/4, or else 240.66.0.0/16" },
         { "guard", "sudo modprobe tcp_diag" },
+        { "users", "create the user, or correct the setting and reload the node" },
         { "rules", "load the module with modprobe, or install a kernel that has it; then run: sudo "
                    "systemctl restart gossamer-capture" },
         { "route", "ip address show dev lo; it must be up, with 127.0.0.1" },
@@ -353,6 +355,28 @@ put_rejected(struct check_lines *l, const struct tree *instances, const struct t
             rejected->count >= DIRECT_CLIENTS_MAX ? "; the list is full" : "");
 }
 
+static void
+put_rejected_users(struct check_lines *l, const struct tree *instances, const struct tree *rejected)
+{
+    struct check_names users = { .count = 0 };
+
+    GS_VEC_EACH_POINTER(const struct tree, user, rejected) {
+        const struct passwd *entry = getpwuid((uid_t)tree_number(user, "uid"));
+        uint16_t port = (uint16_t)tree_number(user, "port");
+
+        check_names_add(&users, "%s to %s at port %u",
+                        entry ? entry->pw_name : tree_text_or(user, "uid", "?"),
+                        service_at_port(instances, port), port);
+    }
+    if (users.count > 0)
+        check_put(
+            l, "security", "guard_refused_users", CHECK_WARNING,
+            "if they need the service, let them call it by name, or list them in "
+            "capture.guard_users",
+            "the guard has refused direct connections of local users in the last %d minutes: %s",
+            REJECTED_KEPT_MS / 60000, check_names_text(&users));
+}
+
 void
 check_capture(struct check_lines *l, const struct tree *status)
 {
@@ -360,6 +384,7 @@ check_capture(struct check_lines *l, const struct tree *status)
 
     put_exposed(l, tree_list(status, "instances"), process);
     put_rejected(l, tree_list(status, "instances"), tree_list(process, "rejected"));
+    put_rejected_users(l, tree_list(status, "instances"), tree_list(process, "rejected_users"));
     if (tree_text(process, "pid")) {
         put_limits(l, status);
         put_neighbours(l);

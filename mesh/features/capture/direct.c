@@ -57,7 +57,7 @@ count(struct search *s, const struct endpoint *e, const struct gs_addr *host)
         s->is_complete = false;
 }
 
-/* The guard accepts connections from this machine, such as those of the node itself. */
+/* Connections from this machine do not count, because most are those of the node itself. */
 static void
 on_connection(void *arg, const struct guard_listener *connection)
 {
@@ -86,18 +86,28 @@ is_instance(const struct service *s, const struct endpoint *e)
     return of.port == s->port && gs_slice_eq(of.name, s->name) && gs_slice_eq(of.ns, s->ns);
 }
 
+static const char *
+source_of(const struct capture *c)
+{
+    if (!c->process)
+        return SEEN_FROM_DIRECT;
+    return c->node->config->capture.guard == CONFIG_GUARD_STRICT ? SEEN_FROM_DIRECT_ONLY_STRICT
+                                                                 : SEEN_FROM_DIRECT_WITH_CAPTURE;
+}
+
+/* A client without connections stands for the instance itself; see seen_is_unguarded(). */
 static void
 report(const struct capture *c, const struct client *client, seen_call_cb each, void *arg)
 {
     char ip[GS_ADDR_TEXT];
-    struct seen_call call = {
-        .texts = { [SEEN_SOURCE] =
-                       gs_slice_str(c->process ? SEEN_FROM_DIRECT_WITH_CAPTURE : SEEN_FROM_DIRECT),
-                   [SEEN_METHOD] = GS_SLICE(SEEN_TCP),
-                   [SEEN_BODY] = GS_SLICE(SEEN_MCP_EMPTY),
-                   [SEEN_CALLER] = gs_slice_str(gs_addr_ip_text(&client->host, ip)) },
-        .open = client->connections
-    };
+    struct seen_call call = { .texts = { [SEEN_SOURCE] = gs_slice_str(source_of(c)),
+                                         [SEEN_METHOD] = GS_SLICE(SEEN_TCP),
+                                         [SEEN_BODY] = GS_SLICE(SEEN_MCP_EMPTY),
+                                         [SEEN_CALLER] =
+                                             gs_slice_str(client->connections > 0
+                                                              ? gs_addr_ip_text(&client->host, ip)
+                                                              : c->node->config->node) },
+                              .open = client->connections };
     GS_BUF_LOCAL(room, SEEN_KEY_BYTES_MAX);
 
     seen_set_endpoint(&call, client->endpoint, client->endpoint->addr.port, &room);
@@ -123,6 +133,8 @@ direct_each(const void *capture, seen_call_cb each, void *arg)
             s.is_complete = guard_host_read(&s.host, NULL) == GS_E_OK;
         has_read = true;
         add_exposed(&s, e, &ports);
+        if (c->process && !guarding_is_wanted(c->node, e) && guard_is_here(&s.host, &e->addr))
+            report(c, &(struct client){ .endpoint = e }, each, arg);
     }
     if (s.exposed.count > 0 && !guard_each_connection(&ports, on_connection, &s))
         s.is_complete = false;

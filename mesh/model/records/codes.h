@@ -61,3 +61,4 @@
 /* Notes */
 #define CODE_POLICY_NOT_CAPTURED "GS0250" /* a host that is reachable only through the proxy port */
 #define CODE_POLICY_OVERRIDE "GS0251"     /* a change ends a WeightOverride, or takes its rule */
+#define CODE_POLICY_GUARDS "GS0259"       /* a change turns the guard on for instances */

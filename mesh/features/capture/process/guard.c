@@ -166,15 +166,30 @@ guard_is_here(const struct guard_host *h, const struct gs_addr *instance)
 
 /* ---- the addresses of an instance ---- */
 
-/* Adds an address to the sorted list. Loopback addresses are left out, because other hosts cannot
- * reach them anyway. */
 static void
 add(struct guard_addresses *all, const struct gs_addr *a)
 {
     size_t at = GS_VEC_LOWER_BOUND(all, item, gs_addr_cmp_port_first(item, a) < 0);
 
-    if (!gs_addr_is_loopback(a) && (at == all->count || !gs_addr_eq(&all->items[at], a)))
+    if (at == all->count || !gs_addr_eq(&all->items[at], a))
         *GS_VEC_INSERT(all, at) = *a;
+}
+
+static int
+compare_owner(const struct guard_owner *o, const struct gs_addr *a, uint32_t uid)
+{
+    return gs_addr_cmp_port_first(&o->address, a) ?: GS_CMP(o->uid, uid);
+}
+
+/* Root is left out, because it passes anyway. */
+static void
+add_owner(struct guard_owners *all, const struct gs_addr *a, uint32_t uid)
+{
+    size_t at = GS_VEC_LOWER_BOUND(all, item, compare_owner(item, a, uid) < 0);
+
+    if (uid != 0 && uid != GS_UID_NONE &&
+        (at == all->count || compare_owner(&all->items[at], a, uid) != 0))
+        *GS_VEC_INSERT(all, at) = (struct guard_owner){ *a, uid };
 }
 
 /* The listening socket that gets the node's connections to this instance, or NULL. */
@@ -218,53 +233,84 @@ guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
     const struct guard_listener *own = find_listener(h, instance);
 
     for (size_t i = 0; own && i < h->listeners.count; i++) {
-        if (is_sibling(&h->listeners.items[i], own))
-            add_listener(out, &h->listeners.items[i]);
+        const struct guard_listener *l = &h->listeners.items[i];
+
+        if (is_sibling(l, own) && !gs_addr_is_loopback(&l->address))
+            add_listener(out, l);
     }
 }
 
 /* Adds the sockets that certainly belong to the same server as `own`. Docker and systemd listen as
  * root for unrelated programs. So if root owns `own`, another socket counts only if both are on a
- * wildcard address, 0.0.0.0 or [::]. */
+ * wildcard address, 0.0.0.0 or [::], or on the loopback addresses of the two families. */
 static void
 add_certain(const struct guard_host *h, const struct guard_listener *own,
             struct guard_addresses *out)
 {
     GS_VEC_EACH(const struct guard_listener, l, &h->listeners) {
         bool are_wildcards = gs_addr_is_any(&l->address) && gs_addr_is_any(&own->address);
+        bool are_loopbacks = gs_addr_is_loopback(&l->address) &&
+                             gs_addr_is_loopback(&own->address) &&
+                             l->address.family != own->address.family;
 
-        if (is_sibling(l, own) && (l == own || own->uid != 0 || are_wildcards))
+        if (is_sibling(l, own) && (l == own || own->uid != 0 || are_wildcards || are_loopbacks))
             add_listener(out, l);
     }
 }
 
-/* If the instance is down, we keep guarding the addresses on which it last listened. If it has
- * never been seen listening, we guard its port on all addresses, so that it is covered from the
- * moment it starts. If another program has the port, we guard only the declared address. */
+/* Takes over the addresses and the users that `former` has for this port. */
+static void
+add_former(const struct guard_set *former, uint16_t port, struct guard_set *out)
+{
+    GS_VEC_EACH(const struct gs_addr, a, &former->addresses) {
+        if (a->port == port)
+            add(&out->addresses, a);
+    }
+    GS_VEC_EACH(const struct guard_owner, o, &former->owners) {
+        if (o->address.port == port)
+            add_owner(&out->owners, &o->address, o->uid);
+    }
+}
+
+/* If the instance is down, we keep guarding the addresses on which it last listened, and its user
+ * still passes. If it has never been seen listening, we guard its port on all addresses, so that it
+ * is covered from the moment it starts. If another program has the port, we guard only the declared
+ * address. */
 void
-guard_find(const struct guard_host *h, const struct gs_addr *instance,
+guard_find(const struct guard_host *h, const struct plan_guard *instance,
            const struct guard_set *former, struct guard_set *out)
 {
-    const struct guard_listener *own = find_listener(h, instance);
-    bool is_free =
-        guard_is_here(h, instance) &&
-        GS_ALL(i, h->listeners.count, h->listeners.items[i].address.port != instance->port);
+    uint16_t port = instance->address.port;
+    const struct guard_listener *own = find_listener(h, &instance->address);
+    bool is_free = guard_is_here(h, &instance->address) &&
+                   GS_ALL(i, h->listeners.count, h->listeners.items[i].address.port != port);
+    struct guard_addresses found = { NULL };
 
     if (own) {
-        add_certain(h, own, &out->addresses);
-        guard_ports_add(&out->observed, instance->port);
-    } else if (is_free && guard_ports_has(&former->observed, instance->port)) {
-        for (size_t i = 0; i < former->addresses.count; i++) {
-            if (former->addresses.items[i].port == instance->port)
-                add(&out->addresses, &former->addresses.items[i]);
-        }
-        guard_ports_add(&out->observed, instance->port);
+        add_certain(h, own, &found);
+        guard_ports_add(&out->observed, port);
+    } else if (is_free && guard_ports_has(&former->observed, port)) {
+        add_former(former, port, out);
+        guard_ports_add(&out->observed, port);
     } else if (is_free && !h->is_unknown) {
-        add(&out->addresses, &(struct gs_addr){ .family = 4, .port = instance->port });
-        add(&out->addresses, &(struct gs_addr){ .family = 6, .port = instance->port });
+        add(&found, &(struct gs_addr){ .family = 4, .port = port });
+        add(&found, &(struct gs_addr){ .family = 6, .port = port });
     } else {
-        add(&out->addresses, instance);
+        add(&found, &instance->address);
     }
+    GS_VEC_EACH(const struct gs_addr, a, &found) {
+        add(&out->addresses, a);
+        add_owner(&out->owners, a, own ? own->uid : GS_UID_NONE);
+        add_owner(&out->owners, a, instance->owner);
+    }
+    gs_free(found.items);
+}
+
+void
+guard_set_fini(struct guard_set *s)
+{
+    gs_free(s->addresses.items);
+    gs_free(s->owners.items);
 }
 
 /* ---- the ports of sshd ---- */

@@ -1,13 +1,15 @@
-/* guard.h - finds the addresses for *the guard*: the rules that refuse other hosts at the port of
- * an instance, so that they cannot reach it past the mesh. The declared address is not enough for
- * that. An instance at 127.0.0.1:8080 may well listen on all addresses, and another program may
- * have the same port on one of them. So the kernel's list of listening sockets decides. */
+/* guard.h - finds the addresses for *the guard*: the rules that refuse other hosts and users at the
+ * port of an instance, so that they cannot reach it past the mesh. The declared address is not
+ * enough for that. An instance at 127.0.0.1:8080 may well listen on all addresses, and another
+ * program may have the same port on one of them. So the kernel's list of listening sockets
+ * decides. */
 #pragma once
 
 #include <gossamer/base/addr.h>
 #include <gossamer/base/interfaces.h>
 
 #include "mesh/features/capture/process/netlink.h"
+#include "mesh/features/capture/process/plan.h"
 
 struct guard_listener { /* a socket that listens, or one of its connections */
     struct gs_addr address;
@@ -47,8 +49,19 @@ guard_ports_add(struct guard_ports *p, uint16_t port)
     p->bits[port / 8] |= (uint8_t)(1 << port % 8);
 }
 
+/* The users of the instances, who may connect directly to their own. The list is sorted like
+ * guard_addresses and then by user, and has no duplicates. */
+struct guard_owners {
+    struct guard_owner {
+        struct gs_addr address;
+        uint32_t uid;
+    } * items;
+    size_t count, cap;
+};
+
 struct guard_set { /* zeroed at first */
     struct guard_addresses addresses;
+    struct guard_owners owners;
     struct guard_ports observed; /* the ports on which an instance was seen listening */
 };
 
@@ -67,10 +80,11 @@ bool guard_is_here(const struct guard_host *h, const struct gs_addr *instance);
 /* Adds the addresses at which other hosts can reach the instance now. Pure. */
 void guard_find_exposed(const struct guard_host *h, const struct gs_addr *instance,
                         struct guard_addresses *out);
-/* Adds to `out` the addresses of the instance at which connections from other hosts must be
- * refused. `former` is the set that the previous calls have built for all instances. Pure. */
-void guard_find(const struct guard_host *h, const struct gs_addr *instance,
+/* Adds to `out` the addresses of the instance at which direct connections must be refused, and its
+ * users. `former` is the set that the previous calls have built for all instances. Pure. */
+void guard_find(const struct guard_host *h, const struct plan_guard *instance,
                 const struct guard_set *former, struct guard_set *out);
+void guard_set_fini(struct guard_set *s);
 
 /* ---- the ports of sshd ---- */
 

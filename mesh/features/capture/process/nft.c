@@ -325,6 +325,13 @@ nft_to_this_host(struct nft *t)
 }
 
 void
+nft_from_user(struct nft *t, uint32_t uid)
+{
+    meta_equals(t, NFT_META_SKUID, &uid, sizeof(uid));
+    (void)gs_buf_printf(t->text, "meta skuid %u ", uid);
+}
+
+void
 nft_tcp(struct nft *t)
 {
     meta_equals(t, NFT_META_L4PROTO, &(uint8_t){ IPPROTO_TCP }, 1);
@@ -355,6 +362,16 @@ nft_tcp_syn_to(struct nft *t, uint16_t port)
     equals(t, &(uint16_t){ htons(port) }, sizeof(port));
     (void)gs_buf_printf(t->text, "tcp dport %u ", port);
     is_syn(t);
+}
+
+void
+nft_tcp_syn_to_own(struct nft *t, const struct gs_addr *a)
+{
+    uint8_t bits = a->family == 4 ? 32 : 128;
+
+    nft_to_range(t, a, gs_addr_is_any(a) ? 0 : bits);
+    nft_tcp_syn_to(t, a->port);
+    nft_to_this_host(t);
 }
 
 /* ---- actions ---- */

@@ -11,7 +11,7 @@
 
 /* The data types of the keys of a set. The kernel stores them only so that nft(8) can print the
  * set. */
-enum { NFT_TYPE_IPV4 = 7, NFT_TYPE_IPV6 = 8, NFT_TYPE_PORT = 13 };
+enum { NFT_TYPE_IPV4 = 7, NFT_TYPE_IPV6 = 8, NFT_TYPE_PORT = 13, NFT_TYPE_UID = 24 };
 #define NFT_TYPE_JOIN(first, next) ((uint32_t)(first) << 6 | (next))
 
 struct nft {
@@ -55,9 +55,12 @@ void nft_from_loopback(struct nft *t);
 /* Matches destinations in this range. If `bits` is 0, any address of the family matches. */
 void nft_to_range(struct nft *t, const struct gs_addr *base, uint8_t bits);
 void nft_to_this_host(struct nft *t);
+void nft_from_user(struct nft *t, uint32_t uid); /* only for packets that this host sends */
 void nft_tcp(struct nft *t);
 void nft_tcp_syn(struct nft *t); /* the first packet of a connection */
 void nft_tcp_syn_to(struct nft *t, uint16_t port);
+/* The same for an address and port of this host. 0.0.0.0 and [::] match all of their family. */
+void nft_tcp_syn_to_own(struct nft *t, const struct gs_addr *a);
 
 /* ---- actions ---- */
 

@@ -35,8 +35,13 @@ plan_write(const struct plan *p, struct gs_buf *out)
             (void)gs_buf_printf(out, " %.*s", GS_SLICE_FMT(h->names[k]));
         (void)gs_buf_put_str(out, "\n");
     }
-    for (size_t i = 0; i < p->guards.count; i++)
-        (void)gs_buf_printf(out, "guard %s\n", GS_ADDR_TEXT_OF(&p->guards.items[i]));
+    GS_VEC_EACH(const struct plan_guard, g, &p->guards) {
+        (void)gs_buf_printf(out, "guard %s\n", GS_ADDR_TEXT_OF(&g->address));
+        if (g->owner != GS_UID_NONE)
+            (void)gs_buf_printf(out, "owner %u\n", g->owner);
+    }
+    GS_VEC_EACH(const struct gs_slice, user, &p->users)
+        (void)gs_buf_printf(out, "user %.*s\n", GS_SLICE_FMT(*user));
 }
 
 static bool
@@ -63,6 +68,39 @@ read_address(struct gs_addr *out, struct gs_slice text)
     return gs_addr_parse(out, text, NULL) == GS_E_OK && out->port != 0;
 }
 
+static bool
+read_guard(struct plan *p, struct gs_slice text)
+{
+    struct plan_guard g = { .owner = GS_UID_NONE };
+
+    if (p->guards.count == PLAN_GUARDS_MAX || !read_address(&g.address, text))
+        return false;
+    *GS_VEC_PUSH(&p->guards) = g;
+    return true;
+}
+
+/* The line belongs to the last guard. */
+static bool
+read_owner(struct plan *p, struct gs_slice text)
+{
+    uint64_t uid;
+
+    if (p->guards.count == 0 || !gs_slice_to_u64(text, &uid) || uid >= GS_UID_NONE)
+        return false;
+    p->guards.items[p->guards.count - 1].owner = (uint32_t)uid;
+    return true;
+}
+
+static bool
+read_user(struct plan *p, struct gs_slice name)
+{
+    if (p->users.count == PLAN_USERS_MAX || name.len > PLAN_USER_BYTES_MAX ||
+        GS_ANY(i, name.len, name.ptr[i] <= ' ' || name.ptr[i] > '~'))
+        return false;
+    *GS_VEC_PUSH(&p->users) = name;
+    return true;
+}
+
 /* The range comes first, and only once, so that all hosts are checked against it. */
 static bool
 read_line(struct plan *p, struct gs_slice kind, struct gs_slice rest)
@@ -77,7 +115,11 @@ read_line(struct plan *p, struct gs_slice kind, struct gs_slice rest)
     if (gs_slice_eq(kind, GS_SLICE("host")))
         return read_host(p, rest);
     if (gs_slice_eq(kind, GS_SLICE("guard")))
-        return p->guards.count < PLAN_GUARDS_MAX && read_address(GS_VEC_PUSH(&p->guards), rest);
+        return read_guard(p, rest);
+    if (gs_slice_eq(kind, GS_SLICE("owner")))
+        return read_owner(p, rest);
+    if (gs_slice_eq(kind, GS_SLICE("user")))
+        return read_user(p, rest);
     return true;
 }
 
@@ -107,5 +149,6 @@ plan_fini(struct plan *p)
 {
     gs_free(p->hosts.items);
     gs_free(p->guards.items);
+    gs_free(p->users.items);
     *p = (struct plan){ .bits = 0 };
 }

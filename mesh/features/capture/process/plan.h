@@ -4,6 +4,9 @@
  *     listener 127.0.0.1:4140
  *     host 240.66.1.1 web.default.mesh web.mesh web.default.svc.cluster.local web
  *     guard 127.0.0.1:8080
+ *     owner 1000
+ *     user 61140
+ *     user prometheus
  *
  * The two processes may be of different versions, so lines of other kinds are skipped. */
 #pragma once
@@ -15,6 +18,8 @@
 #define PLAN_BYTES_MAX (16u << 20)
 #define PLAN_NAMES_MAX 4     /* the most names of one host */
 #define PLAN_GUARDS_MAX 4096 /* the most instances that a plan can guard */
+#define PLAN_USERS_MAX 512
+#define PLAN_USER_BYTES_MAX 63
 
 /* The messages between the node and the capture process. The process connects to the admin socket
  * and sends POST /api/v1/capture. From then on, the connection is a gs_channel.
@@ -45,14 +50,21 @@ struct plan_host {
     size_t name_count;
 };
 
+struct plan_guard {
+    struct gs_addr address; /* as declared */
+    uint32_t owner;         /* the user that is declared for the instance, or GS_UID_NONE */
+};
+
 struct plan { /* a zeroed struct is an empty plan */
     /* The range of virtual addresses, and the node's listener for captured connections. The
      * listener's family is 0 if the node has none for IPv4. */
     struct gs_addr range, listener;
     uint8_t bits;
     GS_VEC(struct plan_host) hosts;
-    /* The instances to guard against other hosts, at their declared addresses. */
-    GS_VEC(struct gs_addr) guards;
+    GS_VEC(struct plan_guard) guards; /* the instances to guard */
+    /* The names or ids of the local users that pass the guard, besides root and each instance's own
+     * user. If the list is empty, all pass. The node must list itself, or it would be refused. */
+    GS_VEC(struct gs_slice) users;
 };
 
 /* Whether a plan may put this name into the hosts file. It must be in lower case, and be a single

@@ -1,5 +1,5 @@
 /* rejected.c - writes the chain that notes and resets a connection, and reads its sets. In the
- * kernel, a key is the client's address and the destination port, padded to 4 bytes. */
+ * kernel, a key is the client's address or uid, and the destination port, padded to 4 bytes. */
 #include "mesh/features/capture/process/rejected.h"
 
 #include <endian.h>
@@ -16,15 +16,18 @@
 #define SET_ID 10       /* plus the family; refused.c has the ids below that */
 
 static const struct set {
-    uint8_t family;
-    const char *name;
+    uint8_t family;            /* 0: the set has local users */
+    const char *name, *client; /* `client` is in the syntax of nft */
     uint32_t type, ip_offset, ip_bytes;
 } sets[] = {
-    { 4, "rejected4", NFT_TYPE_JOIN(NFT_TYPE_IPV4, NFT_TYPE_PORT), offsetof(struct iphdr, saddr),
-      4 },
-    { 6, "rejected6", NFT_TYPE_JOIN(NFT_TYPE_IPV6, NFT_TYPE_PORT),
+    { 4, "rejected4", "ip saddr", NFT_TYPE_JOIN(NFT_TYPE_IPV4, NFT_TYPE_PORT),
+      offsetof(struct iphdr, saddr), 4 },
+    { 6, "rejected6", "ip6 saddr", NFT_TYPE_JOIN(NFT_TYPE_IPV6, NFT_TYPE_PORT),
       offsetof(struct ip6_hdr, ip6_src), 16 },
+    { 0, "rejected_users", "meta skuid", NFT_TYPE_JOIN(NFT_TYPE_UID, NFT_TYPE_PORT), 0,
+      sizeof(uint32_t) },
 };
+enum { HOST_SETS = 2, USER_SET = 2 };
 
 static void
 put_set(struct nft *t, const struct set *s)
@@ -48,46 +51,61 @@ put_update(struct nft *t, const struct set *s)
     struct netlink_request *r;
 
     nft_rule(t);
-    nft_to_range(t, &(struct gs_addr){ .family = s->family }, 0);
+    if (s->family)
+        nft_to_range(t, &(struct gs_addr){ .family = s->family }, 0);
     nft_tcp(t);
-    nft_load(t, NFT_PAYLOAD_NETWORK_HEADER, s->ip_offset, s->ip_bytes);
+    if (s->family)
+        nft_load(t, NFT_PAYLOAD_NETWORK_HEADER, s->ip_offset, s->ip_bytes);
+    else
+        nft_load_meta(t, NFT_META_SKUID);
     nft_load_into(t, NFT_REG32_00 + s->ip_bytes / NFT_REG32_SIZE, NFT_PAYLOAD_TRANSPORT_HEADER,
                   offsetof(struct tcphdr, dest), sizeof(uint16_t));
     r = nft_expression(t, "dynset");
     netlink_put_text(r, NFTA_DYNSET_SET_NAME, s->name);
     netlink_put_be32(r, NFTA_DYNSET_OP, NFT_DYNSET_OP_UPDATE);
     netlink_put_be32(r, NFTA_DYNSET_SREG_KEY, NFT_REG_1);
-    (void)gs_buf_printf(t->text, "update @%s { %s saddr . tcp dport }\n", s->name,
-                        s->family == 4 ? "ip" : "ip6");
+    (void)gs_buf_printf(t->text, "update @%s { %s . tcp dport }\n", s->name, s->client);
 }
 
 /* The reset has a rule of its own, because a rule ends early if its set is full. */
-void
-rejected_put_chain(struct nft *t)
+static void
+put_chain(struct nft *t, const char *name, const struct set *first, size_t count)
 {
-    GS_EACH(const struct set, s, sets, GS_COUNT(sets))
+    GS_EACH(const struct set, s, first, count)
         put_set(t, s);
-    nft_plain_chain(t, REJECTED_CHAIN);
-    GS_EACH(const struct set, s, sets, GS_COUNT(sets))
+    nft_plain_chain(t, name);
+    GS_EACH(const struct set, s, first, count)
         put_update(t, s);
     nft_rule(t);
     nft_tcp(t);
     nft_reset(t);
 }
 
+void
+rejected_put_chain(struct nft *t)
+{
+    put_chain(t, REJECTED_CHAIN, sets, HOST_SETS);
+}
+
+void
+rejected_put_users_chain(struct nft *t)
+{
+    put_chain(t, REJECTED_USERS_CHAIN, &sets[USER_SET], 1);
+}
+
 /* ---- reading ---- */
 
 static void
-add(struct rejected *r, const struct gs_addr *host, uint64_t now_ms)
+add(struct rejected *r, struct rejected_host client)
 {
     GS_VEC_EACH(struct rejected_host, h, r) {
-        if (gs_addr_eq(&h->host, host)) {
-            h->last_ms = now_ms;
+        if (gs_addr_eq(&h->host, &client.host) && h->uid == client.uid) {
+            h->last_ms = client.last_ms;
             return;
         }
     }
     if (r->count < DIRECT_CLIENTS_MAX)
-        *GS_VEC_PUSH(r) = (struct rejected_host){ *host, now_ms };
+        *GS_VEC_PUSH(r) = client;
 }
 
 static struct gs_slice
@@ -105,25 +123,28 @@ find_nested(struct gs_slice attributes, uint16_t wanted)
 void
 rejected_decode(struct rejected *r, struct gs_slice payload, uint64_t now_ms)
 {
-    struct gs_slice elements, element;
+    struct gs_slice name, elements, element;
+    const struct set *s = NULL;
     struct nfgenmsg header;
 
     if (!netlink_take_header(&payload, &header, sizeof(header)))
         return;
+    name = find_nested(payload, NFTA_SET_ELEM_LIST_SET);
+    GS_EACH(const struct set, candidate, sets, GS_COUNT(sets)) {
+        if (gs_slice_eq(name, gs_slice(candidate->name, strlen(candidate->name) + 1)))
+            s = candidate;
+    }
     elements = find_nested(payload, NFTA_SET_ELEM_LIST_ELEMENTS);
-    for (uint16_t type; netlink_next_attribute(&elements, &type, &element);) {
+    for (uint16_t type; s && netlink_next_attribute(&elements, &type, &element);) {
         struct gs_slice key = find_nested(find_nested(element, NFTA_SET_ELEM_KEY), NFTA_DATA_VALUE);
+        struct rejected_host client = { .host.family = s->family, .last_ms = now_ms };
+        const uint8_t *bytes = (const uint8_t *)key.ptr;
 
-        GS_EACH(const struct set, s, sets, GS_COUNT(sets)) {
-            const uint8_t *bytes = (const uint8_t *)key.ptr;
-            struct gs_addr host = { .family = s->family };
-
-            if (key.len != s->ip_bytes + NFT_REG32_SIZE)
-                continue;
-            memcpy(host.ip, bytes, s->ip_bytes);
-            host.port = (uint16_t)(bytes[s->ip_bytes] << 8 | bytes[s->ip_bytes + 1]);
-            add(r, &host, now_ms);
-        }
+        if (key.len != s->ip_bytes + NFT_REG32_SIZE)
+            continue;
+        memcpy(s->family ? (void *)client.host.ip : &client.uid, bytes, s->ip_bytes);
+        client.host.port = (uint16_t)(bytes[s->ip_bytes] << 8 | bytes[s->ip_bytes + 1]);
+        add(r, client);
     }
 }
 

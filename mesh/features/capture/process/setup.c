@@ -29,7 +29,7 @@
 #define PAUSE_MAX_MS 2000
 
 static const char *const part_names[SETUP_PARTS] = { "plan",  "listener", "range", "guard",
-                                                     "rules", "route",    "hosts" };
+                                                     "users", "rules",    "route", "hosts" };
 
 static bool
 has_failed(const struct setup *s, enum setup_part part)
@@ -91,12 +91,10 @@ put_guard_rules(struct nft *t, const struct guard_addresses *all)
     nft_from_loopback(t);
     nft_accept(t);
     for (const struct gs_addr *a = all->items; a < all->items + all->count; a++) {
-        unsigned address_bits = a->family == 4 ? 32 : 128;
-
+        if (gs_addr_is_loopback(a))
+            continue;
         nft_rule(t);
-        nft_to_range(t, a, gs_addr_is_any(a) ? 0 : address_bits);
-        nft_tcp_syn_to(t, a->port);
-        nft_to_this_host(t);
+        nft_tcp_syn_to_own(t, a);
         nft_goto(t, REJECTED_CHAIN);
     }
 }
@@ -120,6 +118,8 @@ write_table(struct setup *s, unsigned with, struct gs_why *why)
         put_capture_rules(&t, &s->plan, &s->refused);
     if (with & WITH_GUARD)
         put_guard_rules(&t, &s->guarded);
+    if ((with & WITH_GUARD) && s->plan.users.count > 0)
+        local_users_put_chains(&t, CHAIN_PRIORITY, &s->users, &s->guarded, &s->wanted.owners);
     e = nft_commit(&t, s->nft_fd, why);
     if (e != GS_E_OK)
         gs_buf_clear(&s->rules);
@@ -150,6 +150,15 @@ static bool
 are_equal(const struct guard_addresses *a, const struct guard_addresses *b)
 {
     return a->count == b->count && GS_ALL(i, a->count, gs_addr_eq(&a->items[i], &b->items[i]));
+}
+
+static bool
+are_same_owners(const struct guard_owners *a, const struct guard_owners *b)
+{
+    return a->count == b->count &&
+           GS_ALL(i, a->count,
+                  a->items[i].uid == b->items[i].uid &&
+                      gs_addr_eq(&a->items[i].address, &b->items[i].address));
 }
 
 static uint64_t
@@ -189,13 +198,26 @@ find_guarded(struct setup *s)
         if (!guard_ports_has(&s->ssh, wanted.addresses.items[i].port))
             *GS_VEC_PUSH(&guarded) = wanted.addresses.items[i];
     }
-    s->table_stale = s->table_stale || !are_equal(&guarded, &s->guarded);
+    s->table_stale = s->table_stale || !are_equal(&guarded, &s->guarded) ||
+                     !are_same_owners(&wanted.owners, &s->wanted.owners);
     guard_host_fini(&host);
-    gs_free(s->wanted.addresses.items);
+    guard_set_fini(&s->wanted);
     gs_free(s->guarded.items);
     s->wanted = wanted;
     s->guarded = guarded;
     s->listeners_hash = hash;
+}
+
+/* A user that does not exist is looked up again, because it may be created later. */
+static void
+find_users(struct setup *s)
+{
+    struct gs_why why;
+    bool changed;
+    gs_err e = local_users_find(&s->users, &s->plan, &changed, &why);
+
+    s->users_stale = !report(s, SETUP_USERS, e, &why);
+    s->table_stale = s->table_stale || changed;
 }
 
 /* ---- the route and the names ---- */
@@ -243,6 +265,8 @@ setup_apply(struct setup *s)
     if ((s->installed & WITH_GUARD) || s->rejected.count > 0)
         rejected_poll(&s->rejected, s->nft_fd, SETUP_TABLE, gs_clock_ns() / 1000000);
     find_guarded(s);
+    if (s->users_stale)
+        find_users(s);
     if (s->table_stale)
         apply_table(s, (can_capture ? WITH_CAPTURE : 0) | (s->guarded.count > 0 ? WITH_GUARD : 0));
     if (s->routes_stale || captured != setup_is_capturing(s))
@@ -295,7 +319,7 @@ setup_set_plan(struct setup *s, struct gs_slice text)
     if (p.bits != s->plan.bits || !gs_addr_eq(&p.range, &s->plan.range) ||
         !gs_addr_eq(&p.listener, &s->plan.listener) || has_failed(s, SETUP_RULES))
         s->table_stale = s->routes_stale = true;
-    s->hosts_stale = true;
+    s->hosts_stale = s->users_stale = true;
     plan_fini(&s->plan);
     gs_free(s->text);
     s->plan = p;
@@ -362,6 +386,21 @@ put_lines(struct json_out *j, const char *key, struct gs_slice rest)
     json_arr_end(j);
 }
 
+static void
+put_rejected_users(struct json_out *j, const struct setup *s)
+{
+    json_karr(j, "rejected_users");
+    GS_VEC_EACH(const struct rejected_host, client, &s->rejected) {
+        if (!(s->installed & WITH_GUARD) || client->host.family)
+            continue;
+        json_obj(j);
+        json_ku64(j, "uid", client->uid);
+        json_ku64(j, "port", client->host.port);
+        json_obj_end(j);
+    }
+    json_arr_end(j);
+}
+
 void
 setup_status(const struct setup *s, struct gs_buf *out)
 {
@@ -376,9 +415,12 @@ setup_status(const struct setup *s, struct gs_buf *out)
         json_str(&j, GS_ADDR_TEXT_OF(&s->guarded.items[i]));
     json_arr_end(&j);
     json_karr(&j, "rejected");
-    for (size_t i = 0; (s->installed & WITH_GUARD) && i < s->rejected.count; i++)
-        json_str(&j, GS_ADDR_TEXT_OF(&s->rejected.items[i].host));
+    for (size_t i = 0; (s->installed & WITH_GUARD) && i < s->rejected.count; i++) {
+        if (s->rejected.items[i].host.family)
+            json_str(&j, GS_ADDR_TEXT_OF(&s->rejected.items[i].host));
+    }
     json_arr_end(&j);
+    put_rejected_users(&j, s);
     json_kobj(&j, "problems");
     for (unsigned i = 0; i < SETUP_PARTS; i++) {
         if (has_failed(s, i))
@@ -418,7 +460,8 @@ setup_fini(struct setup *s)
         (void)close(s->route_fd);
     plan_fini(&s->plan);
     gs_free(s->text);
-    gs_free(s->wanted.addresses.items);
+    guard_set_fini(&s->wanted);
+    gs_free(s->users.items);
     gs_free(s->guarded.items);
     gs_free(s->rejected.items);
     refused_fini(&s->refused);

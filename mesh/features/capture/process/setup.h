@@ -4,6 +4,7 @@
 #pragma once
 
 #include "mesh/features/capture/process/guard.h"
+#include "mesh/features/capture/process/local_users.h"
 #include "mesh/features/capture/process/plan.h"
 #include "mesh/features/capture/process/refused.h"
 #include "mesh/features/capture/process/rejected.h"
@@ -16,6 +17,7 @@ enum setup_part {
     SETUP_LISTENER,
     SETUP_RANGE,
     SETUP_GUARD,
+    SETUP_USERS,
     SETUP_RULES,
     SETUP_ROUTE,
     SETUP_HOSTS,
@@ -29,14 +31,15 @@ struct setup {
     struct plan plan;
     /* Set these when another program may have changed the routes or the hosts file. */
     bool routes_stale, hosts_stale;
-    bool table_stale;
+    bool table_stale, users_stale;
     unsigned installed;  /* the rules that the kernel has: WITH_CAPTURE and WITH_GUARD */
     unsigned hosts_busy; /* tries in a row at which another program was writing the hosts file */
     struct refused refused;
     struct guard_set wanted;
     struct guard_ports ssh;
     struct guard_addresses guarded; /* `wanted` without the ports of sshd */
-    struct rejected rejected;       /* the hosts that the guard has refused */
+    struct local_users users;       /* those of the plan */
+    struct rejected rejected;       /* the hosts and users that the guard has refused */
     /* A hash of the sockets that were listening on the ports in `wanted` when we last read sshd's
      * ports into `ssh`. If the hash changes, we read sshd's ports again. */
     uint64_t listeners_hash;
@@ -71,5 +74,6 @@ bool setup_is_capturing(const struct setup *s);
  * has then been logged. */
 bool setup_remove(struct setup *s);
 /* Writes the status for the node as JSON: {"pid", "capturing", "rules": [], "guarded": [],
- * "rejected": ["HOST:OUR PORT"], "omitted": [], "problems": {PART: WHY}} */
+ * "rejected": ["HOST:OUR PORT"], "rejected_users": [{"uid", "port"}], "omitted": [], "problems":
+ * {PART: WHY}} */
 void setup_status(const struct setup *s, struct gs_buf *out);
