@@ -408,6 +408,7 @@ def test_each_example_has_a_short_readme_that_leads_to_the_manual():
 
 
 PAGES_WITH_YAML = [
+    "agents/self-hosted.md",
     "install/machines.md",
     "migrate/consul.md",
     "migrate/istio.md",
