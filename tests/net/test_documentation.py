@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import textwrap
 import urllib.error
 import urllib.request
 
@@ -411,7 +412,6 @@ PAGES_WITH_YAML = [
     "agents/self-hosted.md",
     "install/machines.md",
     "migrate/consul.md",
-    "migrate/istio.md",
     "migrate/linkerd.md",
     "migrate/litellm.md",
     "security/invites.md",
@@ -427,16 +427,15 @@ PAGES_WITH_YAML = [
 
 @pytest.mark.parametrize("page", PAGES_WITH_YAML)
 def test_the_yaml_in_a_page_is_valid(page, tmp_path):
-    """Except for LiteLLM's own configuration, and the Sidecar that istio.md shows as an error."""
-    blocks = re.findall(r"^```yaml\n(.*?)^```", (DOCS / page).read_text(), re.M | re.S)
+    found = re.findall(r"^( *)```yaml\n(.*?)^\1```", (DOCS / page).read_text(), re.M | re.S)
+    blocks = [textwrap.dedent(block) for _, block in found]
     assert blocks
     for name in "a.headers", "b.headers":
         (tmp_path / name).write_text("Authorization: Bearer KEY\n")
         (tmp_path / name).chmod(0o600)
     path = tmp_path / "block.yaml"
-    for block in (b for b in blocks if not b.startswith("model_list:")):
-        documents = [d for d in block.split("---\n") if "kind: Sidecar" not in d]
-        path.write_text("---\n".join(documents).replace("/etc/gossamer", str(tmp_path)))
+    for block in blocks:
+        path.write_text(block.replace("/etc/gossamer", str(tmp_path)))
         if block.startswith("apiVersion:"):
             assert " 0 errors" in cli("analyze", str(path))[0]
         else:
