@@ -16,7 +16,12 @@ leave(struct invocation *in)
     int code = ask_node(a, "POST", "/api/v1/leave", GS_SLICE_NONE, LEAVE_WAIT_MS);
     const char *name;
 
-    if (code != CLI_GO_ON || ask_print_json(a))
+    if (code != CLI_GO_ON)
+        return code;
+    /* A script must not go on to delete a machine that still has the only copy of its totals. */
+    if (!tree_is(a->root, "left", "true") && !tree_is(a->root, "last", "true"))
+        code = CLI_REFUSED;
+    if (ask_print_json(a))
         return code;
     name = tree_text_or(a->root, "node", "?");
     if (tree_is(a->root, "left", "true"))
@@ -42,11 +47,13 @@ leave(struct invocation *in)
 const struct command cmd_leave = {
     .name = "node leave",
     .summary = "remove this node from the mesh, and stop it",
-    .help = "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
-            "others forget its services at once. To restart a node, send it SIGTERM instead.\n\n"
-            "Requests that outlast timeouts.drain (30s) are cut. If yours take minutes, first run\n"
-            "gossamer drain NODE, and wait until gossamer why --open shows no call there.\n"
-            "Afterwards, run gossamer undrain NODE on another node.",
+    .help =
+        "Complete the requests in flight, leave the mesh for good, and stop the node. The\n"
+        "others forget its services at once. To restart a node, send it SIGTERM instead.\n"
+        "Exits with 1 if the node only stops, because no other has taken its totals of cost.\n\n"
+        "Requests that outlast timeouts.drain (30s) are cut. If yours take minutes, first run\n"
+        "gossamer drain NODE, and wait until gossamer why --open shows no call there.\n"
+        "Afterwards, run gossamer undrain NODE on another node.",
     .run = leave,
 };
 

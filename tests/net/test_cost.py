@@ -263,6 +263,14 @@ def test_cost_names_calls_with_a_surcharge(mesh):
     assert "large, fast (1)" in remarks and "large, tools (1)" in remarks
 
 
+def test_leaving_fails_while_no_other_node_has_the_totals(mesh):
+    n, other = external(mesh, billing(mesh)), mesh.node()
+    other.kill()
+    assert ask(n, "small").status == 200
+    assert "stays a member" in n.cli("node", "leave", code=1)[0]
+    n.wait()
+
+
 def test_the_last_node_is_told_where_its_totals_are(mesh):
     n = external(mesh, billing(mesh))
     assert ask(n, "small").status == 200
