@@ -250,6 +250,13 @@ agents_response_side(struct exchange *x)
     return &x->attempt.errors->side;
 }
 
+/* Is the request a call to a model, and not to an API that changes something? */
+static inline bool
+agents_call_model(const struct exchange *x)
+{
+    return failover_calls_model(x);
+}
+
 /* Called before the attempt that has failed with r ends, if another one follows. */
 static inline void
 agents_on_retry(struct exchange *x, enum reason r)

@@ -77,6 +77,7 @@ struct attempt {
     bool is_full;      /* the upload waits for room in the connection */
     /* The node has added the headers that are configured for the target, such as its API key. */
     bool has_key;
+    bool needs_name; /* the caller gets that key only if an ALLOW names it */
     /* The provider's error was too long to hold, and preview.c has already counted it in
      * llm_long_errors. */
     bool is_error_cut;
@@ -89,6 +90,7 @@ struct attempt {
     /* Another exchange judges the servers and counts the tokens, because the endpoint is a service
      * of the mesh (inner.h) or a holder (holder.h). */
     bool is_inner;
+    bool is_unprocessed; /* that service has failed before an instance read the request */
     /* The attempt goes through another node, which reports whether the request was processed. */
     bool mesh;
     uint8_t held_for;     /* enum wait: why that other node has held the request */
@@ -143,13 +145,14 @@ struct exchange_retries {
     uint8_t reconnects;
     /* The retries that were spent on letting an attempt run on after perTryTimeout. */
     uint8_t extensions;
-    uint8_t hand_backs; /* by holders; these attempts use up no retry */
-    uint8_t repeats;    /* that trouble_refund() would give back */
-    uint8_t losses;     /* connections that were lost after the request had been sent */
-    uint8_t limit;      /* enum retry_limit: what has prevented a retry */
-    bool first_counted; /* stat_cell.first_attempts already counts this request */
-    bool used_up;       /* the last failure was not retried because no attempt was left */
-    bool was_accepted;  /* at a holder: a target may have worked on an attempt that has ended */
+    uint8_t hand_backs;     /* by holders; these attempts use up no retry */
+    uint8_t repeats;        /* that trouble_refund() would give back */
+    uint8_t losses;         /* connections that were lost after the request had been sent */
+    uint8_t limit;          /* enum retry_limit: what has prevented a retry */
+    bool first_counted;     /* stat_cell.first_attempts already counts this request */
+    bool used_up;           /* the last failure was not retried because no attempt was left */
+    bool ended_unprocessed; /* the last attempt has failed before any server read the request */
+    bool was_accepted;      /* at a holder: a target may have worked on an attempt that has ended */
 };
 
 struct exchange_time { /* The timers and timestamps of an exchange, which exchange.c maintains. */

@@ -124,12 +124,24 @@ const struct upstream_protocol inner_protocol = { .has_responded = has_responded
 
 /* ---- the response ---- */
 
+/* Without to_inner, the inner exchange responds while it begins, so it has sent nothing. */
+static bool
+is_unprocessed(const struct inner *in)
+{
+    const struct exchange *x =
+        in->to_inner ? GS_CONTAINER(in->to_inner, struct exchange, request) : NULL;
+
+    return !x || x->retries.attempts == 0 || x->retries.ended_unprocessed;
+}
+
 static void
 response_head(struct side *to, struct head *h)
 {
     struct inner *in = of_response(to);
 
     in->has_responded = true;
+    if (in->outer)
+        in->outer->attempt.is_unprocessed = is_unprocessed(in);
     if (h->tunnel == TUNNEL_BYTES) /* after an upgrade, the request continues as bytes */
         in->has_ended = in->request_over = false;
     if (in->outer)

@@ -467,13 +467,31 @@ goes_to_next_holder(const struct exchange *x, const struct failure *why)
            retries_have_endpoint(x);
 }
 
+/* May the next target get a request although this one may have acted on it? Calling a model twice
+ * only costs tokens, whereas any other POST may book a payment. A 4xx is a refusal. */
+static bool
+may_fail_over(const struct exchange *x, const struct failure *why)
+{
+    bool is_refused = why->progress == REQUEST_UNPROCESSED || x->attempt.is_unprocessed ||
+                      (why->progress == REQUEST_PROCESSED && x->result.status / 100 == 4);
+
+    return is_refused || x->head.idempotent || agents_call_model(x);
+}
+
+static bool
+is_listed(const struct exchange *x, const struct retry_policy *policy, const struct failure *why)
+{
+    if (policy && policy == x->route.subset->failover && !may_fail_over(x, why))
+        return false;
+    return why->reason == REASON_NONE || why->is_listed || retry_lists_failure(policy, why->reason);
+}
+
 struct retry_decision
 retries_decide(struct exchange *x, const struct failure *why)
 {
     const struct retry_policy *policy = exchange_retries(x);
     struct retry_facts f = { .policy = policy,
-                             .listed = why->reason == REASON_NONE || why->is_listed ||
-                                       retry_lists_failure(policy, why->reason),
+                             .listed = is_listed(x, policy, why),
                              .retries = x->retries.attempts - 1 + x->retries.extensions -
                                         x->retries.hand_backs,
                              .progress = why->progress,
@@ -507,5 +525,7 @@ retries_decide(struct exchange *x, const struct failure *why)
     if (d.action == RETRY_OTHER && (f.refused_by = pay_for_retry(x, why)) != RETRY_UNLIMITED)
         d = retry_decide(&f);
     x->retries.hand_backs += is_handed_back && d.action == RETRY_OTHER;
+    x->retries.ended_unprocessed =
+        d.action == RETRY_GIVE_UP && why->progress == REQUEST_UNPROCESSED;
     return d;
 }

@@ -170,6 +170,15 @@ def test_a_target_can_be_a_service_of_the_mesh(mesh):
     assert who(n) == 403
 
 
+def test_a_post_leaves_a_service_of_the_mesh_only_if_no_instance_has_read_it(mesh):
+    own, other = mesh.app("own"), mesh.app("other")
+    n = llm(mesh, "http://pay", f"http://{other.address}", services=[service("pay", v1=own)])
+    own.status = 500
+    assert n.ask("POST", "/charges", host="llm", body=b"{}").status == 500 and other.requests == []
+    own.stop()
+    assert n.ask("POST", "/charges", host="llm", body=b"{}").body == b"other"
+
+
 def test_files_are_listed_while_the_own_model_fails(mesh):
     own = server(mesh, "own", lambda m: error(503, "loading"))
     paid = server(mesh, "paid", lambda m: http1.head("HTTP/1.1 200 S", [("Content-Length", 0)]))
@@ -414,7 +423,8 @@ def test_the_first_target_gets_no_key_of_another_vendor(mesh):
         return [app.name for app in (gpt, claude) if any(m.get("authorization") for m in app.seen)]
 
     gpt, claude, version = server(mesh, "gpt"), server(mesh, "claude"), ("anthropic-version", "1")
-    targets = [{"url": app.url, "serves": [app.name + "-*"]} for app in (gpt, claude)]
+    vendors = (gpt, "openai"), (claude, "anthropic")
+    targets = [{"url": app.url, "name": name, "serves": [app.name + "-*"]} for app, name in vendors]
     n = mesh.node(external=[{"name": "llm", "targets": targets}, {"name": "reversed", "targets": targets[::-1]}])
     assert (
         who_gets_key("llm", "GET", "/v1/models", version)

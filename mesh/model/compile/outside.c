@@ -95,8 +95,8 @@ build_tls(const struct dr_tls *from, const struct service_entry *se, struct gs_a
 }
 
 /* Builds the retry policy that fails over between the targets of an `external` service. Each target
- * is tried once, without a pause. Any method is retried, because calls to providers of language
- * models are POSTs. */
+ * is tried once, without a pause. proxy/exchange/retries.c decides which POSTs it
+ * applies to. */
 static const struct retry_policy *
 build_failover(uint32_t targets, struct gs_arena *a)
 {

@@ -136,10 +136,9 @@ llm_on_request(struct exchange *x)
     request_wish(x, REQUEST_UNCOMPRESSED);
 }
 
-/* Does the body look like a prompt? It does if its first bytes have two different keys of a
- * prompt. "model" is not required, because SDKs may put it last. */
-static bool
-is_prompt(struct gs_slice body)
+/* "model" is not required, because SDKs may put it last. */
+bool
+llm_is_prompt(struct gs_slice body)
 {
     struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
     struct gs_slice text, first = GS_SLICE_NONE;
@@ -162,7 +161,7 @@ llm_on_body(struct exchange *x, struct gs_slice first)
     /* The path has already shown what kind of request this is, so the body does not matter. */
     if (is_watching(x) && (x->llm->is_model || x->llm->has_no_prompt))
         return;
-    x->body.has_prompt = is_prompt(first);
+    x->body.has_prompt = llm_is_prompt(first);
     if (is_watching(x))
         x->llm->is_model = x->body.has_prompt;
 }

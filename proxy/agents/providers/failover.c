@@ -65,6 +65,23 @@ is_for_model(const struct head *h)
             gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
 }
 
+/* Other APIs have some of the paths of models too, such as /v1/messages for sending a text. On
+ * those, the targets, the SDK or the body must also point to a model. */
+bool
+failover_calls_model(const struct exchange *x)
+{
+    enum llm_path kind = api_path_of(x->head.path)->kind;
+    struct gs_slice body = gs_buf_slice(&x->body.kept);
+
+    if (kind == LLM_PATH_OTHER || (x->failover && x->failover->storage != STORAGE_NONE))
+        return false;
+    if (kind != LLM_PATH_MAYBE && (!gs_slice_contains(x->head.path, "/messages") ||
+                                   (body.len > 0 && gs_slice_contains(body, "\"model\""))))
+        return true;
+    return targets_are_for_models(x->route.service) ||
+           head_find(&x->head, GS_SLICE("anthropic-version")) || llm_is_prompt(body);
+}
+
 const char *
 failover_error_shape(const struct head *h)
 {

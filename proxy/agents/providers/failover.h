@@ -7,6 +7,7 @@
 /* Returns the shape in which the caller's SDK expects errors (apis.def), or NULL if the request is
  * not for the API of a model. */
 const char *failover_error_shape(const struct head *request);
+bool failover_calls_model(const struct exchange *x); /* see agents_call_model() */
 /* Sets x->failover for a model call. */
 void failover_begin(struct exchange *x);
 /* Records a response in which a target has refused the API key or the account. */
