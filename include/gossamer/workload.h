@@ -43,6 +43,8 @@ struct workload_port {   /* makes the workload an instance of a service in its n
      * a port. The published table has a copy of the workload for each address of the name. */
     const char *host;
     struct workload_check check;
+    /* The instance is known by `address`, but may listen at ::1 instead: gs_listen_localhost(). */
+    bool is_localhost;
     uint32_t owner; /* the user whose socket was last seen at `address`; GS_UID_NONE: not known */
     uint64_t owner_cgroup; /* the cgroup of that socket; 0: not known */
     bool owner_gone;       /* that socket was closed */
@@ -52,6 +54,7 @@ struct workload_port {   /* makes the workload an instance of a service in its n
     unsigned device; /* the network device of `address`: gs_listen_device() */
     /* Only reserved_uid and reserved_cgroup may listen at `address`: see struct reserved_port. */
     bool is_reserved;
+    bool is_learned; /* no source has reserved it, so reserved_uid is its first owner */
     uint32_t reserved_uid;
     const char *reserved_cgroup;
     bool is_exported; /* to other sites (site.h) */
@@ -152,7 +155,9 @@ struct workload_list { /* all borrowed */
     /* The addresses at which the proxy accepts outbound requests. Clients of the first one call as
      * the node itself, unless they are identified otherwise. */
     const struct gs_addr *outbounds;
-    uint32_t outbound_count; /* at least 1 */
+    uint32_t outbound_count;   /* at least 1 */
+    const uint32_t *operators; /* see workload_table_has_operator() */
+    size_t operator_count;
 };
 
 /* ---- what derives from it ---- */
@@ -166,7 +171,7 @@ struct local_instance {
     const char *account; /* NULL: not known */
     enum exclusion when_unhealthy;
     struct serving serving;
-    bool reads_models; /* as in struct workload_port */
+    bool reads_models, is_localhost; /* as in struct workload_port */
 };
 
 struct local_service { /* one namespace, name and port */
@@ -276,6 +281,7 @@ struct reserved_port {
     uint32_t uid;          /* GS_UID_NONE: any */
     const char *cgroup;    /* a name as in base/cgroup.h; NULL: any */
     uint64_t known_cgroup; /* the id of a cgroup that was found inside `cgroup` before; 0: none */
+    bool is_localhost;     /* as in struct workload_port */
 };
 
 /* Connections and counters outlive snapshots, so they refer to a caller by its id. These are the
@@ -310,6 +316,8 @@ struct workload_table {
     GS_VEC(struct host_caller) hosts; /* sorted by key; in the arena */
     struct reserved_port *reserved;
     size_t reserved_count;
+    const uint32_t *operators;
+    size_t operator_count;
     /* Distinguishes this table from the other workload tables that the snapshot hub has published.
      * It is never 0 once the table is published. */
     uint64_t serial;
@@ -335,6 +343,8 @@ const struct caller *workload_table_caller(const struct workload_table *t, struc
  * process. */
 const struct caller *workload_table_instance(const struct workload_table *t,
                                              struct gs_owner process);
+/* Is this user root, the node's own, or a member of the group of the admin socket? */
+bool workload_table_has_operator(const struct workload_table *t, uint32_t uid);
 /* Finds the running command of `gossamer exec` whose password has the hash `lease`. Returns NULL if
  * there is none. */
 const struct lease_caller *workload_table_lease(const struct workload_table *t, uint64_t lease);

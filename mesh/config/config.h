@@ -45,6 +45,7 @@ enum config_protocol { CONFIG_HTTP, CONFIG_HTTP2, CONFIG_GRPC, CONFIG_TCP, CONFI
 struct config_addr {        /* an item of gossip.join, or the address of an instance */
     const char *name;       /* a host name, or NULL; with a name, `address` has only the port */
     struct gs_addr address; /* in gossip.join, port 0 means that of gossip.bind */
+    bool is_localhost;      /* an instance at "localhost"; `address` is 127.0.0.1 */
 };
 
 struct config_addrs {
@@ -80,6 +81,7 @@ struct config_target {
     struct gs_slice models, serves;
     const struct header_value *headers; /* the content of headers_file; secret */
     uint32_t header_count;
+    uint64_t written_ns; /* when that file was last written */
 };
 
 struct config_targets {
@@ -313,6 +315,9 @@ bool config_reread_headers(struct config_target *t, struct gs_arena *arena, stru
  * its namespace. Otherwise the result is empty. */
 struct gs_slice config_target_service(const struct config_external *e,
                                       const struct config_target *t, struct gs_slice *ns);
+/* Iterates over the targets that have a headers_file. Zero `at` to start. */
+const struct config_target *config_next_headers_file(const struct config *c, size_t at[static 2]);
+bool config_has_key(const struct config_target *t); /* has a header the usual name of one? */
 bool config_same_headers(const struct config_target *a, const struct config_target *b);
 
 struct config_collector {

@@ -519,7 +519,8 @@ parse_instance(const struct value_type *type, struct gs_slice text, struct gs_ar
         e = fail(error, CODE_CONFIG_VALUE, "\"%.*s\" has no port", GS_SLICE_FMT(text));
     /* A lookup would make two instances of it, of which one is at ::1. */
     if (a.name && gs_slice_among(gs_slice_str(a.name), "localhost localhost."))
-        a = (struct config_addr){ .address = { 4, a.address.port, { 127, 0, 0, 1 } } };
+        a = (struct config_addr){ .address = { 4, a.address.port, { 127, 0, 0, 1 } },
+                                  .is_localhost = true };
     if (e == GS_E_OK)
         memcpy(out, &a, sizeof(a));
     return e;

@@ -80,7 +80,7 @@ print_host_port(const struct config_addr *a, struct gs_buf *out)
 
     if (!a->name)
         text[gs_slice_rfind(gs_slice_str(gs_addr_text(&a->address, text)), ':')] = '\0';
-    (void)gs_buf_printf(out, "\"%s", a->name ? a->name : text);
+    (void)gs_buf_printf(out, "\"%s", a->is_localhost ? "localhost" : a->name ?: text);
     if (a->address.port != 0)
         (void)gs_buf_printf(out, ":%u", a->address.port);
     (void)gs_buf_put_str(out, "\"");
@@ -274,7 +274,8 @@ value_print(const struct value_type *type, const void *value, struct gs_buf *out
         print_address(value, out);
         return;
     case VALUE_INSTANCE:
-        if (((const struct config_addr *)value)->name)
+        if (((const struct config_addr *)value)->name ||
+            ((const struct config_addr *)value)->is_localhost)
             print_host_port(value, out);
         else
             print_address(&((const struct config_addr *)value)->address, out);

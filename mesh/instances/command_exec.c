@@ -419,7 +419,9 @@ leave_for_a_turn(struct wrapper *w)
 static void
 look_for_listener(struct wrapper *w)
 {
-    if (gs_listen_owner(&w->address, gs_listen_device(&w->address)).uid == GS_UID_NONE)
+    struct gs_addr at = gs_listen_localhost(w->address.port);
+
+    if (gs_listen_owner(&at, gs_listen_device(&at)).uid == GS_UID_NONE)
         return;
     w->state = INSTANCE_LISTENING;
     (void)post(w, "register", w->instance, TURN_MS, &(struct gs_why){ "" });
@@ -470,7 +472,7 @@ end_like(int status)
 static bool
 prepare(struct wrapper *w)
 {
-    char secret[SECRET_BYTES], password[BASE64_TEXT(SECRET_BYTES)], address[GS_ADDR_TEXT];
+    char secret[SECRET_BYTES], password[BASE64_TEXT(SECRET_BYTES)];
     struct gs_arena *a = &w->ask->arena;
     struct lease lease = { .started_ms = gs_clock_wall_ms() };
     const char *node, *proxy;
@@ -499,7 +501,7 @@ prepare(struct wrapper *w)
     if (given.port == 0)
         return true;
     w->address.port = (uint16_t)given.port;
-    w->instance = registration_of(a, &lease, gs_addr_text(&w->address, address));
+    w->instance = registration_of(a, &lease, gs_arena_printf(a, "localhost:%u", w->address.port));
     w->state = INSTANCE_STARTING;
     return add(w, w->instance);
 }
@@ -559,7 +561,7 @@ run(struct invocation *in)
 
 static const struct cli_option options[] = {
     { 0, "as", CLI_TEXT, &given.service, "SERVICE", "the service that the command is" },
-    { 0, "port", CLI_VALUE, &given.port, "PORT", "make 127.0.0.1:PORT an instance of the service",
+    { 0, "port", CLI_VALUE, &given.port, "PORT", "make localhost:PORT an instance of the service",
       CLI_NUMBER(1, 65535) },
     { 0, "label", CLI_TEXTS, &given.labels, "NAME=VALUE", "a label, such as version=v2" },
     { 0, "protocol", CLI_TEXT, &given.protocol, "P", "http (default), http2, grpc, tcp or auto" },

@@ -12,6 +12,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/fsm.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 #include <gossamer/limits/io.h>
 
@@ -118,7 +119,7 @@ same_settings(const struct health_check *a, const struct health_check *b)
            same_text(a->host, b->host) && a->interval_ms == b->interval_ms &&
            a->timeout_ms == b->timeout_ms && a->rise == b->rise && a->fall == b->fall &&
            a->other_port == b->other_port && a->is_off == b->is_off &&
-           same_text(a->statuses, b->statuses);
+           a->is_localhost == b->is_localhost && same_text(a->statuses, b->statuses);
 }
 
 static size_t
@@ -446,6 +447,8 @@ probe_start(struct probe *p)
     }
     if (check->other_port != 0)
         address.port = check->other_port;
+    if (check->is_localhost)
+        address = gs_listen_localhost(address.port);
     if (check->grpc)
         health_grpc_request(check->grpc, &body);
     (void)snprintf(service, sizeof(service), "%s:%u", check->service, check->port);

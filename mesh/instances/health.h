@@ -23,6 +23,7 @@ struct health_check {
     uint32_t rise, fall;  /* consecutive results that change the status */
     uint16_t other_port;  /* the port to check instead of that of `address`; 0: none */
     bool is_off;          /* each check passes without a connection */
+    bool is_localhost;    /* connect to gs_listen_localhost(), not to `address` */
     const char *statuses; /* with which an HTTP check passes, as "200 204"; NULL: 200 to 399 */
 };
 

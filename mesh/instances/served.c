@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/listener.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/netns.h>
 #include <gossamer/base/tree.h>
@@ -197,7 +198,7 @@ start_read(struct reader *r, const struct workload *w, const struct workload_por
     r->fetch = fetch_start(&(struct fetch_options){
         .loop = all->node->loop,
         .protocol = http2 ? FETCH_HTTP2 : FETCH_HTTP1,
-        .address = r->address,
+        .address = p->is_localhost ? gs_listen_localhost(r->address.port) : r->address,
         .path = path.netns != 0 ? &path : NULL,
         .pool = all->pool,
         /* Ollama on loopback refuses a Host that is not its address. */

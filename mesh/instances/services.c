@@ -218,6 +218,7 @@ watch_service(struct health *h, const struct local_service *s)
         struct health_check check = check_of(s, &s->instances[i]);
         char address[GS_ADDR_TEXT];
 
+        check.is_localhost = s->instances[i].is_localhost;
         check.http = how->http;
         check.statuses = how->statuses;
         check.grpc = how->grpc;

@@ -50,6 +50,14 @@ put_owner(struct instance_owners *all, struct instance_owner o)
     all->items[at] = o;
 }
 
+static struct gs_owner
+find_listener(const struct gs_addr *instance, bool is_localhost, unsigned device)
+{
+    struct gs_addr at = is_localhost ? gs_listen_localhost(instance->port) : *instance;
+
+    return gs_listen_owner(&at, device);
+}
+
 /* Asks the kernel who owns the instance's socket, and returns `last` updated with that. Sets *now
  * to the kernel's result, unless now is NULL. */
 static struct instance_owner
@@ -58,11 +66,15 @@ next_owner(struct instance_owner last, enum health_verdict status, struct gs_own
     struct gs_owner found;
 
     last.device = gs_listen_device(&last.instance);
-    found = gs_listen_owner(&last.instance, last.device);
+    found = find_listener(&last.instance, last.is_localhost, last.device);
     last.is_current = found.uid != GS_UID_NONE || (last.is_current && status == HEALTH_UP);
     if (found.uid != GS_UID_NONE) {
         last.uid = found.uid;
         last.cgroup = found.cgroup;
+    }
+    if (!last.has_first && last.uid != GS_UID_NONE) {
+        last.has_first = true;
+        last.first_uid = last.uid;
     }
     if (now)
         *now = found;
@@ -149,6 +161,7 @@ workload_of(const struct config_service *s, const struct config_instance *in, st
         .protocol = node_workloads_protocol(s->protocol),
         .address = in->at.address,
         .host = in->at.name,
+        .is_localhost = in->at.is_localhost,
         .check = { .http = in->health.http,
                    .statuses = in->health.statuses,
                    .grpc = in->health.grpc && strcmp(in->health.grpc, "true") == 0
@@ -203,13 +216,15 @@ builder_init(struct builder *b)
 static struct workload_table *
 builder_finish(struct builder *b, const struct node_workloads *w, const struct config *c)
 {
-    struct workload_table *t = workload_table_new(
-        &(struct workload_list){ .items = b->all.items,
-                                 .count = b->all.count,
-                                 .node = c->node,
-                                 .ns = c->ns,
-                                 .outbounds = w->outbounds.items,
-                                 .outbound_count = (uint32_t)w->outbounds.count });
+    struct workload_table *t =
+        workload_table_new(&(struct workload_list){ .items = b->all.items,
+                                                    .count = b->all.count,
+                                                    .node = c->node,
+                                                    .ns = c->ns,
+                                                    .outbounds = w->outbounds.items,
+                                                    .outbound_count = (uint32_t)w->outbounds.count,
+                                                    .operators = w->operators.items,
+                                                    .operator_count = w->operators.count });
 
     gs_free(b->all.items);
     gs_map_fini(&b->instances);
@@ -334,9 +349,16 @@ claim(struct builder *b, const struct workload *from, const struct workload_port
 static struct workload_port
 with_owner(const struct node_workloads *w, struct workload_port p, const struct instance_owner *o)
 {
-    const struct reserved_port *former = workload_table_reserved(w->table, &p.address);
-    struct reserved_port r = { p.address, o->device, p.reserved_uid, p.reserved_cgroup };
+    const struct reserved_port *former =
+        p.reserved_cgroup ? workload_table_reserved(w->table, &p.address) : NULL;
+    struct reserved_port r;
 
+    /* Any user can listen on the port while its instance is down, but is not the service. */
+    if (!p.is_reserved && o->has_first) {
+        p.is_reserved = p.is_learned = true;
+        p.reserved_uid = o->first_uid;
+    }
+    r = (struct reserved_port){ p.address, o->device, p.reserved_uid, p.reserved_cgroup };
     if (former && former->cgroup && r.cgroup && strcmp(former->cgroup, r.cgroup) == 0)
         r.known_cgroup = former->known_cgroup; /* reuse the last lookup of this cgroup */
     p.owner = o->uid;
@@ -382,6 +404,7 @@ add_declared(struct builder *b, const struct node_workloads *w, const struct wor
 
         if (p->address.family != 0 && !claim(b, from, p))
             continue;
+        o.is_localhost = p->is_localhost;
         if (has_owner && !o.is_current)
             o = next_owner(o, HEALTH_UNKNOWN, NULL);
         if (has_owner)
@@ -419,7 +442,7 @@ static bool
 has_lapsed(const struct node_workloads *w, const struct workload *leaving)
 {
     const struct workload_port *p = leaving->ports;
-    struct gs_owner now = gs_listen_owner(&p->address, p->device);
+    struct gs_owner now = find_listener(&p->address, p->is_localhost, p->device);
     bool is_overdue = w->node->loop->now_ms - leaving->left_ms >= LEAVING_IDENTITY_MS;
     bool has_lost_port =
         p->owner != GS_UID_NONE && (now.uid != p->owner || now.cgroup != p->owner_cgroup);
@@ -524,6 +547,7 @@ node_workloads_publish(struct node_workloads *w, const char *in_use)
 
     builder_init(&b);
     w->changes++;
+    w->operators = w->node->operators;
     for (size_t i = 0; i < w->sources.count; i++) {
         const struct workload_table *t = w->sources.items[i].table;
 
@@ -553,6 +577,9 @@ node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
 {
     struct instance_owner was = owner_of(&w->owners, instance), is = next_owner(was, status, now);
 
+    /* An operator could register the port anyway. Root may only listen on behalf of its owner. */
+    if (is.uid != was.uid && is.uid != 0 && workload_table_has_operator(w->table, is.uid))
+        is.first_uid = is.uid;
     is.is_stranger = workload_is_stranger(workload_table_reserved(w->table, instance), *now);
     if (was.uid != GS_UID_NONE && is.uid != was.uid)
         LOG_WARN("instance.user_changed", "endpoint=%s uid=%u former_uid=%u",

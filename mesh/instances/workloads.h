@@ -8,6 +8,7 @@
  * If two sources declare the same instance, the first one counts. */
 #pragma once
 
+#include <gossamer/base/file.h>
 #include <gossamer/workload.h>
 
 #include "mesh/config/config.h"
@@ -25,7 +26,12 @@ struct instance_owner {
     bool is_current; /* false: that owner has given up the port */
     /* At the last health check, the port was reserved for someone other than its owner. */
     bool is_stranger;
-    unsigned device; /* the network interface that has the address */
+    unsigned device;   /* the network interface that has the address */
+    bool is_localhost; /* as in struct workload_port */
+    /* The first user that this process has seen at the port. It keeps the port, unless a source
+     * names an owner. */
+    bool has_first;
+    uint32_t first_uid;
 };
 
 struct instance_owners {
@@ -50,6 +56,7 @@ struct node_workloads {
     GS_VEC(struct gs_addr) outbounds; /* the proxy's listeners, which need a restart to change */
     GS_VEC(struct workload_source) sources; /* sorted by kind and name */
     struct instance_owners owners;
+    struct gs_users operators; /* borrowed from node.operators */
     struct host_names *host_names;
     struct served *served;
     /* The number of tables that were published so far. workload.departure identifies a table by

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include <gossamer/base/file.h>
 #include <gossamer/base/fsm.h>
 #include <gossamer/model.h>
 
@@ -98,9 +99,11 @@ struct node {
      * called only if hides_record is set. */
     bool (*may_lack_routes)(const struct node *n);
     /* Returns t, or a copy with newer headers if its headers_file has changed since the
-     * configuration was read. The copy is valid for this turn of the loop. */
+     * configuration was read. The copy is valid for this turn of the loop. Returns NULL if that
+     * file was written for another host. */
     const struct config_target *(*newest_target)(const struct node *n,
                                                  const struct config_target *t);
+    struct gs_users operators; /* the users of the admin socket; see operators.h */
     struct collisions collisions;
     struct gs_wake *adopted; /* sent when a worker adopts a snapshot; records.c checks who waits */
     uint64_t started_ms;     /* monotonic */

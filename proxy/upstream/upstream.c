@@ -135,9 +135,9 @@ has_reached_stranger(const struct upstream *u)
         workload_table_reserved(u->worker->root->workloads, &u->queue->at->addr);
     struct gs_owner owner;
 
-    if (!r || r->device == 0)
+    if (!r || r->device == 0 || (r->uid == GS_UID_NONE && !r->cgroup))
         return false;
-    owner = gs_listen_owner(&r->address, r->device);
+    owner = gs_listen_owner(r->is_localhost ? &u->listener : &r->address, r->device);
     if (owner.uid == GS_UID_NONE)
         owner = stream_peer_owner(u->stream);
     return owner.uid == GS_UID_NONE || workload_is_stranger(r, owner);
@@ -299,8 +299,13 @@ connect_local(struct upstream *u, const struct upstream_options *o)
         o->source ? workload_table_pod_at(u->worker->root->workloads, instance) : NULL;
     struct gs_addr to;
 
-    if (!pod)
-        return stream_tcp_connect(u->worker->loop, instance, &connecting_ops, u);
+    if (!pod) {
+        const struct reserved_port *r =
+            workload_table_reserved(u->worker->root->workloads, instance);
+
+        u->listener = r && r->is_localhost ? gs_listen_localhost(instance->port) : *instance;
+        return stream_tcp_connect(u->worker->loop, &u->listener, &connecting_ops, u);
+    }
     to = pod->ips[pod->ips[0].family != o->source->family];
     to.port = o->address->port;
     u->tries_other_family = to.family != 0 && to.family == o->source->family &&

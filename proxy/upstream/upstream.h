@@ -101,6 +101,7 @@ struct upstream {
      * which is not the family of the endpoint's registered address. If it fails, the registered
      * address is tried next. */
     bool tries_other_family;
+    struct gs_addr listener; /* where an instance at "localhost" was found */
     struct gs_fsm fsm;
     /* The following members are for pool.c. `streams`, `streams_max` and `last` decide whether the
      * connection can take another request; see pool_update(). */

@@ -317,6 +317,29 @@ def status_of(connection):
         return response.status
 
 
+def test_localhost_is_also_the_loopback_of_ipv6(mesh):
+    class Server(http.server.ThreadingHTTPServer):
+        address_family = socket.AF_INET6
+
+    try:
+        server = Server(("::1", 0), http.server.BaseHTTPRequestHandler)  # it responds with 501
+    except OSError:
+        pytest.skip("this machine has no IPv6")
+    port = server.server_address[1]
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    n = mesh.node(start=False)
+    n.config["services"] = [{"name": "web", "instances": [{"address": f"localhost:{port}"}]}]
+    n.write()
+    n.start()
+    with server:
+        wait_for("the instance", lambda: n.ask(host="web").status == 501)
+        if os.geteuid() == 0:
+            os.fchown(server.fileno(), 4242, 0)
+            wait_for("the finding", lambda: "(user 4242, not 0)" in json.dumps(n.api("GET", "check")))
+            assert n.ask(host="web").status == 503
+        server.shutdown()
+
+
 def test_the_port_of_exec_needs_no_credential(mesh):
     tools = mesh.app("tools")
     n = mesh.node([service("tools", v1=tools)])

@@ -34,8 +34,9 @@ int gs_file_standard_fd(const char *path);
 gs_err gs_file_append(const char *path, struct gs_slice bytes) GS_MUST_CHECK;
 /* does the file have exactly this content? */
 bool gs_file_has(const char *path, struct gs_slice bytes);
-unsigned gs_file_mode(const char *path);  /* permission bits; 0: not a regular file */
-uint64_t gs_file_bytes(const char *path); /* 0: not a regular file; links are not followed */
+unsigned gs_file_mode(const char *path);       /* permission bits; 0: not a regular file */
+uint64_t gs_file_bytes(const char *path);      /* 0: not a regular file; links are not followed */
+uint64_t gs_file_written_ns(const char *path); /* its time of modification; 0: no such file */
 /* Does a file of any type exist at this path? Also true if that cannot be determined. */
 bool gs_file_exists(const char *path);
 gs_err gs_file_rename(const char *from, const char *to, struct gs_why *why) GS_MUST_CHECK;
@@ -48,6 +49,14 @@ gs_err gs_file_delete(const char *path, struct gs_why *why) GS_MUST_CHECK;
 #define GS_VIEWER_GROUP "gossamer-viewer" /* its members have read-only access to that node */
 #define GS_SERVICE_USER "gossamer"        /* User= of the systemd unit */
 bool gs_user_trusted(uint32_t uid);       /* is it that user, root, or the current user? */
+struct gs_users {                         /* a vector of user ids, for the macros of vec.h */
+    uint32_t *items;
+    size_t count, cap;
+};
+/* Appends the file's owner, and the members of its group. It leaves those out if the group is
+ * shared with other users and a directory keeps it from the file, as a home directory does. Returns
+ * false if there is no such file. It may block on a directory service. */
+bool gs_file_users(const char *path, struct gs_users *out);
 enum gs_file_use { GS_FILE_READ, GS_FILE_CONNECT };
 /* Returns GS_E_DENIED if the effective user may not use the file in this way. `hint` then has the
  * command that grants the permission. Otherwise returns GS_E_OK, even if the file does not

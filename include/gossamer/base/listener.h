@@ -33,6 +33,17 @@ unsigned gs_listen_device(const struct gs_addr *addr);
 /* The owner of the socket that listens on this address, or GS_OWNER_NONE if this host has no such
  * socket. `device` comes from gs_listen_device(). */
 struct gs_owner gs_listen_owner(const struct gs_addr *addr, unsigned device);
+/* Returns where "localhost" has a listener on this port: at 127.0.0.1, unless only ::1 has one. */
+static inline struct gs_addr
+gs_listen_localhost(uint16_t port)
+{
+    const struct gs_addr ipv4 = { .family = 4, .port = port, .ip = { 127, 0, 0, 1 } };
+    const struct gs_addr ipv6 = { .family = 6, .port = port, .ip = { [15] = 1 } };
+    bool is_ipv6 = gs_listen_owner(&ipv4, gs_listen_device(&ipv4)).uid == GS_UID_NONE &&
+                   gs_listen_owner(&ipv6, gs_listen_device(&ipv6)).uid != GS_UID_NONE;
+
+    return is_ipv6 ? ipv6 : ipv4;
+}
 /* Creates a pair of connected unix sockets, each of which can be passed to stream_tcp_accept(). */
 gs_err gs_socket_pair(int fds[2], struct gs_why *why) GS_MUST_CHECK;
 /* Close a descriptor that no stream or listener has taken over. */

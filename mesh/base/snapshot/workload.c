@@ -77,6 +77,7 @@ static uint64_t
 hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p)
 {
     const struct workload_check *c = &p->check;
+    bool is_declared = p->is_reserved && !p->is_learned;
     const char *texts[] = { w->name, w->account, GS_ADDR_TEXT_OF(&w->outbound),
                             GS_ADDR_TEXT_OF(&p->address), c->http ? c->http : "",
                             /* NULL must hash differently from "". It becomes a blank, which no gRPC
@@ -85,11 +86,22 @@ hash_port(uint64_t hash, const struct workload *w, const struct workload_port *p
                             w->cgroup ? w->cgroup : "", w->host ? w->host : "",
                             p->reserved_cgroup ? p->reserved_cgroup : "", p->serving.models ?: "",
                             c->statuses ?: "" };
-    const uint64_t numbers[] = {
-        w->uid,  p->protocol, c->interval_ms,    c->timeout_ms,   c->rise,
-        c->fall, w->state,    p->is_reserved,    p->reserved_uid, c->tier,
-        c->port, c->is_off,   c->when_unhealthy, p->is_exported,  p->serving.slots
-    };
+    const uint64_t numbers[] = { w->uid,
+                                 p->protocol,
+                                 c->interval_ms,
+                                 c->timeout_ms,
+                                 c->rise,
+                                 c->fall,
+                                 w->state,
+                                 is_declared,
+                                 is_declared ? p->reserved_uid : GS_UID_NONE,
+                                 c->tier,
+                                 c->port,
+                                 c->is_off,
+                                 c->when_unhealthy,
+                                 p->is_exported,
+                                 p->serving.slots,
+                                 p->is_localhost };
 
     for (size_t i = 0; i < GS_COUNT(texts); i++)
         hash = gs_hash(texts[i], strlen(texts[i]) + 1, hash);
@@ -164,7 +176,8 @@ derive_services(struct workload_table *t, size_t ports)
                                              .account = w->account,
                                              .when_unhealthy = p->check.when_unhealthy,
                                              .serving = p->serving,
-                                             .reads_models = p->reads_models };
+                                             .reads_models = p->reads_models,
+                                             .is_localhost = p->is_localhost };
         }
     }
 }
@@ -259,7 +272,7 @@ uses_of(const struct workload *w, struct use *out)
         bool learns = w->uid == GS_UID_NONE;
         bool lapsed = w->lapsed || w->cgroup || (learns && p->owner_gone);
 
-        if (learns && p->is_reserved && p->reserved_uid != GS_UID_NONE)
+        if (learns && p->is_reserved && !p->is_learned && p->reserved_uid != GS_UID_NONE)
             out[count++] = (struct use){
                 .cgroup_name = "", .uid = p->reserved_uid, .workload = w, .lapsed = true
             };
@@ -531,11 +544,12 @@ derive_reserved(struct workload_table *t, size_t ports)
     t->reserved = NEW_ARRAY(&t->arena, struct reserved_port, ports);
     for (const struct workload *w = t->items; w < t->items + t->count; w++) {
         for (const struct workload_port *p = w->ports; p < ports_end(w); p++) {
-            if (p->is_reserved && p->address.family != 0)
+            if ((p->is_reserved || p->is_localhost) && p->address.family != 0)
                 t->reserved[t->reserved_count++] = (struct reserved_port){
                     .address = p->address,
                     .device = p->device,
-                    .uid = p->reserved_uid,
+                    .uid = p->is_reserved ? p->reserved_uid : GS_UID_NONE,
+                    .is_localhost = p->is_localhost,
                     .cgroup = p->reserved_cgroup,
                     .known_cgroup = p->owner_is_stranger || p->owner == 0 ? 0 : p->owner_cgroup
                 };
@@ -576,6 +590,7 @@ workload_table_new(const struct workload_list *list)
     struct workload_table *t = gs_zalloc(sizeof(*t));
     struct gs_arena *a = &t->arena;
     struct workload *items;
+    uint32_t *operators;
     struct use *uses;
     size_t ports = 0;
 
@@ -603,7 +618,16 @@ workload_table_new(const struct workload_list *list)
         t->listeners[t->listener_count] =
             derive_listener(t, &list->outbounds[t->listener_count], uses);
     gs_free(uses);
+    t->operators = operators = NEW_ARRAY(a, uint32_t, list->operator_count);
+    for (; t->operator_count < list->operator_count; t->operator_count++)
+        operators[t->operator_count] = list->operators[t->operator_count];
     return t;
+}
+
+bool
+workload_table_has_operator(const struct workload_table *t, uint32_t uid)
+{
+    return uid == 0 || GS_ANY(i, t->operator_count, t->operators[i] == uid);
 }
 
 struct workload_table *

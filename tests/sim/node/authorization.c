@@ -82,6 +82,7 @@ status_of_unknown_user(struct mesh *m, const char *policy)
 {
     put(m, policy);
     add_services(m, "- { name: agent, identity: { uid: 1000 } }\n");
+    machines.at[0].hides_clients = true;
     return status_from(m, 0);
 }
 
@@ -92,25 +93,27 @@ status_of_user(struct mesh *m, uint32_t uid)
     return status_from(m, 0);
 }
 
-/* More users than the proxy once had room for listen on the instance's port, one after the other.
- * No health check fails in between. */
-static void
-the_identity_follows_the_listener(struct mesh *m)
-{
-    converge_within(m, 10 * SECOND);
-    put(m, FROM("principals: [cluster.local/ns/default/sa/tools]"));
-    for (uint32_t uid = 2000; uid < 3100; uid++) {
-        machines.at[0].listener_uid = uid;
-        mesh_run(m, 600 * MS);
-        if (uid % 100 == 99)
-            expect(m, status_of_user(m, uid) == 200 && status_of_user(m, uid - 1) == 403);
-    }
-}
-
 static bool
 check_reports(struct mesh *m, const char *text)
 {
     return strstr(operator_get(&m->nodes[0], "/api/v1/check"), text) != NULL;
+}
+
+/* No file names the instance's user, and no health check fails in between. */
+static void
+the_first_listener_keeps_the_port(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    put(m, FROM("principals: [cluster.local/ns/default/sa/tools]"));
+    machines.at[0].listener_uid = 2000;
+    mesh_run(m, 3 * SECOND);
+    expect(m, status_of_user(m, 2000) == 200 && status_of_user(m, 31337) == 403);
+    machines.at[0].listener_uid = 31337;
+    mesh_run(m, 10 * SECOND);
+    expect(m, status_of_user(m, 31337) == 403 && check_reports(m, "(user 31337, not 2000)"));
+    (void)whole_take_over(&m->nodes[0]); /* the operator accepts the new user */
+    mesh_run(m, 10 * SECOND);
+    expect(m, status_of_user(m, 31337) == 200 && status_of_user(m, 2000) == 403);
 }
 
 static void
@@ -286,7 +289,7 @@ accounts_share_a_connection(struct mesh *m)
 const struct scenario_of_path authorization_scenarios[] = {
     { "authz.another_host_has_no_principal", another_host_has_no_principal, TWO },
     { "authz.an_unknown_user_may_be_anyone", an_unknown_user_may_be_anyone, TWO },
-    { "authz.the_identity_follows_the_listener", the_identity_follows_the_listener, TWO },
+    { "authz.the_first_listener_keeps_the_port", the_first_listener_keeps_the_port, TWO },
     { "authz.the_principal_has_the_service_account", the_principal_has_the_service_account, TWO },
     { "authz.accounts_share_a_connection", accounts_share_a_connection, TWO },
     { "authz.a_denial_ejects_nothing", a_denial_ejects_nothing, TWO },

@@ -632,7 +632,7 @@ other_ways_to_take_the_port(struct mesh *m)
     at->listener_uid = 0; /* it closes its listener after each accept */
     at->client_uid = 31337;
     expect(m, get(m)->status == 503);
-    at->client_uid = 0; /* and the connection, with a response in it */
+    at->hides_clients = true; /* and the connection, with a response in it */
     expect(m, get(m)->status == 503);
     at->listener_uid = 2000; /* another unit of the same user */
     at->cgroup_shift = 1000;

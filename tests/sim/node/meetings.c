@@ -309,6 +309,7 @@ an_unknown_caller_meets_a_budget(struct mesh *m)
           "external: [{ name: copy, targets: ['http://0.test:9002'] }]\n"
           "services: [{ name: agent, identity: { uid: 1000 } }, " INSTANCE("llm", "9001") "]\n",
           BUDGET("llm", "tokens: 30000, per: { caller: true }"));
+    machines.at[0].hides_clients = true;
     expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{}")) == 403 && a.requests == 0);
     expect(m, apply(&m->nodes[0], BUDGET("llm", "tokens: 30000")
                                       BUDGET("copy", "tokens: 30000, per: { caller: true }") RULE(
@@ -317,6 +318,7 @@ an_unknown_caller_meets_a_budget(struct mesh *m)
     mesh_run(m, SECOND);
     expect(m, a.requests == 1 && b.requests == 0);
     machines.at[0].client_uid = 1000;
+    machines.at[0].hides_clients = false;
     expect(m, finish(m, send_to_llm(m, CHAT, JSON, "{}")) == 200);
     mesh_until(m, b.requests == 1);
     m->nodes[0].raw_requests++; /* the copy */

@@ -32,9 +32,11 @@ struct machine {
     int64_t clock_ns;              /* offset of its wall clock */
     struct gs_list files;          /* file_sim.c */
     bool disk_full;
-    uint64_t stall_ns;                 /* the next piece of blocking work takes this much longer */
-    char *const *env;                  /* of the processes that start; may be NULL */
-    uint32_t client_uid, listener_uid; /* the users of all its sockets; 0: they are not reported */
+    uint64_t stall_ns;      /* the next piece of blocking work takes this much longer */
+    char *const *env;       /* of the processes that start; may be NULL */
+    uint32_t client_uid;    /* the user of all its connections */
+    bool hides_clients;     /* that user is not reported, as for a socket that is closed */
+    uint32_t listener_uid;  /* the user of all its listeners; 0: it is not reported */
     uint64_t client_cgroup; /* that of a listener is its port; cgroup N is the unit "uN.service" */
     uint64_t cgroup_shift;  /* is added for listeners */
     uint64_t reserved_path; /* its hash; see gs_file_reserve() */

@@ -336,7 +336,7 @@ tcp_stream_owner(const struct stream *s)
 {
     const struct machine *m = tcp_of((struct stream *)(uintptr_t)s)->end->machine;
 
-    return m->client_uid != 0 && tcp_stream_here(s)
+    return !m->hides_clients && tcp_stream_here(s)
                ? (struct gs_owner){ m->client_uid, m->client_cgroup }
                : GS_OWNER_NONE;
 }
