@@ -10,6 +10,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/config/codes.h"
+#include "mesh/config/text.h"
 
 _Static_assert(CONFIG_KEY_TEXT == BASE64_TEXT(CONFIG_KEY_BYTES), "a key in base64, and a NUL");
 
@@ -152,9 +153,16 @@ config_parse_keys(struct gs_slice text, const char *path, struct config_keys *ou
 {
     struct config_keys k = { gs_calloc(GOSSIP_KEYS_MAX, CONFIG_KEY_BYTES), 0 };
     size_t errors_before = problems->errors;
+    struct text_place at;
+    const char *wrong = text_decode(&text, &at);
     struct gs_slice line;
 
     _Static_assert(GOSSIP_KEYS_MAX == 16, "a message has this number");
+    if (wrong) {
+        gs_problems_add(problems, GS_SEV_ERROR, CODE_CONFIG_KEYS, path, at.line, at.column, NULL,
+                        "%s", wrong);
+        text = GS_SLICE_NONE;
+    }
     for (unsigned n = 1; gs_slice_cut(&text, '\n', &line); n++)
         take_line(&k, line, path, n, problems);
     if (k.count == 0 && !k.invite && problems->errors == errors_before)

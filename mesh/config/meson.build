@@ -15,6 +15,7 @@ config_sources = files(
     'diff.c',
     'json.c',
     'schema.c',
+    'text.c',
     'value.c',
     'value_print.c',
     'yaml.c',

@@ -25,6 +25,7 @@
 
 #include "mesh/config/codes.h"
 #include "mesh/config/yaml_text.h"
+#include "mesh/config/text.h"
 
 #define TEXT_BYTES_PER_NODE 128
 
@@ -85,24 +86,13 @@ refuse_limit(struct loader *l, const yaml_mark_t *mark, const char *what, size_t
            "%s; at most %zu are allowed", what, max);
 }
 
-/* Reports bytes that are not UTF-8. libyaml gives only their offset, so this computes the line and
- * column. */
+/* Reports a character that YAML forbids. libyaml gives only its offset. */
 static void
 refuse_bytes(struct loader *l)
 {
-    unsigned line = 1, column = 1;
+    struct text_place at = text_place_of(l->text, l->parser.problem_offset);
 
-    for (size_t i = 0; i < l->parser.problem_offset && i < l->text.len; i++) {
-        unsigned char byte = (unsigned char)l->text.ptr[i];
-
-        if (byte == '\n') {
-            line++;
-            column = 1;
-        } else if ((byte & 0xc0) != 0x80) {
-            column++;
-        }
-    }
-    refuse(l, CODE_YAML_SYNTAX, line, column, "%s (the file must be UTF-8 text)",
+    refuse(l, CODE_YAML_SYNTAX, at.line, at.column, "%s (the file must be UTF-8 text)",
            l->parser.problem);
 }
 
@@ -572,6 +562,8 @@ tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
     struct loader l = { .file = file, .arena = arena, .problems = problems };
     struct tree *docs[TREE_DOCS_MAX];
     size_t count = 0;
+    struct text_place at;
+    const char *wrong;
     char *copy;
 
     if (!text.ptr)
@@ -579,6 +571,10 @@ tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
     if (text.len > TREE_TEXT_MAX) {
         refuse(&l, CODE_YAML_LIMIT, 0, 0, "too large: %zu bytes; at most %u are allowed", text.len,
                TREE_TEXT_MAX);
+        return GS_E_MALFORMED;
+    }
+    if ((wrong = text_decode(&text, &at))) {
+        refuse(&l, CODE_YAML_SYNTAX, at.line, at.column, "%s", wrong);
         return GS_E_MALFORMED;
     }
     if (!yaml_parser_initialize(&l.parser))

@@ -90,8 +90,6 @@ yaml_text_prepare(struct gs_slice *text)
 {
     char *copy;
 
-    if (gs_slice_starts(*text, GS_SLICE("\xef\xbb\xbf")))
-        *text = gs_slice_from(*text, 3);
     if (!memmem(text->ptr, text->len, "\\u", 2))
         return NULL;
     copy = gs_alloc(text->len + 1);
