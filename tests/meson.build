@@ -19,7 +19,7 @@ escape = shared_module('escape', 'escape/escape.c', override_options: ['b_saniti
 # Files of tests/net in groups that run beside each other.
 net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'guests', 'holders',
-                  'identity', 'providers', 'output', 'routing', 'tcp', 'servers', 'dashboard', 'viewers'],
+                  'identity', 'keys', 'providers', 'output', 'routing', 'tcp', 'servers', 'dashboard', 'viewers'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances',
                   'agents', 'usage', 'cost', 'targets', 'inference'],
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',

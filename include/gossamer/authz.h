@@ -164,6 +164,8 @@ struct authz_source {
     /* The caller has no principal, but is a process on the machine of a node that has one. So its
      * request has not crossed the network as plaintext. */
     bool is_on_node;
+    /* The request is allowed only by an ALLOW rule that names the caller in `from`. */
+    bool needs_name;
     /* The valid tokens of the request. If there are several, the request must be allowed with each
      * of them. */
     uint32_t token_count;

@@ -88,6 +88,11 @@ struct origin {
      * it usually must not get the caller's credentials. origin_is_foreign() decides for a
      * request. */
     bool is_foreign;
+    /* An earlier target has the same URL and another key, so the caller's choice of a project or
+     * a workspace is not for this one. */
+    bool is_other_account;
+    /* Its headers_file was written for another host, so it has no headers, and gets no request. */
+    bool lacks_key;
     uint32_t apis;             /* the APIs of models that it speaks, from proxy_apis_of(); 0: any */
     struct gs_slice authority; /* sent as Host; empty: that of the request */
     bool preserves_host;       /* the Host of the request is sent instead, where that is safe */

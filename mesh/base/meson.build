@@ -71,6 +71,7 @@ base_os_sources = files(
     'os/channel_uv.c',
     'os/clock.c',
     'os/file_posix.c',
+    'os/file_users.c',
     'os/interfaces_uv.c',
     'os/listener_uv.c',
     'os/log.c',

@@ -27,11 +27,29 @@ authority_of(const struct config_target *t, struct gs_arena *a)
                                                 : gs_arena_printf(a, "%s:%u", host, t->port));
 }
 
+static bool
+is_same_server(const struct config_target *a, const struct config_target *b)
+{
+    return a->tls == b->tls && a->port == b->port && strcmp(a->host, b->host) == 0 &&
+           gs_slice_eq(gs_slice_str(a->path), gs_slice_str(b->path));
+}
+
+static bool
+is_other_account(const struct config_external *e, const struct config_target *t)
+{
+    const struct config_target *first = e->targets.items;
+
+    while (!is_same_server(first, t))
+        first++;
+    return t->headers_file &&
+           !gs_slice_eq(gs_slice_str(first->headers_file), gs_slice_str(t->headers_file));
+}
+
 static struct origin
 origin_of(const struct node *n, const struct config_external *e, const struct config_target *t,
           struct gs_arena *a)
 {
-    const struct config_target *first = &e->targets.items[0];
+    const struct config_target *file = n->newest_target(n, t);
     struct tls_policy *tls = t->tls ? gs_arena_zalloc(a, sizeof(*tls)) : NULL;
     struct gs_slice ns, service = config_target_service(e, t, &ns);
 
@@ -52,15 +70,15 @@ origin_of(const struct node *n, const struct config_external *e, const struct co
             gs_slice_str(service.len > 0 ? gs_arena_printf(a, "%.*s.%.*s.mesh",
                                                            GS_SLICE_FMT(service), GS_SLICE_FMT(ns))
                                          : ""),
-        .headers = n->newest_target(n, t)->headers,
-        .header_count = n->newest_target(n, t)->header_count,
+        .headers = file ? file->headers : NULL,
+        .header_count = file ? file->header_count : 0,
+        .lacks_key = !file,
+        .is_other_account = is_other_account(e, t),
         .is_target = true,
         /* A target is foreign if it differs from the service's first target, and then it does not
          * get the caller's credentials. A different path is enough to make a target foreign,
          * because a gateway serves each provider under a path of its own. */
-        .is_foreign = t->tls != first->tls || t->port != first->port ||
-                      strcmp(t->host, first->host) != 0 ||
-                      !gs_slice_eq(gs_slice_str(t->path), gs_slice_str(first->path)),
+        .is_foreign = !is_same_server(t, &e->targets.items[0]),
     };
 }
 

@@ -7,7 +7,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/seen.h>
 
-#define FEATURES_MAX 10
+#define FEATURES_MAX 14
 
 struct check_lines;
 struct config;

@@ -1,5 +1,6 @@
 /* header_files.c - reads all headers_files every few seconds, on the thread pool. A file that is
- * missing, empty or invalid keeps its former headers, because it may just be being written. */
+ * missing, invalid or has lost its key keeps its former headers, because it may just be being
+ * written. */
 #include "mesh/node/header_files.h"
 
 #include <gossamer/base/alloc.h>
@@ -9,7 +10,9 @@
 
 #include "mesh/config/config.h"
 #include "mesh/node/external.h"
+#include "mesh/node/key_hosts.h"
 #include "mesh/node/node.h"
+#include "mesh/node/reload.h"
 
 #define NAME "header-files"
 #define POLL_MS 2000
@@ -17,6 +20,7 @@
 struct file {
     struct config_target target; /* only its headers_file and its headers are set */
     struct gs_arena arena;       /* holds the path and the headers */
+    uint64_t used_ns;            /* when the version that is in use was written */
     bool is_valid;
     struct gs_why why; /* why the file is not valid */
 };
@@ -32,8 +36,13 @@ struct header_files {
     struct gs_work work;
     struct files reading; /* belongs to the pool's thread until on_read() */
     struct files changed; /* the files that changed since the configuration was read */
-    bool is_outdated;     /* `reading` may be older than the configuration */
-    bool is_failing, is_stopped;
+    /* The configuration as it is on disk now, if a file of `reading` is new; otherwise NULL. */
+    struct config *edited;
+    struct key_hosts hosts;
+    /* The first file that the last round has found not valid, and why; otherwise empty. */
+    struct gs_why ignored;
+    bool is_outdated; /* `reading` may be older than the configuration */
+    bool is_stopped;
 };
 
 static struct file **
@@ -63,49 +72,113 @@ clear(struct files *all)
     *all = (struct files){ NULL };
 }
 
-/* Iterates over the targets that have a file. Zero `at` to start. */
 static const struct config_target *
-next_target(const struct config *c, size_t at[static 2])
+newest_file(const struct header_files *h, const struct config_target *t)
 {
-    for (; at[0] < c->external.count; at[0]++, at[1] = 0) {
-        const struct config_targets *list = &c->external.items[at[0]].targets;
+    struct file **f = find(&h->changed, t->headers_file);
 
-        while (at[1] < list->count) {
-            if (list->items[at[1]++].headers_file)
-                return &list->items[at[1] - 1];
-        }
-    }
-    return NULL;
+    return f ? &(*f)->target : t;
+}
+
+static bool
+is_withheld(const struct header_files *h, const struct config_target *t)
+{
+    return t->headers_file && !key_hosts_allow(&h->hosts, t);
 }
 
 static const struct config_target *
 newest_target(const struct node *n, const struct config_target *t)
 {
     const struct header_files *h = feature_state(n, NAME);
-    struct file **f = find(&h->changed, t->headers_file);
 
-    return f ? &(*f)->target : t;
+    return is_withheld(h, t) ? NULL : newest_file(h, t);
 }
 
-void
+/* Returns true if a file has a new version. */
+static bool
+note_hosts(struct header_files *h)
+{
+    const struct config *c = h->node->config;
+    const struct config_target *t;
+    bool has_new;
+
+    for (size_t at[2] = { 0 }; (t = config_next_headers_file(c, at));) {
+        key_hosts_note(&h->hosts, c, t, newest_file(h, t));
+        if (is_withheld(h, t))
+            LOG_WARN("headers_file.withheld",
+                     "file=%s host=%s port=%u why=\"it was written for another host; write this "
+                     "host's key into it\"",
+                     t->headers_file, t->host, t->port);
+    }
+    has_new = h->hosts.is_changed;
+    key_hosts_save(&h->hosts, c);
+    return has_new;
+}
+
+bool
 header_files_forget(struct node *n)
 {
     struct header_files *h = feature_state(n, NAME);
 
     clear(&h->changed);
     h->is_outdated = true;
+    return note_hosts(h);
 }
 
-static bool
-is_in_use(const struct header_files *h, const struct file *f)
+const char *
+header_files_ignored(const struct node *n)
+{
+    const struct header_files *h = feature_state(n, NAME);
+
+    return h->ignored.text[0] ? h->ignored.text : NULL;
+}
+
+/* Returns the headers that the targets with this file have now. */
+static const struct config_target *
+find_in_use(const struct header_files *h, const char *path)
 {
     const struct config_target *t;
 
-    for (size_t at[2] = { 0 }; (t = next_target(h->node->config, at));) {
-        if (strcmp(t->headers_file, f->target.headers_file) == 0)
-            return config_same_headers(newest_target(h->node, t), &f->target);
+    for (size_t at[2] = { 0 }; (t = config_next_headers_file(h->node->config, at));) {
+        if (strcmp(t->headers_file, path) == 0)
+            return newest_file(h, t);
     }
-    return true;
+    return NULL;
+}
+
+/* Does `a` have a host with this file that `b` lacks? */
+static bool
+has_further_host(const struct config *a, const struct config *b, const char *path)
+{
+    const struct config_target *t, *other;
+
+    for (size_t at[2] = { 0 }; (t = config_next_headers_file(a, at));) {
+        bool is_further = strcmp(t->headers_file, path) == 0;
+
+        for (size_t k[2] = { 0 }; is_further && (other = config_next_headers_file(b, k));)
+            is_further = strcmp(other->headers_file, path) != 0 ||
+                         key_hosts_host(other) != key_hosts_host(t);
+        if (is_further)
+            return true;
+    }
+    return false;
+}
+
+/* Finds the further reasons for which a new version must not replace the one in use. */
+static void
+review(const struct header_files *h, struct file *f, const struct config_target *in_use)
+{
+    const struct config *c = h->node->config;
+    const char *path = f->target.headers_file, *wrong = NULL;
+
+    if (config_has_key(in_use) && !config_has_key(&f->target))
+        wrong = "it has no key any more";
+    else if (h->edited && has_further_host(h->edited, c, path) &&
+             has_further_host(c, h->edited, path))
+        wrong = "the configuration file gives it to another host; reload the node";
+    f->is_valid = !wrong;
+    if (wrong)
+        (void)gs_refuse(&f->why, GS_E_INVALID, "%s", wrong);
 }
 
 /* The configuration keeps the key that the file had at the last reload. Nothing uses that once the
@@ -115,7 +188,7 @@ wipe_configured(const struct header_files *h, const char *path)
 {
     const struct config_target *t;
 
-    for (size_t at[2] = { 0 }; (t = next_target(h->node->config, at));) {
+    for (size_t at[2] = { 0 }; (t = config_next_headers_file(h->node->config, at));) {
         for (uint32_t i = 0; strcmp(t->headers_file, path) == 0 && i < t->header_count; i++)
             explicit_bzero((void *)(uintptr_t)t->headers[i].value.ptr, t->headers[i].value.len);
     }
@@ -124,37 +197,60 @@ wipe_configured(const struct header_files *h, const char *path)
 static void
 read_files(struct gs_work *w)
 {
-    const struct files *all = &GS_CONTAINER(w, struct header_files, work)->reading;
+    struct header_files *h = GS_CONTAINER(w, struct header_files, work);
+    bool has_new = false;
 
-    for (struct file **f = all->items; f < all->items + all->count; f++)
-        (*f)->is_valid = config_reread_headers(&(*f)->target, &(*f)->arena, &(*f)->why);
+    GS_VEC_EACH_POINTER(struct file, f, &h->reading) {
+        f->is_valid = config_reread_headers(&f->target, &f->arena, &f->why);
+        has_new = has_new || (f->is_valid && f->target.written_ns != f->used_ns);
+    }
+    h->edited = has_new ? node_reload_peek(h->node->reload) : NULL;
+}
+
+/* Takes the file out of `reading` and returns true if it has a new version that is valid. */
+static bool
+take_file(struct header_files *h, struct file **at, bool was_failing)
+{
+    struct file *f = *at, **place;
+    const struct config_target *in_use = find_in_use(h, f->target.headers_file);
+
+    if (!in_use || (f->is_valid && f->target.written_ns == in_use->written_ns &&
+                    config_same_headers(in_use, &f->target)))
+        return false;
+    if (f->is_valid)
+        review(h, f, in_use);
+    if (!f->is_valid) {
+        if (!h->ignored.text[0])
+            (void)gs_refuse(&h->ignored, GS_E_INVALID, "%.120s (%.120s)", f->target.headers_file,
+                            f->why.text);
+        if (!was_failing)
+            LOG_WARN("headers_file.ignored", "file=%s why=\"%s\"", f->target.headers_file,
+                     f->why.text);
+        return false;
+    }
+    if (!config_same_headers(in_use, &f->target))
+        LOG_INFO("headers_file.changed", "file=%s", f->target.headers_file);
+    place = find(&h->changed, f->target.headers_file);
+    *at = place ? *place : NULL;
+    *(place ?: GS_VEC_PUSH(&h->changed)) = f;
+    wipe_configured(h, f->target.headers_file);
+    return true;
 }
 
 static void
 on_read(struct gs_work *w)
 {
     struct header_files *h = GS_CONTAINER(w, struct header_files, work);
-    bool was_failing = h->is_failing, has_changed = false;
+    bool was_failing = h->ignored.text[0] != '\0', has_changed = false;
 
-    h->is_failing = false;
-    for (size_t i = 0; i < h->reading.count && !h->is_outdated && !h->is_stopped; i++) {
-        struct file *f = h->reading.items[i], **place;
-
-        h->is_failing |= !f->is_valid;
-        if (!f->is_valid && !was_failing)
-            LOG_WARN("headers_file.ignored", "file=%s why=\"%s\"", f->target.headers_file,
-                     f->why.text);
-        if (!f->is_valid || is_in_use(h, f))
-            continue;
-        LOG_INFO("headers_file.changed", "file=%s", f->target.headers_file);
-        place = find(&h->changed, f->target.headers_file);
-        h->reading.items[i] = place ? *place : NULL;
-        *(place ?: GS_VEC_PUSH(&h->changed)) = f;
-        wipe_configured(h, f->target.headers_file);
-        has_changed = true;
-    }
+    h->ignored.text[0] = '\0';
+    for (size_t i = 0; i < h->reading.count && !h->is_outdated && !h->is_stopped; i++)
+        has_changed = take_file(h, &h->reading.items[i], was_failing) || has_changed;
     clear(&h->reading);
+    config_free(h->edited);
+    h->edited = NULL;
     if (has_changed) {
+        (void)note_hosts(h);
         external_configure(h->node);
         (void)node_records_flush(h->node->records);
     }
@@ -168,7 +264,7 @@ on_timer(struct gs_timer *timer)
     struct header_files *h = GS_CONTAINER(timer, struct header_files, timer);
     const struct config_target *t;
 
-    for (size_t at[2] = { 0 }; (t = next_target(h->node->config, at));) {
+    for (size_t at[2] = { 0 }; (t = config_next_headers_file(h->node->config, at));) {
         struct file *f;
 
         if (find(&h->reading, t->headers_file))
@@ -176,6 +272,7 @@ on_timer(struct gs_timer *timer)
         f = *GS_VEC_PUSH(&h->reading) = gs_zalloc(sizeof(*f));
         gs_arena_init(&f->arena, NULL, 0, 1024);
         f->target.headers_file = gs_arena_strdup(&f->arena, gs_slice_str(t->headers_file));
+        f->used_ns = newest_file(h, t)->written_ns;
     }
     h->is_outdated = false;
     if (h->reading.count > 0)
@@ -193,6 +290,7 @@ create(struct node *n)
 
     *h = (struct header_files){ n, .work = { read_files, on_read } };
     n->newest_target = newest_target;
+    (void)note_hosts(h);
     gs_timer_init(&h->timer, on_timer);
     return h;
 }
@@ -229,13 +327,16 @@ stop(void *self)
 static void
 destroy(void *self)
 {
-    clear(&((struct header_files *)self)->changed);
-    gs_free(self);
+    struct header_files *h = self;
+
+    clear(&h->changed);
+    key_hosts_fini(&h->hosts);
+    gs_free(h);
 }
 
 const struct feature header_files_feature = {
     .name = NAME,
-    .stage = FEATURE_HAS_LOOP,
+    .stage = FEATURE_PREPARED,
     .create = create,
     .start = start,
     .stop = stop,

@@ -8,5 +8,7 @@
 extern const struct feature header_files_feature;
 
 /* Drops the headers that were read here. Call it after a reload, which has read all files
- * itself. */
-void header_files_forget(struct node *n);
+ * itself, and before the targets are used. Returns true if one of those files is new. */
+bool header_files_forget(struct node *n);
+/* Returns "PATH (REASON)" for a file whose content the node does not use, or NULL. */
+const char *header_files_ignored(const struct node *n);

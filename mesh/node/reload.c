@@ -24,6 +24,7 @@
 #include "mesh/node/dataplane.h"
 #include "mesh/node/external.h"
 #include "mesh/node/header_files.h"
+#include "mesh/node/key_hosts.h"
 #include "mesh/node/running.h"
 #include "mesh/instances/services.h"
 #include "mesh/instances/workloads.h"
@@ -221,9 +222,9 @@ apply(struct node_reload *l)
     if (keys.len > 0) {
         apply_log(&r->node);
         node_proxy_configure(&r->node);
-        header_files_forget(&r->node);
-        external_configure(&r->node);
     }
+    if (header_files_forget(&r->node) || keys.len > 0)
+        external_configure(&r->node);
     key_files_reload(r->node.identity);
     node_workloads_put(r->node.workloads, SOURCE_CONFIG, "",
                        node_workloads_of(r->node.workloads, c));
@@ -241,15 +242,27 @@ apply(struct node_reload *l)
 
 /* ---- reading ---- */
 
+struct config *
+node_reload_peek(const struct node_reload *l)
+{
+    GS_PROBLEMS_LOCAL(problems);
+    struct config *c;
+
+    return config_load(&l->opts, &c, &problems) == GS_E_OK ? c : NULL;
+}
+
 static void
 run(struct gs_work *w)
 {
     struct node_reload *l = GS_CONTAINER(w, struct node_reload, work);
     const struct node *n = &l->running->node;
+    struct gs_why why;
 
     l->read = config_load(&l->opts, &l->fresh, &l->problems);
     if (l->read == GS_E_OK)
         l->read = keys_apply_invite(l->fresh, &n->id, &l->problems);
+    if (l->read == GS_E_OK && (l->read = key_hosts_check(l->fresh, &why)) != GS_E_OK)
+        GS_PROBLEM(&l->problems, GS_SEV_ERROR, CODE_CONFIG_FILE, "%s", why.text);
     if (l->read == GS_E_OK && !gs_slice_eq(l->fresh->invite.text, n->config->invite.text)) {
         GS_PROBLEM(&l->problems, GS_SEV_ERROR, CODE_CONFIG_RESTART,
                    "SIGHUP cannot change the invite of a node");

@@ -14,6 +14,7 @@
 #include "mesh/host/build_text.h"
 #include "mesh/host/dir.h"
 #include "mesh/node/external.h"
+#include "mesh/node/key_hosts.h"
 #include "mesh/takeover/parts.h"
 #include "mesh/history/journal.h"
 
@@ -110,7 +111,9 @@ on_hello(struct takeover *t, const struct message *m)
 {
     struct gs_why why;
 
-    if (check_hello(t->node, m, &why) != GS_E_OK || running_prepare(t->running, &why) != GS_E_OK) {
+    if (check_hello(t->node, m, &why) != GS_E_OK ||
+        key_hosts_check(t->node->config, &why) != GS_E_OK ||
+        running_prepare(t->running, &why) != GS_E_OK) {
         fail(t, why.text);
         return;
     }

@@ -167,6 +167,7 @@ holder_stream_begin(struct in_stream *is, struct side *downstream, struct head *
     route->is_from_full_node = in_link_is_full(is->link);
     route->is_last_holder = holder_read_is_last(h);
     route->was_rerouted = holder_read_is_rerouted(h);
+    route->source.key_use = holder_read_key_use(h);
     route->subset = d.subset;
     route->from = &from;
     route->called_host = d.to.vhost;

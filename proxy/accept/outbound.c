@@ -10,6 +10,7 @@
 #include <gossamer/base/listener.h>
 
 #include "proxy/accept/callers.h"
+#include "proxy/accept/key_use.h"
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/limits.h"
@@ -197,6 +198,8 @@ outbound_route(struct outbound_port *port, struct side *downstream, struct head 
     if (port->pod && (!d.service || d.service != d.to.service || d.service->kind != SERVICE_ENTRY))
         route->original.family = 0;
     route->service = d.service;
+    if (key_use_matters(&d) && !route->is_inner) /* an inner request inherits the result */
+        route->source.key_use = key_use_decide(port, side_conn(downstream), q, &d, route);
     if (route->has_node_key && route_leads_elsewhere(&d, route)) {
         d.action = ROUTE_REFUSE;
         d.refused = REASON_DENIED;

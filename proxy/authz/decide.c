@@ -434,6 +434,17 @@ one_holds(const struct authz_policy *p, const struct authz_rule *u,
     return count == 0;
 }
 
+/* A source that only excludes some callers names none. */
+static bool
+names_caller(const struct authz_policy *p, const struct authz_rule *u, const struct request *r)
+{
+    GS_EACH(const struct authz_clause, c, u->from, u->from_count) {
+        if (GS_ANY(i, c->count, !c->conditions[i].negated) && one_holds(p, u, c, 1, r))
+            return true;
+    }
+    return false;
+}
+
 enum scope { ENFORCED, WITH_DRY_RUN };
 
 /* Returns the name of the first matching rule among the policies with this action. If there are
@@ -452,6 +463,8 @@ find_rule(const struct request *r, enum authz_action action, enum scope scope)
         none = &r->ruleset->fallback;
         for (const struct authz_rule *u = p->rules; u < p->rules + p->rule_count; u++) {
             if (r->head->is_connect && action == AUTHZ_ALLOW && rule_needs_http(u))
+                continue;
+            if (r->from->needs_name && action == AUTHZ_ALLOW && !names_caller(p, u, r))
                 continue;
             if (one_holds(p, u, u->from, u->from_count, r) &&
                 one_holds(p, u, u->to, u->to_count, r) && one_holds(p, u, &u->when, 1, r))
@@ -477,8 +490,8 @@ update_verdict(struct authz_verdict *v, const struct request *r, enum scope scop
         return;
     }
     by = find_rule(r, AUTHZ_ALLOW, scope);
-    if (by == fallback)
-        *v = (struct authz_verdict){ AUTHZ_DENIED, by };
+    if (by == fallback || (!by && r->from->needs_name))
+        *v = (struct authz_verdict){ AUTHZ_DENIED, fallback };
     else if (!v->by)
         v->by = by ? by : fallback;
 }

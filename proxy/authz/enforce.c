@@ -30,12 +30,21 @@
 #include "proxy/exchange/begin.h"
 #include "proxy/exchange/egress.h"
 #include "proxy/exchange/hold.h"
+#include "proxy/exchange/origin.h"
 #include "proxy/exchange/pace.h"
 #include "proxy/exchange/request.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/state/secure.h"
 
 #define LOGGED_BYTES 120 /* how much is logged of each text that a client chooses */
+
+#define KEY_NOT_FOR_CALLER                                                                         \
+    "denied: this caller may not use the provider's key; run it with gossamer exec --as NAME, "    \
+    "give it a service, add its user to the group of the admin socket, or name it in `from` of "   \
+    "an ALLOW policy"
+#define KEY_NOT_FOR_PAGE                                                                           \
+    "denied: a web page may not use the provider's key; remove the Origin header, or allow that "  \
+    "origin in a route's corsPolicy"
 
 /* ---- who has called ---- */
 
@@ -63,9 +72,10 @@ source_of(const struct exchange *x)
 
     if (s->anonymous || s->client.family != 0)
         return (struct authz_source){ principal_of(x), s->client, s->unidentified,
-                                      is_on_node(x->worker, s) };
+                                      is_on_node(x->worker, s), x->attempt.needs_name };
     return (struct authz_source){ principal_of(x),
-                                  s->node ? s->node->addr : x->worker->root->settings.address };
+                                  s->node ? s->node->addr : x->worker->root->settings.address,
+                                  .needs_name = x->attempt.needs_name };
 }
 
 struct field
@@ -138,6 +148,17 @@ is_ambiguous(struct gs_slice path)
     return path_next_reading(&all, &path) && (!path.ptr || path_next_reading(&all, &path));
 }
 
+/* Would the policies allow the request, if it needed no key? */
+static bool
+lacks_only_name(const struct exchange *x, const struct endpoint *e, struct authz_source from)
+{
+    if (!from.needs_name)
+        return false;
+    from.needs_name = false;
+    return authz_decide(e->ruleset, &from, secure_trust_domain(x->worker), &x->head)
+               .enforced.result == AUTHZ_ALLOWED;
+}
+
 /* Counts and logs a verdict, and ends the exchange if the verdict forbids the request. */
 static void
 apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_source *from,
@@ -149,7 +170,10 @@ apply_verdict(struct exchange *x, const struct endpoint *e, const struct authz_s
     counts_add(x->worker, e->service, v, from);
     if (v.result == AUTHZ_ALLOWED || v.result == AUTHZ_WOULD_ALLOW)
         return;
-    len = strlen(authz_describe(e->ruleset, v, from, why));
+    if (v.result == AUTHZ_DENIED && lacks_only_name(x, e, *from))
+        len = (size_t)snprintf(why, sizeof(why), KEY_NOT_FOR_CALLER);
+    else
+        len = strlen(authz_describe(e->ruleset, v, from, why));
     if (v.result == AUTHZ_DENIED && e->ruleset->reads_path && is_ambiguous(x->head.path))
         (void)snprintf(why + len, sizeof(why) - len,
                        "; the path is ambiguous, and each reading of it must be allowed");
@@ -496,9 +520,31 @@ pass_ruleset(struct exchange *x, const struct endpoint *e)
     return step_then(d.enforced.result == AUTHZ_ALLOWED ? THEN_NEXT : THEN_ENDED);
 }
 
+static struct step_result
+refuse_key(struct exchange *x, const struct endpoint *e, const char *why)
+{
+    struct authz_source from = source_of(x);
+
+    record_refused(x, e, &from);
+    log_verdict(x, AUTHZ_DENIED, why);
+    return step_refuse(REASON_DENIED, why);
+}
+
+/* The bytes of a tunnel get no key. */
+static enum key_use
+key_use_of(const struct exchange *x)
+{
+    const struct origin *o = x->attempt.endpoint->origin;
+
+    if (!o || x->route.source.key_use == KEY_ALLOWED || x->head.is_connect || !origin_has_key(o))
+        return KEY_ALLOWED;
+    return x->route.source.key_use;
+}
+
 struct step_result
 enforce_admit(struct exchange *x)
 {
+    enum key_use key_use = key_use_of(x);
     const struct endpoint *e = NULL;
     struct authz_source from;
 
@@ -509,6 +555,9 @@ enforce_admit(struct exchange *x)
         e = x->attempt.endpoint;
     if (e->excluded != EXCLUDE_NONE) /* the endpoint was excluded after it had been chosen */
         return step_refuse(REASON_EXCLUDED, NULL);
+    x->attempt.needs_name = key_use == KEY_IF_NAMED;
+    if (key_use == KEY_NEVER || (key_use == KEY_IF_NAMED && !e->ruleset))
+        return refuse_key(x, e, key_use == KEY_NEVER ? KEY_NOT_FOR_PAGE : KEY_NOT_FOR_CALLER);
     if (!gs_list_linked(&x->attempt.admitted)) /* it is linked after a wait */
         gs_list_push_back(&x->worker->exchanges.admitted, &x->attempt.admitted);
     if (e->ruleset)

@@ -216,6 +216,7 @@ reset_connection(struct exchange *x)
     a->held_ns = 0;
     a->node_reason = REASON_NONE;
     a->is_corporate = a->is_charged = a->is_inner = a->needs_new_connection = false;
+    a->is_unprocessed = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);
@@ -231,6 +232,16 @@ fail_attempt(struct exchange *x, enum reason r)
 
 static bool retry(struct exchange *x, const struct failure *why);
 
+/* Moves on to the next target, without blaming this one. */
+static struct step_result
+skip_target(struct exchange *x, enum reason r, const char *failure)
+{
+    x->worker->upstream.failure = failure;
+    if (!retry(x, &(struct failure){ r, REQUEST_UNPROCESSED, .is_listed = true }))
+        fail_exchange(x, r);
+    return step_then(THEN_ENDED);
+}
+
 /* A target that is a service of the mesh needs no connection (inner.h). */
 static struct step_result
 use_service(struct exchange *x, enum inner_target found)
@@ -238,12 +249,8 @@ use_service(struct exchange *x, enum inner_target found)
     x->attempt.proxied_to = NULL;
     if (found == INNER_FOUND)
         return step_then(THEN_NEXT);
-    if (found == INNER_BARRED) { /* this must not eject the target for this node's own callers */
-        x->worker->upstream.failure = "a holder sends no calls of other nodes into the mesh";
-        if (!retry(x, &(struct failure){ REASON_DNS, REQUEST_UNPROCESSED, .is_listed = true }))
-            fail_exchange(x, REASON_DNS);
-        return step_then(THEN_ENDED);
-    }
+    if (found == INNER_BARRED) /* this must not eject the target for this node's own callers */
+        return skip_target(x, REASON_DNS, "a holder sends no calls of other nodes into the mesh");
     x->worker->upstream.failure = "the mesh has no such service on this port";
     return fail_attempt(x, REASON_DNS);
 }
@@ -260,6 +267,8 @@ attempt_connect(struct exchange *x)
 
     reset_connection(x);
     connection_describe(x, &a->waiter.options);
+    if (a->endpoint->origin && a->endpoint->origin->lacks_key)
+        return skip_target(x, REASON_KEY_WITHHELD, NULL);
     if (a->endpoint->origin && a->endpoint->origin->service.len > 0 && !x->head.is_connect &&
         (found = inner_find(x)) != INNER_NONE)
         return use_service(x, found);

@@ -11,6 +11,13 @@
 /* Which of its two exchanges a call to a shared provider has on this node; see holder.h. */
 enum holder_side { NO_HOLDER, TO_HOLDER, AT_HOLDER };
 
+/* May the node add a provider's key to a request? ../accept/key_use.h decides that. */
+enum key_use {
+    KEY_IF_NAMED, /* only if an enforced ALLOW names the caller in `from` */
+    KEY_ALLOWED,
+    KEY_NEVER, /* a web page has made the request */
+};
+
 struct exchange_source { /* who has sent a request */
     /* The other node that has sent the request. NULL if the sender is not a node, in which case
      * route.caller identifies it. */
@@ -29,6 +36,7 @@ struct exchange_source { /* who has sent a request */
     bool may_be_tool;
     bool is_untrusted;     /* `node` is set, but is no full node of this mesh */
     bool is_for_tenant;    /* the node fetches a URL that a tenant has chosen */
+    uint8_t key_use;       /* enum key_use */
     uint32_t line;         /* with `node`: the sender's line in the queues for slots */
     struct gs_addr client; /* the address of an anonymous sender or of a pod; otherwise family 0 */
     uint64_t netns;        /* the network namespace of the sending pod on this node, or 0 */

@@ -14,7 +14,9 @@
 #define MORE_LABELS "*" /* an item which stands for labels that are left out */
 #define NOTE_LAST ":last"
 #define NOTE_REROUTED ":rerouted"
-#define NOTE_RULE ":rule=" /* then INDEX.HASH, with the hash of the rule's name */
+#define NOTE_PAGE ":page"         /* KEY_NEVER */
+#define NOTE_STRANGER ":stranger" /* KEY_IF_NAMED */
+#define NOTE_RULE ":rule="        /* then INDEX.HASH, with the hash of the rule's name */
 
 /* ---- the caller ---- */
 
@@ -54,6 +56,9 @@ holder_describe_call(const struct exchange *x, bool has_other, struct gs_arena *
     else if (x->route.rule)
         (void)gs_buf_printf(&text, "," NOTE_RULE "%u.%" PRIu64, x->route.rule_index,
                             hash_name(x->route.rule));
+    if (x->route.source.key_use != KEY_ALLOWED)
+        (void)gs_buf_put_str(&text, x->route.source.key_use == KEY_NEVER ? "," NOTE_PAGE
+                                                                         : "," NOTE_STRANGER);
     if (x->affinity.session || !has_other)
         (void)gs_buf_put_str(&text, "," NOTE_LAST);
     return (struct field){ GS_SLICE(FIELD_FROM), gs_arena_copy(arena, gs_buf_slice(&text)),
@@ -128,6 +133,16 @@ holder_read_is_rerouted(const struct head *h)
     struct gs_slice value;
 
     return find_note(h, GS_SLICE(NOTE_REROUTED), &value);
+}
+
+enum key_use
+holder_read_key_use(const struct head *h)
+{
+    struct gs_slice value;
+
+    if (find_note(h, GS_SLICE(NOTE_PAGE), &value))
+        return KEY_NEVER;
+    return find_note(h, GS_SLICE(NOTE_STRANGER), &value) ? KEY_IF_NAMED : KEY_ALLOWED;
 }
 
 /* ---- handing a call back ---- */

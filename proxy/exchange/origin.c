@@ -6,10 +6,14 @@
 
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/exchange/key_mask.h"
+#include "proxy/exchange/request.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
 #include "proxy/upstream/dial.h"
+
+#define LONG_KEY_BYTES 16 /* no ordinary word is this long */
 
 /* Returns the request's host without port and brackets, or "" if a rule has made it invalid. */
 static const char *
@@ -220,15 +224,33 @@ query_chooses_account(struct gs_slice path, bool has_lost_key)
            gs_slice_contains(query, "%");
 }
 
-/* Returns the first target that speaks the API, or whose vendor is unknown; or else NULL. */
+/* Does the target's host or name show that it is this API's vendor? The models that it serves are
+ * only a hint, because others serve them too. */
+static bool
+is_vendor(const struct origin *o, const struct api *api)
+{
+    uint32_t apis = api_find_signs(o->host, API_SIGN_TARGET);
+
+    if (apis == 0 && o->name.len > 0)
+        apis = api_find_signs(o->name, API_SIGN_TARGET);
+    return apis & 1U << api->id;
+}
+
+static bool
+may_speak(const struct origin *o, const struct api *api)
+{
+    return o->apis == 0 || (o->apis & 1U << api->id);
+}
+
+/* Returns the first target that passes the test, or NULL. */
 static const struct endpoint *
-first_to_speak(const struct service *s, const struct api *api)
+find_first(const struct service *s, const struct api *api,
+           bool (*test)(const struct origin *o, const struct api *api))
 {
     const struct endpoint *first = NULL;
 
     GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
-        if ((!first || e->priority < first->priority) &&
-            (e->origin->apis == 0 || (e->origin->apis & 1U << api->id)))
+        if ((!first || e->priority < first->priority) && test(e->origin, api))
             first = e;
     }
     return first;
@@ -242,30 +264,37 @@ is_same_server(const struct endpoint *a, const struct endpoint *b)
            gs_slice_eq(a->origin->base_path, b->origin->base_path);
 }
 
-/* With several vendors, a caller writes its credentials for the first target that speaks its API,
- * which need not be the first one of the list. Only the request's head decides that. The model does
- * not show whose key it is, because a mistyped name reaches another target. */
+/* With several vendors, a caller writes its credentials for the vendor of the API that it speaks,
+ * which need not be the first target of the list. Only the request's head decides that. The model
+ * does not show whose key it is, because a mistyped name reaches another target. */
 bool
 origin_is_foreign(const struct exchange *x)
 {
-    const struct endpoint *e = x->attempt.endpoint, *owner;
+    const struct endpoint *e = x->attempt.endpoint, *first, *vendor;
+    const struct api *api;
 
     /* If the caller has called another host, its credentials are for that host. They have got this
      * far because the first target of the list stands for it (secrets_may_move()). */
     if (x->route.service->kind != SERVICE_TARGETS || x->route.service->endpoint_count == 1 ||
         route_is_rerouted(&x->route) || (api_path_of(x->head.path)->traits & API_COMMON))
         return e->origin->is_foreign;
-    owner = first_to_speak(x->route.service, api_of(&x->head));
-    if (!owner || !owner->origin->is_foreign)
+    api = api_of(&x->head);
+    first = find_first(x->route.service, api, may_speak);
+    if (!first)
         return e->origin->is_foreign;
     /* The request shows no vendor. If it asks for the list, it goes to all targets, and its key may
      * be for the first one or for OpenAI. So neither gets it, unless OpenAI needs none. */
     if (!api_find(&x->head))
         return e->origin->is_foreign ||
-               (model_read_is_list(&x->head) && !replaces_key(owner->origin));
-    /* A later target gets the key only if it is known to be that vendor's. */
-    return owner->origin->apis == 0 || owner->origin->apis == UINT32_MAX ||
-           !is_same_server(e, owner);
+               (first->origin->is_foreign && model_read_is_list(&x->head) &&
+                !replaces_key(first->origin));
+    /* A target for all models may be a gateway, and the key may be for that. */
+    if (first->origin->apis == 0 || first->origin->apis == UINT32_MAX)
+        return first->origin->is_foreign || e->origin->is_foreign;
+    vendor = find_first(x->route.service, api, is_vendor);
+    if (!first->origin->is_foreign && (!vendor || replaces_key(vendor->origin)))
+        return e->origin->is_foreign;
+    return !vendor || !is_same_server(e, vendor);
 }
 
 bool
@@ -281,6 +310,7 @@ origin_has_callers_key(const struct exchange *x)
         bool kept = secrets_is_credential(name) && !origin_is_foreign(x);
 
         kept = kept && !(secrets_is_provider_key(name) && replaces_key(o));
+        kept = kept && !(o->is_other_account && api_has_word(API_ACCOUNT_HEADER, name));
         for (uint32_t k = 0; kept && k < o->header_count; k++)
             kept = !gs_slice_eq_nocase(o->headers[k].name, x->head.fields[i].name);
         if (kept)
@@ -396,6 +426,74 @@ host_for(const struct exchange *x, const struct origin *o, struct gs_slice asked
     return o->authority.len > 0 ? o->authority : asked;
 }
 
+/* Does the header list the features that a request turns on, as anthropic-beta does? */
+static bool
+is_list(struct gs_slice name)
+{
+    return gs_slice_ends_among_nocase(name, "-beta -betas");
+}
+
+static bool
+has_item(struct gs_slice list, struct gs_slice wanted)
+{
+    for (struct gs_slice item; gs_slice_cut(&list, ',', &item);) {
+        if (gs_slice_eq(gs_slice_trim(item), wanted))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the target's list, followed by the further items that the caller has listed. */
+static struct gs_slice
+join_lists(const struct field *set, const struct head *asked, struct gs_arena *arena)
+{
+    GS_BUF_LOCAL(list, 2 * HEAD_BYTES_MAX);
+
+    (void)gs_buf_put_slice(&list, set->value);
+    GS_EACH(const struct field, f, asked->fields, asked->count) {
+        struct gs_slice rest = f->value, item;
+
+        while (gs_slice_eq_nocase(f->name, set->name) && gs_slice_cut(&rest, ',', &item)) {
+            if ((item = gs_slice_trim(item)).len > 0 && !has_item(set->value, item))
+                (void)gs_buf_printf(&list, ",%.*s", GS_SLICE_FMT(item));
+        }
+    }
+    return gs_arena_copy(arena, gs_buf_slice(&list));
+}
+
+/* The target's headers replace the caller's. But a request may need the features that its caller
+ * has listed, so those stay. */
+static void
+set_headers(const struct exchange *x, const struct origin *o, struct head *h,
+            struct gs_arena *arena)
+{
+    const struct head asked = *h;
+
+    rule_edit_headers(h, &x->head,
+                      &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
+                      arena);
+    GS_EACH(const struct header_value, v, o->headers, o->header_count) {
+        const struct field *f = is_list(v->name) ? head_find(h, v->name) : NULL;
+
+        if (f)
+            h->fields[f - h->fields].value = join_lists(f, &asked, arena);
+    }
+}
+
+static void
+remove_account(struct head *h, struct gs_arena *arena)
+{
+    struct field *kept = gs_arena_alloc(arena, (h->count + 1) * sizeof(*kept));
+    size_t count = 0;
+
+    GS_EACH(const struct field, f, h->fields, h->count) {
+        if (!api_has_word(API_ACCOUNT_HEADER, f->name))
+            kept[count++] = *f;
+    }
+    h->fields = kept;
+    h->count = count;
+}
+
 void
 origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena)
 {
@@ -407,10 +505,10 @@ origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena)
                          (o->base_path.len == 0 || !may_leave_base_path(h->path));
     if (x->attempt.has_key && replaces_key(o))
         secrets_remove_provider_key(h, arena);
+    if (o->is_other_account)
+        remove_account(h, arena);
     if (x->attempt.has_key)
-        rule_edit_headers(h, &x->head,
-                          &(struct header_edits){ .set = o->headers, .set_count = o->header_count },
-                          arena);
+        set_headers(x, o, h, arena);
     if (o->base_path.len > 0)
         prefix_path(h, o->base_path, arena);
     if (o->query.len > 0 && h->path.ptr[0] != '*')
@@ -429,10 +527,9 @@ key_in(const struct header_value *header) /* what follows "Bearer" */
 static bool
 is_key(const struct header_value *header)
 {
-    return (key_in(header).len >= 16 &&
-            !gs_slice_among_nocase(header->name,
-                                   "accept anthropic-beta content-type http-referer user-agent")) ||
-           secrets_is_credential(header->name);
+    return (key_in(header).len >= LONG_KEY_BYTES && !is_list(header->name) &&
+            !gs_slice_among_nocase(header->name, "accept content-type http-referer user-agent")) ||
+           secrets_is_credential(header->name) || secrets_has_secret_name(header->name);
 }
 
 bool
@@ -441,26 +538,43 @@ origin_has_key(const struct origin *o)
     return GS_ANY(i, o->header_count, is_key(&o->headers[i]));
 }
 
-struct gs_slice
-origin_keys(struct exchange *x)
+/* Does it have 12 letters and digits in a row, with a digit among them, as a generated key has? */
+static bool
+looks_random(struct gs_slice value)
+{
+    size_t run = 0;
+    bool has_digit = false;
+
+    for (size_t i = 0; i < value.len && !(run >= 12 && has_digit); i++) {
+        bool goes_on = gs_is_alnum(value.ptr[i]);
+
+        run = goes_on ? run + 1 : 0;
+        has_digit = goes_on && (has_digit || value.ptr[i] <= '9');
+    }
+    return run >= 12 && has_digit;
+}
+
+/* The id of a project, or the name of an application, also occurs in good responses, and a client
+ * may need it there. */
+static bool
+is_only_key(const struct header_value *header)
+{
+    return key_in(header).len >= LONG_KEY_BYTES &&
+           !api_has_word(API_ACCOUNT_HEADER, header->name) &&
+           (secrets_is_in_header(header->name, header->value) ||
+            secrets_has_secret_name(header->name) || looks_random(key_in(header)));
+}
+
+void
+origin_mask_keys(const struct exchange *x, struct key_mask *m)
 {
     const struct origin *o = x->attempt.has_key ? x->attempt.endpoint->origin : NULL;
-    struct gs_slice keys = GS_SLICE("");
-    struct gs_buf lines;
 
-    gs_buf_init_secret(&lines, HEAD_BYTES_MAX);
     for (uint32_t i = 0; o && i < o->header_count; i++) {
-        struct gs_slice key = key_in(&o->headers[i]);
-
-        if (key.len > 0 && is_key(&o->headers[i])) {
-            (void)gs_buf_put_slice(&lines, key);
-            (void)gs_buf_put_str(&lines, "\n");
-        }
+        if (is_key(&o->headers[i]))
+            key_mask_add(m, key_in(&o->headers[i]),
+                         is_only_key(&o->headers[i]) ? KEY_EVERYWHERE : KEY_IN_ERRORS);
     }
-    if (lines.len > 0)
-        keys = gs_arena_copy_secret(&x->arena, gs_buf_slice(&lines));
-    gs_buf_fini(&lines);
-    return keys;
 }
 
 /* Removes the prefix if it ends with a whole segment of the URL. */
@@ -486,6 +600,9 @@ origin_instance_host(const struct exchange *x, struct gs_arena *arena)
     uint16_t port;
     size_t len;
 
+    /* At a forwarded port, the Host that the client has sent is in client_host. */
+    if (!x->route.source.anonymous && request_host_may_be_public(x->route.client_host))
+        return x->head.authority;
     if (!e->serving.models || !e->local || !gs_addr_is_loopback(&e->addr) ||
         !head_split_authority(x->head.authority, host, &len, &port))
         return x->head.authority;

@@ -4,6 +4,8 @@
 
 #include "proxy/exchange/exchange.h"
 
+struct key_mask;
+
 /* Returns how to connect to the attempt's endpoint, or NULL if another node makes the
  * connection. */
 const struct dial_target *origin_target(struct exchange *x);
@@ -13,9 +15,8 @@ bool origin_logs_in(const struct head *h);
 /* For request.c: gives h the Host and the base path of the attempt's external server, and the key
  * that is configured for it. Sets x->attempt.has_key. Afterwards h refers to `arena`. */
 void origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena);
-/* Returns the API keys that the node has added to this attempt's request, each followed by a
- * newline. The result is in the arena. */
-struct gs_slice origin_keys(struct exchange *x);
+/* Gives m the API keys that the node has added to this attempt's request. */
+void origin_mask_keys(const struct exchange *x, struct key_mask *m);
 bool origin_has_key(const struct origin *o); /* is any of its headers a key? */
 
 /* Returns the Host for the attempt's instance. That is x->head.authority, except for a server of

@@ -150,8 +150,8 @@ must_read_response(const struct exchange *x)
            (x->failover || x->route.counts_tokens || origin_has_key(x->attempt.endpoint->origin));
 }
 
-/* If the node has added an API key, it must read the response even if the request is signed: an
- * error may quote that key, and a budget needs the tokens in the response. */
+/* If the node has added an API key, it must read the response even if the request is signed: the
+ * response may quote that key, and a budget needs the tokens in it. */
 static bool
 wants_uncompressed(const struct exchange *x, const struct head *h)
 {
@@ -172,6 +172,18 @@ request_host_is_address(struct gs_slice authority)
            (gs_slice_eq(gs_slice(host, len), GS_SLICE("localhost")) ||
             gs_addr_parse_ip(&ip,
                              host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len)));
+}
+
+bool
+request_host_may_be_public(struct gs_slice authority)
+{
+    char text[HOST_BYTES_MAX + 1];
+    struct gs_slice host = { text, 0 };
+    uint16_t port;
+
+    return authority.len > 0 && head_split_authority(authority, text, &host.len, &port) &&
+           gs_slice_find(host, '.') >= 0 && !request_host_is_address(authority) &&
+           !gs_slice_ends_among_nocase(host, ".mesh .svc .local .localhost .internal");
 }
 
 /* The same address means another server in another site, or on the loopback of another node. */
@@ -260,7 +272,7 @@ edit_fields(const struct exchange *x, struct head *h, struct field claim, struct
             f->value = GS_SLICE("identity");
         else if (timeout.len > 0 && gs_slice_eq_nocase(f->name, GS_SLICE("grpc-timeout")))
             f->value = timeout;
-        else if ((x->wishes & REQUEST_NO_EXTENSIONS) &&
+        else if (((x->wishes & REQUEST_NO_EXTENSIONS) || x->attempt.has_key) &&
                  gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-extensions")))
             h->count--;
     }

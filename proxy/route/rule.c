@@ -204,17 +204,25 @@ rule_edit_request(const struct exchange_route *r, struct head *h, struct gs_aren
 
 /* ---- CORS ---- */
 
+static bool
+allows_origin(const struct cors_policy *p, struct gs_slice origin)
+{
+    return GS_ANY(i, p->origin_count, route_text_matches(&p->origins[i], origin));
+}
+
+bool
+rule_allows_origin(const struct route_rule *r, struct gs_slice origin)
+{
+    return r && r->actions && r->actions->cors && allows_origin(r->actions->cors, origin);
+}
+
 /* The value of Origin, if the policy allows it. */
 static struct gs_slice
 allowed_origin(const struct cors_policy *p, const struct head *request)
 {
     const struct field *origin = p ? head_find(request, GS_SLICE("origin")) : NULL;
 
-    for (uint32_t i = 0; origin && i < p->origin_count; i++) {
-        if (route_text_matches(&p->origins[i], origin->value))
-            return origin->value;
-    }
-    return GS_SLICE_NONE;
+    return origin && allows_origin(p, origin->value) ? origin->value : GS_SLICE_NONE;
 }
 
 static bool

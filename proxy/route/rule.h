@@ -14,6 +14,8 @@ void rule_edit_response(const struct exchange_route *r, const struct head *reque
 
 /* Is there no destination, because the rule redirects or responds itself? */
 bool rule_responds(const struct route_rule *r, const struct head *request);
+/* Does the rule have a CORS policy that lists this origin? r may be NULL. */
+bool rule_allows_origin(const struct route_rule *r, struct gs_slice origin);
 /* Is it a CORS preflight to which the rule responds? */
 bool rule_answers_preflight(const struct route_rule *r, const struct head *request);
 struct rule_response {

@@ -83,8 +83,8 @@ is_word_boundary(struct gs_slice name, size_t at)
  * a long word of the list: "apiKey" and "authtoken" count, but "monkey" and "max_tokens" do not.
  * This test is narrower than the one by which logs mask values, because a false match here would
  * change the request. */
-static bool
-has_secret_name(struct gs_slice name)
+bool
+secrets_has_secret_name(struct gs_slice name)
 {
     static const char *const words[] = {
         "accesskey", "apikey",        "appkey",    "assertion", "auth",       "authentication",
@@ -143,7 +143,7 @@ is_secret_parameter(struct gs_slice rest, char *plain)
     while (gs_slice_cut(&rest, ';', &value)) {
         if (!gs_slice_cut(&value, '=', &name) || value.len == 0)
             continue;
-        if (has_secret_name(name) || has_secret_value(value) ||
+        if (secrets_has_secret_name(name) || has_secret_value(value) ||
             gs_slice_eq_nocase(name, GS_SLICE("code")))
             return true;
     }
@@ -208,7 +208,8 @@ secrets_remove(struct head *h, struct gs_arena *arena)
         bool in_protocol = gs_slice_eq_nocase(f->name, GS_SLICE("sec-websocket-protocol")) &&
                            memmem(f->value.ptr, f->value.len, "api-key", 7);
 
-        if (secrets_is_in_header(f->name, f->value) || has_secret_name(f->name) || in_protocol)
+        if (secrets_is_in_header(f->name, f->value) || secrets_has_secret_name(f->name) ||
+            in_protocol)
             continue;
         kept[count] = *f;
         /* A URL, as in Referer, may have a key in its query. */

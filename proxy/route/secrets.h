@@ -17,6 +17,8 @@ bool secrets_may_copy(const struct service *from, struct gs_slice authority,
 /* Do servers commonly authenticate a request by this header? secrets_remove() removes these
  * headers, and also others that only look like credentials. */
 bool secrets_is_credential(struct gs_slice header_name);
+/* Does the name have a word such as "key", "token" or "session"? */
+bool secrets_has_secret_name(struct gs_slice name);
 /* Does the header's name or value look like that of a credential? A session id alone does not count
  * as one. */
 bool secrets_is_in_header(struct gs_slice name, struct gs_slice value);

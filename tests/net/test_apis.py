@@ -174,7 +174,7 @@ def test_a_vendor_gets_only_its_api(mesh, signs):
     assert post(n, "/v1/messages", {"model": "claude-1"}, *fields).status == 200
     assert [[r.get("x-session-id") for r in app.requests] for app in (openai, anthropic, fallback)] == [
         [],
-        ["7"] * 3,
+        ["7" if "name" in signs[1] else None] * 3,  # a vendor that is only guessed gets no session
         [None],
     ]
     assert post(n, "/v1/files", {}).status == 200 and len(openai.requests) == 1

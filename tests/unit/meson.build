@@ -65,6 +65,7 @@ unit_tests = {
     'session_decrypt': gossip_dep,
     'shares': gossip_dep,
     'blame': proxy_dep,
+    'key_mask': proxy_dep,
     'build': [config_dep, model_dep],
     'capacity': [config_dep, model_dep, proxy_dep, live_memory_dep],
     'capture': mesh_dep,

@@ -151,7 +151,8 @@ put_services(struct check_lines *l, struct service_problems *p)
     if (p->open.count > 0)
         check_put(l, "security", "shared-open", CHECK_WARNING,
                   "apply an AuthorizationPolicy that allows only the intended callers",
-                  "no ALLOW policy restricts these shared services, so every node can spend their "
+                  "no ALLOW policy restricts these shared services, so the services of every node "
+                  "can spend their "
                   "keys: %s",
                   check_names_text(&p->open));
 }

@@ -660,6 +660,7 @@ check_node_put(struct check_lines *l, const struct node *n)
     put_limits(l, n);
     put_access_log(l, n);
     put_security(l, n);
+    check_keys_put(l, n);
     for (size_t i = 0; i < n->config->proxy.forward.count; i++)
         put_forward(l, n, &n->config->proxy.forward.items[i]);
     decisions_put_checks(l, n);

@@ -47,6 +47,7 @@ void check_identity_put(struct check_lines *l, const struct node *n);
 size_t check_invites_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_caps_put(struct check_lines *l, const struct node *n, const struct core_view *v);
 void check_mesh_put(struct check_lines *l, const struct node *n, const struct core_view *v);
+void check_keys_put(struct check_lines *l, const struct node *n);
 struct service;
 /* Is a request to the service likely to reach an endpoint? */
 bool check_routes_can_serve(const struct snapshot *root, const struct service *s);

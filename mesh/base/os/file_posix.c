@@ -93,6 +93,16 @@ gs_file_mode(const char *path)
     return stat(path, &st) == 0 && S_ISREG(st.st_mode) ? (unsigned)st.st_mode & 0777 : 0;
 }
 
+uint64_t
+gs_file_written_ns(const char *path)
+{
+    struct stat st;
+
+    if (stat(path, &st) != 0)
+        return 0;
+    return (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec;
+}
+
 bool
 gs_file_exists(const char *path)
 {

@@ -77,21 +77,6 @@ hold(struct preview *p, struct gs_slice bytes)
     return gs_slice_from(bytes, n);
 }
 
-/* Overwrites the node's API keys in the held body, because some providers quote the key in their
- * errors. */
-static void
-mask_keys(struct preview *p)
-{
-    struct gs_slice rest = p->keys, key;
-
-    while (p->len > 0 && gs_slice_cut(&rest, '\n', &key)) {
-        char *at = p->body;
-
-        while (key.len > 0 && (at = memmem(at, p->len - (size_t)(at - p->body), key.ptr, key.len)))
-            at = (char *)memset(at, '*', key.len) + key.len;
-    }
-}
-
 /* Does the request refer to something that the provider has stored, such as an earlier response
  * or a file? Then no other target can serve it. */
 static bool
@@ -177,14 +162,14 @@ judge(struct preview *p)
             p->head.status == 404 || gs_slice_contains(body, "found");
     if (p->exchange->body.edit && prompt_may_reject(&p->head))
         prompt_on_error(p->exchange, body);
-    mask_keys(p);
+    if (p->head.status < 400)
+        key_mask_error(&p->mask, p->body, p->len);
 }
 
 static void
 release_head(struct preview *p)
 {
     p->state = PREVIEW_PASSING;
-    p->holds_body = true;
     gs_loop_disarm(loop_of(p), &p->timer);
     if (p->head.status >= 400 || p->tokens.has_error ||
         (p->len == HELD_BYTES_MAX && tokens_is_in_error(&p->tokens)))
@@ -196,40 +181,12 @@ release_head(struct preview *p)
 static bool
 release(struct preview *p)
 {
-    if (p->state == PREVIEW_HOLDING)
-        release_head(p);
-    else if (p->holds_body)
-        mask_keys(p);
-    else
+    if (p->state != PREVIEW_HOLDING)
         return p->state != PREVIEW_STOPPED;
-    p->holds_body = false;
+    release_head(p);
     if (p->state == PREVIEW_PASSING && p->len > 0)
         side_data(&p->exchange->response, gs_slice(p->body, p->len));
     return p->state == PREVIEW_PASSING;
-}
-
-static bool
-holds_error_with_keys(const struct preview *p)
-{
-    return p->head.status >= 400 && p->keys.len > 0 &&
-           (p->state == PREVIEW_HOLDING || p->holds_body);
-}
-
-/* Passes on most of an error that has filled the buffer, as a caller can arrange if the provider
- * repeats the request. Its end stays, because a key may begin there. */
-static void
-release_part(struct preview *p)
-{
-    size_t kept = GS_MIN(p->keys.len, p->len / 2);
-
-    if (p->state == PREVIEW_HOLDING)
-        release_head(p);
-    if (p->state != PREVIEW_PASSING)
-        return;
-    mask_keys(p);
-    side_data(&p->exchange->response, gs_slice(p->body, p->len - kept));
-    memmove(p->body, p->body + p->len - kept, kept);
-    p->len = kept;
 }
 
 /* Is the body declared as neither events nor JSON? `type` may be NULL. */
@@ -264,6 +221,11 @@ on_head(struct side *to, struct head *h)
     const struct field *coding = head_find(h, GS_SLICE("content-encoding"));
     const struct field *type = head_find(h, GS_SLICE("content-type"));
 
+    /* Copy the API keys now, because the target may be gone once the response is passed on. */
+    if (!p->mask.keys)
+        origin_mask_keys(x, &p->mask);
+    if (p->mask.keys)
+        key_mask_head(&p->mask, h);
     if (head_is_interim(h)) {
         side_head(&x->response, h);
         return;
@@ -275,8 +237,6 @@ on_head(struct side *to, struct head *h)
         return;
     }
     p->head.status = h->status;
-    /* Copy the API keys now, because the target may be gone once the response is passed on. */
-    p->keys = origin_keys(x);
     p->is_compressed = coding && !gs_slice_starts_nocase(coding->value, GS_SLICE("identity"));
     p->tokens.events = type && gs_slice_starts_nocase(type->value, GS_SLICE("text/event-stream"));
     if (type && gs_slice_starts_nocase(type->value, GS_SLICE(UNFRAME_AWS_TYPE))) {
@@ -369,10 +329,8 @@ follow_event(struct preview *p, struct gs_slice bytes)
 }
 
 static void
-on_data(struct side *to, struct gs_slice bytes)
+take_data(struct preview *p, struct gs_slice bytes)
 {
-    struct preview *p = of_side(to);
-
     if (!p->has_content && p->head.status < 400 && !p->tokens.has_error && bytes.len > 0) {
         p->has_content = find_content(p, bytes);
         if (p->state == PREVIEW_PASSING && !p->has_content)
@@ -383,14 +341,30 @@ on_data(struct side *to, struct gs_slice bytes)
             preview_waited_ms(p) > p->longest_ms)
             p->longest_ms = preview_waited_ms(p);
         p->content_ms = loop_of(p)->now_ms;
-    } else if (p->state == PREVIEW_HOLDING || p->holds_body) {
-        while ((bytes = hold(p, bytes)).len > 0 && holds_error_with_keys(p))
-            release_part(p);
-        if (bytes.len == 0 && !p->tokens.has_error)
+    } else if (p->state == PREVIEW_HOLDING) {
+        if ((bytes = hold(p, bytes)).len == 0 && !p->tokens.has_error)
             return;
     }
-    if (((p->state == PREVIEW_PASSING && !p->holds_body) || release(p)) && bytes.len > 0)
+    if (release(p) && bytes.len > 0)
         side_data(&p->exchange->response, bytes);
+}
+
+static void
+on_data(struct side *to, struct gs_slice bytes)
+{
+    struct preview *p = of_side(to);
+    GS_BUF_LOCAL(masked, SIZE_MAX / 2);
+
+    take_data(p, p->mask.keys ? key_mask_feed(&p->mask, bytes, &masked) : bytes);
+}
+
+/* The body is complete, so the bytes that the mask has held back were no key. */
+static void
+end_body(struct preview *p)
+{
+    if (p->mask.held_bytes > 0)
+        take_data(p, key_mask_end(&p->mask));
+    p->has_ended = true;
 }
 
 static void
@@ -398,7 +372,8 @@ on_trailers(struct side *to, struct head *t)
 {
     struct preview *p = of_side(to);
 
-    p->has_ended = true;
+    key_mask_trailers(&p->mask, t);
+    end_body(p);
     if (release(p))
         side_trailers(&p->exchange->response, t);
 }
@@ -409,7 +384,7 @@ on_end(struct side *to)
     struct preview *p = of_side(to);
     struct exchange *x = p->exchange;
 
-    p->has_ended = true;
+    end_body(p);
     if (p->state == PREVIEW_HOLDING && x->request_ended && x->body.unsent == 0)
         x->attempt.upstream = NULL; /* its connection returns to the pool, also before a retry */
     if (release(p))
@@ -425,10 +400,6 @@ on_reset(struct side *to, enum reason why)
     if (p->state == PREVIEW_STOPPED)
         return;
     x->attempt.upstream = NULL;
-    if (holds_error_with_keys(p)) { /* it may have broken off inside a key */
-        mask_keys(p);
-        p->len -= GS_MIN(p->len, p->keys.len);
-    }
     if (p->state == PREVIEW_HOLDING && p->head.status < 400)
         side_reset(&x->response,
                    why == REASON_OWN_FAULT || why == REASON_MEMORY ? why : REASON_UPSTREAM_BROKE);
@@ -466,8 +437,6 @@ on_timer(struct gs_timer *t)
 
     if (p->head.status < 400 && waited_ms < p->limit_ms)
         gs_loop_arm(loop_of(p), t, p->limit_ms - waited_ms);
-    else if (p->head.status >= 400 && p->keys.len > 0 && p->state == PREVIEW_HOLDING)
-        release_head(p);
     else if (pace_is_spent(p->exchange, p->exchange->body.kept.len))
         gs_loop_arm(loop_of(p), t, 1); /* is_follow_up() would read the whole request */
     else if (p->head.status >= 400 || p->limit_ms == 0 || is_follow_up(p->exchange) ||
@@ -490,6 +459,7 @@ preview_new(struct exchange *x, uint64_t limit_ms)
 
     p->side.ops = &ops;
     p->exchange = x;
+    p->mask.arena = &x->arena;
     p->limit_ms = limit_ms;
     p->content_ms = loop_of(p)->now_ms;
     gs_timer_init(&p->timer, on_timer);
@@ -535,6 +505,5 @@ void
 preview_stop(struct preview *p)
 {
     p->state = PREVIEW_STOPPED;
-    p->holds_body = false;
     gs_loop_disarm(loop_of(p), &p->timer);
 }

@@ -10,6 +10,7 @@
 #include "proxy/agents/read/blame.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/exchange/key_mask.h"
 
 struct preview { /* of one attempt; in the arena of the exchange */
     struct side side;
@@ -18,15 +19,10 @@ struct preview { /* of one attempt; in the arena of the exchange */
     struct head head; /* of the response; only `status` is set unless the head was held */
     char *body;       /* the part that was held */
     size_t len, cap;
-    /* The API keys that the node has sent to the target, to be masked in its errors; see
-     * origin_keys(). */
-    struct gs_slice keys;
-    size_t lexed; /* bytes of a JSON document that `tokens` has read */
+    struct key_mask mask; /* all of the response passes it first */
+    size_t lexed;         /* bytes of a JSON document that `tokens` has read */
     enum blame blame;
     bool has_content, has_ended;
-    /* Only the head has been passed on. That happens to a slow error, so that the call can fail
-     * over. Its body waits for its end, because the missing part may quote a key. */
-    bool holds_body;
     bool is_compressed, reads_only_errors;
     /* The document is a JSON object. A client cannot use a part of an object, so it may be held
      * longer than an array. */

@@ -71,7 +71,7 @@ if cmocka_dep.found()
         'end_read',
         'ledger_load',
         'node_take_spent',
-        'origin_keys',
+        'origin_mask_keys',
         'predict_change',
         'proxy_counters',
         'secrets_remove',

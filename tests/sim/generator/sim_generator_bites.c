@@ -162,10 +162,10 @@ WRAP(void, spending_settle, struct spending_charge *c, struct spending_cost cost
     __real_spending_settle(c, cost);
 }
 
-WRAP(struct gs_slice, origin_keys, struct exchange *x)
+WRAP(void, origin_mask_keys, const struct exchange *x, struct key_mask *m)
 {
-    return bite->mutation == SHOWS_KEYS && exchange_is_at_holder(x) ? GS_SLICE_NONE
-                                                                    : __real_origin_keys(x);
+    if (bite->mutation != SHOWS_KEYS || !exchange_is_at_holder(x))
+        __real_origin_mask_keys(x, m);
 }
 
 WRAP(void, cost_count, struct exchange *x, const struct model_use *u, struct stat_model *m)

@@ -6,6 +6,7 @@
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/whole.h"
 
+#define CHAT "/v1/chat/completions"
 #define CREDENTIALS "Authorization: a\r\nX-Api-Key: a\r\napi-key: a\r\nCookie: a\r\n"
 
 /* Three providers. The first one has a name whose first address refuses. */
@@ -40,9 +41,9 @@ last_of(const struct call *c)
 }
 
 static struct call *
-post(struct mesh *m, uint32_t node, const char *how)
+upload(struct mesh *m, uint32_t node, const char *how)
 {
-    return ask(m, &(struct ask){ .method = "POST",
+    return ask(m, &(struct ask){ .method = "PUT",
                                  .body = 3000,
                                  .how = how,
                                  .node = &m->nodes[node],
@@ -68,22 +69,55 @@ what_fails_over(struct mesh *m)
 
     use_targets(m);
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct call *c = post(m, 0, rows[i].how);
+        struct call *c = upload(m, 0, rows[i].how);
 
         expect(m, c->status == rows[i].status && last_of(c) == rows[i].last);
         expect(m, c->arrived == rows[i].last + 1);
     }
 }
 
+/* A target that fails may have acted on the request, unless it has refused that. */
+static void
+only_a_call_to_a_model_runs_twice(struct mesh *m)
+{
+    static const struct {
+        const char *method, *path, *text, *how;
+        uint32_t arrivals;
+    } rows[] = {
+        { "POST", "/v1/charges", "{}", "504", 1 },
+        { "PUT", "/v1/charges", "{}", "504", 2 },
+        { "PATCH", "/v1/charges", "{}", "reset", 1 },
+        { "POST", "/v1/charges", "{}", "429", 2 },
+        { "POST", "/v1/charges", "{\"model\":1,\"input\":2}", "503", 1 },
+        { "POST", "/v1/messages", "{\"model\":\"m\"}", "500", 2 },
+        { "POST", "/v1/messages", "{\"to\":\"+1\"}", "500", 1 },
+        { "POST", "/api/chat", "{\"model\":\"m\",\"messages\":[]}", "reset", 2 },
+        { "POST", "/invoke", "{\"input\":1}", "500", 1 },
+        { "POST", "/v1/responses/resp_1/cancel", "{}", "500", 1 },
+    };
+
+    use_targets(m);
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct call *c = ask(
+            m, &(struct ask){ rows[i].method, rows[i].path, rows[i].how, .text = rows[i].text });
+
+        expect(m, c->arrived == rows[i].arrivals && (c->status == 200) == (c->arrived == 2));
+        expect(m, last_of(upload(m, 0, NULL)) == 0); /* a success, so that nothing is ejected */
+    }
+    instance_listen(&m->instances[0], false);
+    mesh_run(m, 100 * SECOND); /* until its idle connections are closed */
+    expect(m, ask(m, &(struct ask){ "POST", "/v1/charges", .text = "{}" })->status == 200);
+}
+
 static void
 credentials_stay_with_their_provider(struct mesh *m)
 {
     use_targets(m);
-    expect(m, last_of(post(m, 0, NULL)) == 0 && got(m, "authorization", "a") &&
+    expect(m, last_of(upload(m, 0, NULL)) == 0 && got(m, "authorization", "a") &&
                   got(m, "x-api-key", "a"));
     for (uint32_t i = 1; i < 3; i++) {
         instance_mood(&m->instances[i - 1], "503");
-        expect(m, last_of(post(m, 0, NULL)) == i && got(m, "x-api-key", i == 1 ? "b" : ""));
+        expect(m, last_of(upload(m, 0, NULL)) == i && got(m, "x-api-key", i == 1 ? "b" : ""));
         expect(m, got(m, "authorization", "") && got(m, "api-key", "") && got(m, "cookie", ""));
     }
     expect(m, gs_slice_starts(message_field(&m->last_request, "host"), GS_SLICE("2.test:")));
@@ -103,7 +137,7 @@ a_draining_node_reads_a_new_key(struct mesh *m)
     mesh_run(m, SECOND);
     disk_put(m->nodes[0].machine, "/b", GS_SLICE("X-API-Key: new\n"));
     mesh_run(m, 3 * SECOND);
-    expect(m, last_of(post(m, 0, NULL)) == 1 && got(m, "x-api-key", "new") && !held->over);
+    expect(m, last_of(upload(m, 0, NULL)) == 1 && got(m, "x-api-key", "new") && !held->over);
     mesh_run(m, 10 * SECOND);
     expect(m, held->status == 200);
 }
@@ -116,7 +150,7 @@ a_replaced_process_reads_no_new_key(struct mesh *m)
 
     use_targets(m);
     instance_mood(&m->instances[0], "hold");
-    held = ask_start(m, &(struct ask){ "POST" });
+    held = ask_start(m, &(struct ask){ "POST", CHAT });
     mesh_until(m, held->arrived > 0);
     (void)whole_take_over(&m->nodes[0]);
     mesh_run(m, SECOND);
@@ -158,7 +192,7 @@ a_refused_key_fails_over(struct mesh *m)
     instance_listen(&m->instances[0], false);
     instance_mood(&m->instances[1], "401");
     for (int i = 0; i < 20; i++) {
-        struct call *c = post(m, 0, NULL);
+        struct call *c = upload(m, 0, NULL);
 
         expect(m, c->status == 200 && last_of(c) == 2);
     }
@@ -166,8 +200,8 @@ a_refused_key_fails_over(struct mesh *m)
     instance_mood(&m->instances[1], "ok");
     mesh_run(m, 2 * OUTLIER_BASE_MS * MS);
     for (int i = 0; i < 3; i++) /* the trials */
-        (void)post(m, 0, NULL);
-    expect(m, last_of(post(m, 0, NULL)) == 1);
+        (void)upload(m, 0, NULL);
+    expect(m, last_of(upload(m, 0, NULL)) == 1);
 }
 
 /* The first provider is healthy all the time. */
@@ -184,14 +218,17 @@ one_caller_does_not_move_the_others(struct mesh *m)
     m->more_config = text;
     mesh_publish(m);
     mesh_run(m, 5 * SECOND);
-    expect(m, last_of(post(m, 0, NULL)) == 0);
+    expect(m, last_of(upload(m, 0, NULL)) == 2); /* the key was written for 1.test */
+    disk_put(m->nodes[0].machine, "/b", disk_get(m->nodes[0].machine, "/b"));
+    mesh_run(m, 3 * SECOND);
+    expect(m, last_of(upload(m, 0, NULL)) == 0);
     for (int i = 0; i < 30; i++)
         (void)ask_start(m, &(struct ask){ .how = "late:5000", .leaves_ms = 500 });
     mesh_until(m, m->calls_open == 0);
     for (int i = 0; i < 20; i++) /* the provider may have refused the caller's own Authorization */
-        expect(m, post(m, 0, "401")->arrivals[0].at->index == 0);
+        expect(m, upload(m, 0, "401")->arrivals[0].at->index == 0);
     for (int i = 0; i < 20; i++)
-        expect(m, last_of(post(m, 0, NULL)) == 0);
+        expect(m, last_of(upload(m, 0, NULL)) == 0);
 }
 
 /* The response has begun, so only later requests can go elsewhere. */
@@ -206,13 +243,13 @@ a_broken_stream_steers_later_requests(struct mesh *m)
 
         instance_mood(&m->instances[0], moods[k]);
         for (int i = 0; i < 20; i++)
-            (void)post(m, 0, NULL);
+            (void)upload(m, 0, NULL);
         expect(m,
                m->instances[0].asked > before && m->instances[0].asked - before <= OUTLIER_ERRORS);
         instance_mood(&m->instances[0], "ok");
         mesh_run(m, 10 * OUTLIER_BASE_MS * MS);
-        (void)post(m, 0, NULL);
-        expect(m, last_of(post(m, 0, NULL)) == 0);
+        (void)upload(m, 0, NULL);
+        expect(m, last_of(upload(m, 0, NULL)) == 0);
     }
 }
 
@@ -221,13 +258,13 @@ one_429_steers_all_nodes(struct mesh *m)
 {
     use_targets(m);
     m->response_headers = "Retry-After: 20\r\n";
-    expect(m, post(m, 0, "429")->status == 200);
+    expect(m, upload(m, 0, "429")->status == 200);
     mesh_run(m, SECOND);
     for (uint32_t i = 0; i < 9; i++)
-        expect(m, last_of(post(m, i % 3, NULL)) == 1);
+        expect(m, last_of(upload(m, i % 3, NULL)) == 1);
     expect(m, m->instances[0].asked == 1);
     mesh_run(m, 21 * SECOND);
-    expect(m, last_of(post(m, 2, NULL)) == 0);
+    expect(m, last_of(upload(m, 2, NULL)) == 0);
 }
 
 /* The second provider sees the same key from all callers. */
@@ -237,7 +274,7 @@ a_cool_down_is_for_the_key_that_is_sent(struct mesh *m)
     use_targets(m);
     instance_listen(&m->instances[0], false);
     m->response_headers = "Retry-After: 19.5\r\n";
-    expect(m, last_of(post(m, 0, "429")) == 2);
+    expect(m, last_of(upload(m, 0, "429")) == 2);
     expect(m, last_of(ask(m, &(struct ask){ .fields = "x-api-key: other\r\n" })) == 2);
 }
 
@@ -287,7 +324,7 @@ no_request_fails_while_one_provider_works(struct mesh *m)
         machines.moving_name = names[gs_rng_below(&m->rng, GS_COUNT(names))];
         for (uint32_t k = 0; k < 6; k++) {
             (void)ask_start(m, &(struct ask){ .node = &m->nodes[k % 3], .leaves_ms = 1 });
-            expect(m, post(m, k % 3, NULL)->status == 200);
+            expect(m, upload(m, k % 3, NULL)->status == 200);
         }
         mesh_run(m, gs_rng_below(&m->rng, 4000) * MS);
     }
@@ -357,11 +394,11 @@ a_target_follows_its_container(struct mesh *m)
 {
     use_targets(m);
     machines.moving_name = "0.test";
-    expect(m, last_of(post(m, 0, "last")) == 0);
+    expect(m, last_of(upload(m, 0, "last")) == 0);
     machines.moving_name = "2.test";
     machines.lookup_ns = 3 * RESOLVE_WAIT_MS * MS;
     mesh_run(m, (RESOLVE_CONTAINER_MS + 1) * MS);
-    expect(m, last_of(post(m, 0, NULL)) == 1);
+    expect(m, last_of(upload(m, 0, NULL)) == 1);
 }
 
 static void
@@ -492,6 +529,7 @@ a_login_counts_for_max_connections(struct mesh *m)
 
 const struct scenario_of_path external_scenarios[] = {
     SCENARIO(what_fails_over),
+    SCENARIO(only_a_call_to_a_model_runs_twice),
     SCENARIO(credentials_stay_with_their_provider),
     SCENARIO(a_draining_node_reads_a_new_key),
     SCENARIO(a_replaced_process_reads_no_new_key),

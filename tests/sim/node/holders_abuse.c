@@ -291,7 +291,7 @@ credentials_for_another_host_reach_no_later_vendor(struct mesh *m)
     shared.external[0] =
         "{ name: llm, shared: true, targets: ["
         "{ url: 'http://2.test:9100', headers_file: /etc/key-9100, serves: [m, 'gpt-*'] }, "
-        "{ url: 'http://2.test:9101', headers_file: /etc/key-9101, serves: ['claude-*'] }] }";
+        "{ name: anthropic, url: 'http://2.test:9101', headers_file: /etc/key-9101 }] }";
     shared.external[1] = NULL;
     shared_reload(m);
     expect(m, prompt_wait(m, prompt_start(m, p))->status == 200);

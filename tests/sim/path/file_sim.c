@@ -12,6 +12,7 @@ struct file {
     char *path;
     struct gs_slice bytes; /* owned */
     struct lock *lock;     /* NULL: not locked */
+    uint64_t writes;       /* stands for the time of the last one */
 };
 
 struct lock {
@@ -57,6 +58,7 @@ disk_put(struct machine *m, const char *path, struct gs_slice bytes)
     memcpy(copy, bytes.ptr, bytes.len);
     gs_free((void *)(uintptr_t)f->bytes.ptr);
     f->bytes = gs_slice(copy, bytes.len);
+    f->writes++;
 }
 
 struct gs_slice
@@ -167,6 +169,14 @@ gs_file_mode(const char *path)
     return find(machines.here, path) ? 0600 : 0;
 }
 
+uint64_t
+gs_file_written_ns(const char *path)
+{
+    const struct file *f = find(machines.here, path);
+
+    return f ? f->writes : 0;
+}
+
 bool
 gs_file_exists(const char *path)
 {
@@ -224,6 +234,12 @@ bool
 gs_user_trusted(uint32_t uid)
 {
     return uid == 0;
+}
+
+bool
+gs_file_users(const char *path GS_UNUSED, struct gs_users *out GS_UNUSED)
+{
+    return false; /* the simulated disk has no users */
 }
 
 gs_err
