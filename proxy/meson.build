@@ -106,6 +106,7 @@ proxy_sources = files(
     'authz/record.c',
     'authz/seen_key.c',
     'exchange/attempt.c',
+    'exchange/attempt_send.c',
     'exchange/begin.c',
     'exchange/body.c',
     'exchange/canary.c',

@@ -1,4 +1,4 @@
-/* attempt.c - sends a request to an endpoint, records the result for that endpoint, and retries.
+/* attempt.c - connects a request to an endpoint, records the result for that endpoint, and retries.
  *
  *   PAUSE ─▶ endpoint ─▶ connection ─▶ request sent ─▶ response headers ─▶ to the client
  *              ▲             │               │             │
@@ -21,13 +21,10 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/connection.h"
 #include "proxy/exchange/grpc_call.h"
-#include "proxy/exchange/egress.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/holder.h"
 #include "proxy/exchange/inner.h"
-#include "proxy/exchange/origin.h"
-#include "proxy/exchange/request.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/exchange/trouble.h"
 #include "proxy/exchange/tunnel.h"
@@ -76,8 +73,8 @@ attempt_cancel(struct exchange *x, enum reason r)
         side_reset(upstream, r);
 }
 
-static void
-fail_exchange(struct exchange *x, enum reason r)
+void
+attempt_give_up(struct exchange *x, enum reason r)
 {
     const char *details = NULL;
 
@@ -88,113 +85,6 @@ fail_exchange(struct exchange *x, enum reason r)
     else if (x->attempt.endpoint)
         details = details_of_last_attempt(x, r, retries_withheld(x));
     exchange_fail(x, r, details);
-}
-
-/* ---- sending ---- */
-
-/* Checks the address that a connection to an external server has reached. Returns false if that
- * address is forbidden, in which case the exchange has failed. */
-static bool
-admit_origin(struct exchange *x, struct upstream *conn)
-{
-    const char *details;
-    enum reason r;
-
-    x->attempt.peer = upstream_peer(conn);
-    r = egress_check(x, &details);
-    if (r == REASON_NONE)
-        return true;
-    pool_retire(x->worker->upstream.pool, conn);
-    upstream_stream_ended(conn);
-    x->worker->upstream.failure = details;
-    fail_exchange(x, r);
-    return false;
-}
-
-static inline bool
-leaves_unencrypted(const struct exchange *x, const struct upstream *conn)
-{
-    return !x->attempt.endpoint->local && conn && !upstream_is_encrypted(conn);
-}
-
-static inline struct side *
-open_upstream(struct exchange *x, struct upstream *conn, const struct head *h)
-{
-    char identity[ENFORCE_IDENTITY_MAX] GS_UNINITIALIZED;
-    struct upstream_request request = { h, enforce_identity(x, identity) };
-
-    return conn ? upstream_open(conn, &request, agents_response_side(x))
-                : inner_open(x, h, agents_response_side(x));
-}
-
-/* Connections copy what they need of a head. So the attempt's head, which may have a key, need not
- * outlive this function. */
-static struct side *
-open_with_own_head(struct exchange *x, struct upstream *conn)
-{
-    _Alignas(16) char bytes[EXCHANGE_ARENA_BYTES] GS_UNINITIALIZED;
-    struct request_of_attempt r GS_UNINITIALIZED;
-    struct gs_arena scratch;
-    struct side *upstream;
-    struct field claim;
-
-    gs_arena_init(&scratch, bytes, sizeof(bytes), 2 * sizeof(bytes));
-    claim = exchange_is_to_holder(x) ? holder_describe_call(x, retries_have_usable(x), &scratch)
-                                     : agents_claim(x, &scratch);
-    r = request_for_attempt(x, claim, &scratch);
-    upstream = open_upstream(x, conn, &r.head);
-    gs_arena_fini(&scratch);
-    return agents_request_side(r.names, upstream);
-}
-
-struct step_result
-attempt_send(struct exchange *x)
-{
-    struct attempt *a = &x->attempt;
-    struct upstream *conn = a->connection; /* NULL if the target is a service of the mesh */
-
-    if (!GS_HOLDS(x->body.state == BODY_KEPT)) {
-        if (conn)
-            upstream_stream_ended(conn);
-        fail_exchange(x, REASON_OWN_FAULT);
-        return step_then(THEN_ENDED);
-    }
-    if (x->paced && !enforce_before_send(x)) {
-        if (conn)
-            upstream_stream_ended(conn);
-        return step_then(THEN_ENDED);
-    }
-    if (a->endpoint->origin && conn && !admit_origin(x, conn))
-        return step_then(THEN_ENDED);
-    /* Other callers would inherit a login that holds for the whole connection. */
-    if (conn && (a->endpoint->origin || a->endpoint->local) && origin_logs_in(&x->head))
-        pool_retire(x->worker->upstream.pool, conn);
-    gs_fsm_move(&x->fsm, X_SENT);
-    a->connected_ns = x->worker->loop->now_ns;
-    /* A reused connection may turn out to be stale, and then the request is sent again. A new
-     * HTTP/2 connection counts as reused too, because it may get a GOAWAY before its first
-     * response. */
-    a->reused =
-        conn && (conn->reused || (conn->protocol == &upstream_http2 && retries_may_resend(x)));
-    a->mesh = conn && conn->mesh;
-    a->is_inner = !conn || exchange_is_to_holder(x);
-    a->is_full = a->got_429 = a->lacks_object = false;
-    a->protocol = conn ? conn->protocol : &inner_protocol;
-    agents_on_send(x);
-    a->upstream = request_differs_for_attempt(x) ? open_with_own_head(x, conn)
-                                                 : open_upstream(x, conn, &x->head);
-    if (x->head.is_connect) {
-        tunnel_open(x, conn);
-        return step_then(THEN_NEXT);
-    }
-    if (x->cell && (source_is_plaintext(&x->route.source) || leaves_unencrypted(x, conn)))
-        stat_add(&x->cell->plaintext, 1);
-    x->body.unsent = (uint32_t)x->body.kept.len;
-    body_send(x, false);
-    /* Reading from the client may have stopped while there was no connection. */
-    if (!x->request_ended)
-        side_resume(x->downstream);
-    return step_then(THEN_NEXT);
 }
 
 /* ---- the connection ---- */
@@ -238,7 +128,7 @@ skip_target(struct exchange *x, enum reason r, const char *failure)
 {
     x->worker->upstream.failure = failure;
     if (!retry(x, &(struct failure){ r, REQUEST_UNPROCESSED, .is_listed = true }))
-        fail_exchange(x, r);
+        attempt_give_up(x, r);
     return step_then(THEN_ENDED);
 }
 
@@ -584,19 +474,19 @@ attempt_failed(struct exchange *x, enum reason reported)
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
     if (!GS_HOLDS(r != REASON_NONE)) {
-        fail_exchange(x, REASON_OWN_FAULT);
+        attempt_give_up(x, REASON_OWN_FAULT);
         return;
     }
     if (r == REASON_OVERFLOW || r == REASON_EGRESS || r == REASON_DENIED ||
         (r == REASON_MISDIRECTED && tunnel_is_unexpected(x))) {
         /* This node has refused the request, so no endpoint is blamed and there is no retry. */
-        fail_exchange(x, r);
+        attempt_give_up(x, r);
         return;
     }
     if (r == REASON_UPSTREAM_RESET && grpc_call_is_overdue(x)) {
         /* The server has reset the call because its timer for the deadline fired before ours. */
         result_abandoned(x);
-        fail_exchange(x, REASON_DEADLINE);
+        attempt_give_up(x, REASON_DEADLINE);
         return;
     }
     if (r == REASON_CONNECT_TIMEOUT && reconnect(x))
@@ -605,7 +495,7 @@ attempt_failed(struct exchange *x, enum reason reported)
         (!stale || (r == REASON_UPSTREAM_CLOSED && !result_forgive_stale(x))))
         result_failure(x, r);
     if (!retry(x, &(struct failure){ r, retries_progress(x, r), stale, .is_hang_up = is_hang_up }))
-        fail_exchange(x, r);
+        attempt_give_up(x, r);
 }
 
 /* The node has dropped the attempt because memory ran out. Another caller may have filled the
@@ -627,7 +517,7 @@ attempt_timed_out(struct exchange *x)
     if (agents_await_slot(x)) {
         x->route.retry_after_s = 1;
         result_failure(x, REASON_NO_SLOT);
-        fail_exchange(x, REASON_NO_SLOT);
+        attempt_give_up(x, REASON_NO_SLOT);
         return;
     }
     /* Blame the endpoint for the timeout only if it has had at least half of the request's total
@@ -636,7 +526,7 @@ attempt_timed_out(struct exchange *x)
     if (a->tracker && !x->hold && !hold_may_cause(x, REASON_RESPONSE_TIMEOUT) &&
         2 * lasted_ns >= x->worker->loop->now_ns - x->time.started_ns)
         result_failure(x, REASON_RESPONSE_TIMEOUT);
-    fail_exchange(x, REASON_RESPONSE_TIMEOUT);
+    attempt_give_up(x, REASON_RESPONSE_TIMEOUT);
 }
 
 /* Call this at perTryTimeout. If a retry would not help, the attempt keeps its place instead. That
@@ -946,7 +836,7 @@ on_knocked(struct knock_waiter *waiter, bool allowed)
         attempt_cancel(x, REASON_NETWORK_POLICY);
         steps_restart(x, STEP_PICK);
     } else {
-        fail_exchange(x, REASON_NETWORK_POLICY);
+        attempt_give_up(x, REASON_NETWORK_POLICY);
     }
 }
 

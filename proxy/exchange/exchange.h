@@ -454,6 +454,7 @@ void attempt_after_hold(struct exchange *x); /* the attempt has its endpoint, an
 void attempt_init(struct exchange *x);
 /* There was no response: retry, or fail the exchange. */
 void attempt_failed(struct exchange *x, enum reason r);
+void attempt_give_up(struct exchange *x, enum reason r); /* fails the exchange without a retry */
 /* Like attempt_failed(), when this node has dropped the response or its connection for lack of
  * memory. No endpoint is blamed. */
 void attempt_lacked_memory(struct exchange *x);
