@@ -735,6 +735,7 @@ def test_the_guard_refuses_other_local_users(mesh, reaches, capture):
         socket.create_server(("::", 8041), family=socket.AF_INET6, dualstack_ipv6=True, backlog=1024) as everywhere,
         socket.create_server(("127.0.0.1", 8042), backlog=1024),
         socket.create_server(("127.0.0.1", 8043), backlog=1024),
+        socket.create_server(("::1", 8044), family=socket.AF_INET6, backlog=1024),
     ):
         os.fchown(everywhere.fileno(), own, 0)
         node = mesh.node(
@@ -742,13 +743,17 @@ def test_the_guard_refuses_other_local_users(mesh, reaches, capture):
                 tcp("db", 8041, "127.0.0.1:8041"),
                 {**tcp("activated", 1, "127.0.0.1:8042"), "identity": {"uid": declared}},
                 tcp("open", 1, "127.0.0.1:8043"),
+                tcp("local", 1, "localhost:8044"),
             ],
             capture={"guard_users": [listed, "nobody"]},
-        )
+            start=False,
+        ).start()
+        wait_for("the instance at ::1", lambda: list(node.states("local").values()) == ["healthy"])
         capture.start(node.socket)
         wait_names("db")
-        targets = [{"kind": "Service", "name": name} for name in ("db", "activated")]
+        targets = [{"kind": "Service", "name": name} for name in ("db", "activated", "local")]
         mesh.apply(node, manifest("AuthorizationPolicy", "all", {"targetRefs": targets, "rules": [{}]}))
+        assert passing("::1", 8044) == {0, listed, nobody}
         for host in "127.0.0.1", "127.9.9.9", "0.0.0.0", HERE, "::1", "::ffff:127.0.0.1", HERE_V6:
             assert passing(host, 8041) == {0, own, listed, nobody}, host
         assert passing("127.0.0.1", 8042) == {0, declared, listed, nobody}

@@ -35,16 +35,21 @@ add_guard(struct capture *c, const struct endpoint *e, struct plan *p)
 {
     const struct workload_table *workloads = snapshot_current(c->node->hub)->workloads;
     const struct reserved_port *declared;
+    uint32_t owner;
 
     if (!guarding_is_wanted(c->node, e) ||
         GS_ANY(i, c->listeners->count, c->listeners->items[i].addr.port == e->addr.port))
         return;
     declared = workloads ? workload_table_reserved(workloads, &e->addr) : NULL;
-    if (p->guards.count < PLAN_GUARDS_MAX)
-        *GS_VEC_PUSH(&p->guards) =
-            (struct plan_guard){ e->addr, declared ? declared->uid : GS_UID_NONE };
-    else
+    owner = declared ? declared->uid : GS_UID_NONE;
+    if (p->guards.count >= PLAN_GUARDS_MAX) {
         c->without_guard++;
+        return;
+    }
+    *GS_VEC_PUSH(&p->guards) = (struct plan_guard){ e->addr, owner };
+    if (declared && declared->is_localhost && p->guards.count < PLAN_GUARDS_MAX)
+        *GS_VEC_PUSH(&p->guards) =
+            (struct plan_guard){ { .family = 6, .port = e->addr.port, .ip = { [15] = 1 } }, owner };
 }
 
 /* We walk the endpoints and not the table of workloads, because an instance that is still draining
