@@ -12,7 +12,6 @@
 #include "mesh/node/external.h"
 #include "mesh/node/key_hosts.h"
 #include "mesh/node/node.h"
-#include "mesh/node/reload.h"
 
 #define NAME "header-files"
 #define POLL_MS 2000
@@ -198,13 +197,15 @@ static void
 read_files(struct gs_work *w)
 {
     struct header_files *h = GS_CONTAINER(w, struct header_files, work);
+    GS_PROBLEMS_LOCAL(problems);
     bool has_new = false;
 
     GS_VEC_EACH_POINTER(struct file, f, &h->reading) {
         f->is_valid = config_reread_headers(&f->target, &f->arena, &f->why);
         has_new = has_new || (f->is_valid && f->target.written_ns != f->used_ns);
     }
-    h->edited = has_new ? node_reload_peek(h->node->reload) : NULL;
+    if (has_new && config_load(h->node->config_source, &h->edited, &problems) != GS_E_OK)
+        h->edited = NULL;
 }
 
 /* Takes the file out of `reading` and returns true if it has a new version that is valid. */

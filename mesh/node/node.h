@@ -64,6 +64,7 @@ struct node {
     /* A reload overwrites *config in place, except for the settings that need a restart. Other
      * threads may read only those settings, because all others can change. */
     const struct config *config;
+    const struct config_opts *config_source; /* how a reload reads it; for any thread */
     struct gs_loop *loop;
     struct trackers *trackers;
     struct snapshot_hub *hub;

@@ -242,15 +242,6 @@ apply(struct node_reload *l)
 
 /* ---- reading ---- */
 
-struct config *
-node_reload_peek(const struct node_reload *l)
-{
-    GS_PROBLEMS_LOCAL(problems);
-    struct config *c;
-
-    return config_load(&l->opts, &c, &problems) == GS_E_OK ? c : NULL;
-}
-
 static void
 run(struct gs_work *w)
 {
@@ -347,6 +338,7 @@ node_reload_new(struct running *r, const struct config_opts *source)
     l->running = r;
     l->opts = *source;
     l->opts.reload = true;
+    r->node.config_source = &l->opts;
     gs_fsm_init(&l->fsm, &reload_def, RELOAD_IDLE);
     gs_problems_init(&l->problems);
     gs_problems_init(&l->findings);

@@ -8,7 +8,6 @@
 
 #include <gossamer/base/slice.h>
 
-struct config;
 struct config_opts;
 struct former_services;
 struct gs_problem;
@@ -21,8 +20,6 @@ enum reload_result { RELOAD_APPLIED, RELOAD_UNCHANGED, RELOAD_REJECTED };
 
 const char *node_reload_result_name(enum reload_result r); /* for example "applied" */
 
-/* Reads the configuration as a reload would, or returns NULL. It blocks; any thread. */
-struct config *node_reload_peek(const struct node_reload *l);
 /* source: how the running configuration was read; borrowed. */
 struct node_reload *node_reload_new(struct running *r, const struct config_opts *source);
 void node_reload_free(struct node_reload *l); /* after the loop has ended; accepts NULL */

@@ -6,7 +6,7 @@
 #include <gossamer/workload.h>
 
 #include "proxy/accept/outbound.h"
-#include "proxy/exchange/request.h"
+#include "proxy/exchange/origin.h"
 #include "proxy/route/rule.h"
 
 /* ---- web pages ---- */
@@ -38,7 +38,7 @@ is_own_origin(const struct route_query *q, const struct route_decision *d, struc
     if (!slashes || !head_split_authority(gs_slice_from(origin, (size_t)(slashes - origin.ptr) + 3),
                                           text, &host.len, &port))
         return false;
-    if (!trusts_all_names && request_host_may_be_public(host))
+    if (!trusts_all_names && origin_host_may_be_public(host))
         return false;
     host.len -= gs_slice_ends(host, localhost) ? localhost.len : 0;
     port = d->to.vhost ? d->to.vhost->port : d->to.service->port;
@@ -55,7 +55,7 @@ origin_of(const struct head *h, const struct exchange_route *route, struct gs_bu
 
     if (f)
         return f->value.len > 0 ? f->value : GS_SLICE("null");
-    if (!h->idempotent || route->source.remote || !request_host_may_be_public(route->client_host))
+    if (!h->idempotent || route->source.remote || !origin_host_may_be_public(route->client_host))
         return GS_SLICE_NONE;
     (void)gs_buf_printf(text, "http://%.*s", GS_SLICE_FMT(route->client_host));
     return gs_buf_slice(text);

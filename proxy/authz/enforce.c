@@ -458,7 +458,7 @@ review_client_host(struct exchange *x, const struct authz_ruleset *g,
                    const struct authz_source *from, struct head h)
 {
     struct authz_verdict v;
-    bool is_port = !x->route.source.is_untrusted && request_host_is_address(x->route.client_host);
+    bool is_port = !x->route.source.is_untrusted && origin_host_is_address(x->route.client_host);
 
     h.authority = x->route.client_host;
     h.mcp = is_read(x, g) ? h.mcp : NULL;

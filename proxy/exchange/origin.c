@@ -7,7 +7,6 @@
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/key_mask.h"
-#include "proxy/exchange/request.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/route/rule.h"
 #include "proxy/route/secrets.h"
@@ -588,6 +587,32 @@ take_prefix(struct gs_slice *url, struct gs_slice prefix)
     return true;
 }
 
+bool
+origin_host_is_address(struct gs_slice authority)
+{
+    char host[HOST_BYTES_MAX + 1];
+    struct gs_addr ip;
+    uint16_t port;
+    size_t len;
+
+    return head_split_authority(authority, host, &len, &port) &&
+           (gs_slice_eq(gs_slice(host, len), GS_SLICE("localhost")) ||
+            gs_addr_parse_ip(&ip,
+                             host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len)));
+}
+
+bool
+origin_host_may_be_public(struct gs_slice authority)
+{
+    char text[HOST_BYTES_MAX + 1];
+    struct gs_slice host = { text, 0 };
+    uint16_t port;
+
+    return authority.len > 0 && head_split_authority(authority, text, &host.len, &port) &&
+           gs_slice_find(host, '.') >= 0 && !origin_host_is_address(authority) &&
+           !gs_slice_ends_among_nocase(host, ".mesh .svc .local .localhost .internal");
+}
+
 /* On loopback, Ollama responds with 403 to a Host that is not local. That protects it from a web
  * page that points its own DNS name at this machine. Such a page could also point its name at a
  * captured address, so we replace only a name of the mesh, or one that no public DNS can have. */
@@ -601,7 +626,7 @@ origin_instance_host(const struct exchange *x, struct gs_arena *arena)
     size_t len;
 
     /* At a forwarded port, the Host that the client has sent is in client_host. */
-    if (!x->route.source.anonymous && request_host_may_be_public(x->route.client_host))
+    if (!x->route.source.anonymous && origin_host_may_be_public(x->route.client_host))
         return x->head.authority;
     if (!e->serving.models || !e->local || !gs_addr_is_loopback(&e->addr) ||
         !head_split_authority(x->head.authority, host, &len, &port))

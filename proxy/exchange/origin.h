@@ -19,6 +19,10 @@ void origin_edit(struct exchange *x, struct head *h, struct gs_arena *arena);
 void origin_mask_keys(const struct exchange *x, struct key_mask *m);
 bool origin_has_key(const struct origin *o); /* is any of its headers a key? */
 
+/* Is this Host an IP address or "localhost", with any port? */
+bool origin_host_is_address(struct gs_slice authority);
+/* Could a public DNS have this host, so that a web page could have it as its origin? */
+bool origin_host_may_be_public(struct gs_slice authority);
 /* Returns the Host for the attempt's instance. That is x->head.authority, except for a server of
  * models on loopback, which gets its own address. */
 struct gs_slice origin_instance_host(const struct exchange *x, struct gs_arena *arena);

@@ -160,32 +160,6 @@ wants_uncompressed(const struct exchange *x, const struct head *h)
     return (x->wishes & REQUEST_UNCOMPRESSED) && !llm_is_signed(h);
 }
 
-bool
-request_host_is_address(struct gs_slice authority)
-{
-    char host[HOST_BYTES_MAX + 1];
-    struct gs_addr ip;
-    uint16_t port;
-    size_t len;
-
-    return head_split_authority(authority, host, &len, &port) &&
-           (gs_slice_eq(gs_slice(host, len), GS_SLICE("localhost")) ||
-            gs_addr_parse_ip(&ip,
-                             host[0] == '[' ? gs_slice(host + 1, len - 2) : gs_slice(host, len)));
-}
-
-bool
-request_host_may_be_public(struct gs_slice authority)
-{
-    char text[HOST_BYTES_MAX + 1];
-    struct gs_slice host = { text, 0 };
-    uint16_t port;
-
-    return authority.len > 0 && head_split_authority(authority, text, &host.len, &port) &&
-           gs_slice_find(host, '.') >= 0 && !request_host_is_address(authority) &&
-           !gs_slice_ends_among_nocase(host, ".mesh .svc .local .localhost .internal");
-}
-
 /* The same address means another server in another site, or on the loopback of another node. */
 static bool
 is_server_at(const struct endpoint *e, const struct gs_addr *addr)
@@ -237,7 +211,7 @@ may_get_client_host(const struct exchange *x)
         named = snapshot_find_on_any_port(x->root, gs_slice(host, len), own->ns);
     if (named)
         return same_service(named, own);
-    return request_host_is_address(x->route.client_host) || !is_shared_server(x);
+    return origin_host_is_address(x->route.client_host) || !is_shared_server(x);
 }
 
 /* Gives an instance the Host that its client has sent to a forwarded port, unless a rule or

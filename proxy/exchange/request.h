@@ -72,11 +72,6 @@ request_differs_for_attempt(const struct exchange *x)
            x->body.edit || x->route.client_host.len > 0;
 }
 
-/* Is this Host an IP address or "localhost", with any port? */
-bool request_host_is_address(struct gs_slice authority);
-/* Could a public DNS have this host, so that a web page could have it as its origin? */
-bool request_host_may_be_public(struct gs_slice authority);
-
 struct request_of_attempt {
     struct head head; /* refers to the scratch arena */
     /* If the target has its own names for models, the body must pass through this; else NULL. */

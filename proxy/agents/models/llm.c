@@ -13,7 +13,6 @@
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/request.h"
 
-#define PROMPT_BYTES 256
 #define ERROR_BYTES 2048
 /* If another node refuses a request by policy, we assume that it does so within this time. */
 #define VERDICT_NS 1000000000
@@ -134,23 +133,6 @@ llm_on_request(struct exchange *x)
                                    !(api_path_of(h->path)->traits & API_UPLOAD));
     x->llm->has_no_prompt = path == LLM_PATH_NO_PROMPT;
     request_wish(x, REQUEST_UNCOMPRESSED);
-}
-
-/* "model" is not required, because SDKs may put it last. */
-bool
-llm_is_prompt(struct gs_slice body)
-{
-    struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
-    struct gs_slice text, first = GS_SLICE_NONE;
-
-    while (gs_slice_cut(&rest, '"', &text)) {
-        if (rest.len == 0 || rest.ptr[0] != ':' || !api_has_word(API_PROMPT_KEY, text))
-            continue;
-        if (first.ptr && !gs_slice_eq(first, text))
-            return true;
-        first = text;
-    }
-    return false;
 }
 
 void

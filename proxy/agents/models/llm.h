@@ -11,8 +11,6 @@ void llm_on_request(struct exchange *x);
 /* Call it with the beginning of a JSON request body. Those bytes decide whether the request is for
  * a model, if its path does not show that. */
 void llm_on_body(struct exchange *x, struct gs_slice first);
-/* Does the body look like a prompt? It does if its first bytes have two different keys of one. */
-bool llm_is_prompt(struct gs_slice body);
 /* Sets x->llm for a response that may have tokens, and clears it for any other. */
 void llm_on_response(struct exchange *x, struct head *h);
 /* Call it after llm_on_response(), if the node itself has asked for the usage of this stream. The

@@ -139,6 +139,25 @@ api_storage_of(const struct head *h, bool is_provider)
     return found;
 }
 
+#define PROMPT_BYTES 256
+
+/* "model" is not required, because SDKs may put it last. */
+bool
+llm_is_prompt(struct gs_slice body)
+{
+    struct gs_slice rest = gs_slice_head(body, body.len < PROMPT_BYTES ? body.len : PROMPT_BYTES);
+    struct gs_slice text, first = GS_SLICE_NONE;
+
+    while (gs_slice_cut(&rest, '"', &text)) {
+        if (rest.len == 0 || rest.ptr[0] != ':' || !api_has_word(API_PROMPT_KEY, text))
+            continue;
+        if (first.ptr && !gs_slice_eq(first, text))
+            return true;
+        first = text;
+    }
+    return false;
+}
+
 /* ---- signatures ---- */
 
 bool

@@ -152,3 +152,5 @@ bool billing_is_free(const struct head *request, const struct service *to);
 bool billing_path_is_plain(struct gs_slice path);
 /* Is the body an uploaded file? Then its size shows little about its cost. */
 bool billing_is_upload(const struct head *request);
+/* Does the body look like a prompt? It does if its first bytes have two different keys of one. */
+bool llm_is_prompt(struct gs_slice body);
