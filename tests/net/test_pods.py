@@ -660,6 +660,27 @@ def test_a_node_that_is_not_ready_holds_only_meshed_pods(machine):
     assert held.wait() == 0 and new.is_captured()
 
 
+def test_a_pod_with_its_own_label_waits_while_gossamer_is_down(machine):
+    def held():
+        return sh(f"cat {machine.node.state}/meshed-namespaces || true").split()
+
+    machine.api.put(kube.namespace("mixed"), kube.namespace("kube-system"))
+    machine.run()
+    label = {"gossamer.dev/mesh": "enabled"}
+    first = [Pod(machine, "first", ns, label).run() for ns in ("kube-system", "mixed")]
+    wait_for("the captures", lambda: all(pod.is_captured() for pod in first))
+    wait_for("the list", lambda: held() == ["default", "mixed"])
+    machine.node.stop()
+    second = Pod(machine, "second", "mixed", label)
+    machine.api.put(second.manifest)
+    plugin = second.add()
+    assert Pod(machine, "plain", "plain").add().wait() == 0 and plugin.poll() is None
+    machine.run()
+    assert (plugin.wait() == 0 or second.add().wait() == 0) and second.is_captured()
+    machine.api.delete(second.manifest, *(pod.manifest for pod in first))
+    wait_for("the end of the hold", lambda: held() == ["default"])
+
+
 def test_an_invalid_exclusion_is_reported(machine):
     Pod(machine, "web", annotations={"gossamer.dev/exclude-inbound-ports": "8000-9000"}).run()
     machine.run()

@@ -33,7 +33,7 @@ struct pod_spec { /* a pod of this node that has not ended */
 struct pod_list { /* all borrowed */
     const struct pod_spec *pods;
     size_t count;
-    const char *const *namespaces; /* the namespaces that have the mesh label */
+    const char *const *namespaces; /* those whose new pods must wait for gossamer */
     size_t namespace_count;
     /* This Node has just joined the cluster, so its pods are all new. The CNI plugin should
      * therefore have delayed the start of each meshed pod until the pod was captured. */

@@ -286,8 +286,7 @@ publish(struct kube *k)
     if (k->subsets_changed)
         (void)node_records_flush(n->records);
     if (k->pods_changed || k->subsets_changed) {
-        k->pods_due_ms =
-            kube_select_pods(&k->view, node_pods_of(n), kube_has_just_joined(k), kube_now_ms(k));
+        k->pods_due_ms = kube_select_pods(&k->view, n, kube_has_just_joined(k), kube_now_ms(k));
         publish_workloads(k);
     }
     k->pods_changed = k->subsets_changed = k->addresses_changed = k->zones_changed = false;
@@ -439,6 +438,15 @@ use_free_room(struct kube *k)
 }
 
 static void
+follow_held(struct kube *k)
+{
+    uint64_t hash = k->is_applied ? kube_hash_held(&k->view, k->node->model) : 0;
+
+    k->pods_changed |= hash != k->held_hash;
+    k->held_hash = hash;
+}
+
+static void
 on_tick(struct gs_timer *t)
 {
     struct kube *k = GS_CONTAINER(t, struct kube, tick);
@@ -450,6 +458,7 @@ on_tick(struct gs_timer *t)
     kube_request_expire(&k->untaint);
     kube_request_expire(&k->secret.update);
     use_free_room(k);
+    follow_held(k);
     on_batch(&k->batch);
     kube_ignored_run(k);
     if (kube_now_ms(k) >= k->save_ms)

@@ -192,6 +192,7 @@ struct kube {
         bool has_found;
         char *next_page; /* the URL of the list's next page, or NULL */
     } search;
+    uint64_t held_hash; /* from kube_hash_held() */
     struct kube_request untaint;
     /* The earliest time for the next attempt to remove the Node's startup taint. */
     uint64_t untaint_ms;
@@ -243,8 +244,10 @@ bool kube_is_labelled(const struct view *v, const char *ns);
 
 /* Passes this node's pods to node_pods_set(), and marks those that must be captured. Returns the
  * time at which to call this function again, or 0 if no call is needed until something changes. */
-uint64_t kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine,
+uint64_t kube_select_pods(const struct view *v, const struct node *n, bool is_new_machine,
                           uint64_t now_ms);
+/* A hash of the namespaces whose new pods wait for gossamer. They also depend on other nodes. */
+uint64_t kube_hash_held(const struct view *v, const struct model *m);
 bool kube_must_be_captured(const struct view *v, const struct kube_object *pod);
 /* Returns the source of the pods' certificates from SPIRE, or NULL if identity.admin_socket is not
  * set. */

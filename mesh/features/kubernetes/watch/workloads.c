@@ -56,20 +56,46 @@ kube_awaits_namespace(const struct view *v, const struct kube_object *o)
            !view_find(v, KUBE_NAMESPACE, "", gs_slice_str(o->ns));
 }
 
-uint64_t
-kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machine, uint64_t now_ms)
+/* The CNI plugin sees a pod's namespace, but not its labels. So it must also hold back the pods of
+ * an unlabelled namespace in which some pod, on any Node, has joined by a label of its own. That
+ * does not apply to kube-system, because gossamer may need its DNS to become ready. */
+static bool
+holds_pods(const struct view *v, const struct model *m, const struct kube_object *space)
 {
+    struct view_range own = view_within(v, KUBE_POD, space->name, NULL);
+
+    if (space->namespace.choice == KUBE_ENABLED)
+        return true;
+    return strcmp(space->name, "kube-system") != 0 &&
+           (model_has_pods(m, gs_slice_str(space->name)) ||
+            GS_ANY(i, own.count, kube_must_be_captured(v, own.items[i])));
+}
+
+uint64_t
+kube_hash_held(const struct view *v, const struct model *m)
+{
+    uint64_t hash = 0;
+
+    GS_VEC_EACH_POINTER(const struct kube_object, space, &v->kinds[KUBE_NAMESPACE]) {
+        if (holds_pods(v, m, space))
+            hash = gs_hash(space->name, strlen(space->name), hash);
+    }
+    return hash;
+}
+
+uint64_t
+kube_select_pods(const struct view *v, const struct node *n, bool is_new_machine, uint64_t now_ms)
+{
+    struct node_pods *pods = node_pods_of(n);
     const struct view_range *all = &v->kinds[KUBE_POD], *spaces = &v->kinds[KUBE_NAMESPACE];
     struct pod_spec *specs = gs_calloc(all->count + 1, sizeof(*specs));
-    const char **labelled = gs_calloc(spaces->count + 1, sizeof(*labelled));
-    struct pod_list list = { .pods = specs,
-                             .namespaces = labelled,
-                             .is_new_machine = is_new_machine };
+    const char **held = gs_calloc(spaces->count + 1, sizeof(*held));
+    struct pod_list list = { .pods = specs, .namespaces = held, .is_new_machine = is_new_machine };
     uint64_t due_ms = 0;
 
     for (size_t i = 0; i < spaces->count; i++) {
-        if (spaces->items[i]->namespace.choice == KUBE_ENABLED)
-            labelled[list.namespace_count++] = spaces->items[i]->name;
+        if (holds_pods(v, n->model, spaces->items[i]))
+            held[list.namespace_count++] = spaces->items[i]->name;
     }
     GS_VEC_EACH_POINTER(const struct kube_object, o, all) {
         struct kube_pod *p = o->pod;
@@ -90,7 +116,7 @@ kube_select_pods(const struct view *v, struct node_pods *pods, bool is_new_machi
     if (pods)
         node_pods_set(pods, &list);
     gs_free(specs);
-    gs_free(labelled);
+    gs_free(held);
     return due_ms;
 }
 
