@@ -33,9 +33,7 @@ services:
     - state:/var/lib/gossamer
     - socket:/run/gossamer
     sysctls: { net.ipv4.ip_unprivileged_port_start: 0 }    # for port 80; Docker sets this by itself
-    # Without these two, Docker asks the host's DNS about the name of a container that does not run.
-    dns_opt: ["ndots:1"]
-    dns_search: ["."]
+    dns_opt: ["ndots:1"]    # optional: Docker then does not wait for the host's DNS if a container is stopped
     healthcheck: { test: [CMD, gossamer, members], interval: 2s }
     stop_grace_period: 40s
     # Each service has a network that it shares only with the node, so nothing can bypass the node.

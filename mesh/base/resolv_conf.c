@@ -6,6 +6,9 @@
 
 #include <gossamer/base/check.h>
 
+#define DOCKER_SERVER "127.0.0.11"
+#define PODMAN_DOMAIN "dns.podman"
+
 static bool
 is_blank(char c)
 {
@@ -70,7 +73,11 @@ resolv_conf_parse(const struct resolv_sources *from)
             read_options(&c, line);
         else if (gs_slice_among(keyword, "search domain") && next_word(&line, &first))
             c.search = gs_slice(first.ptr, first.len + (keyword.ptr[0] == 's' ? line.len : 0));
+        else if (gs_slice_eq(keyword, GS_SLICE("nameserver")) && next_word(&line, &first))
+            c.is_of_engine |= gs_slice_eq(first, GS_SLICE(DOCKER_SERVER));
     }
+    for (struct gs_slice rest = c.search, domain; next_word(&rest, &domain);)
+        c.is_of_engine |= gs_slice_eq(domain, GS_SLICE(PODMAN_DOMAIN));
     if (from->local_domain)
         c.search = gs_slice_str(from->local_domain);
     if (from->options)

@@ -11,6 +11,7 @@ struct resolv_conf {
     struct gs_slice search; /* domains, with blanks between them */
     unsigned ndots, timeout_s, attempts;
     bool rotates, uses_tcp, uses_edns, skips_ipv6, skips_bare_names;
+    bool is_of_engine; /* the server is that of Docker or Podman, which has the containers' names */
 };
 
 struct resolv_sources { /* the result borrows from these */

@@ -141,6 +141,7 @@ find_or_add(struct host_names *all, const char *host)
     name->all = all;
     name->lookup.done = on_resolved;
     name->lookup.known = name->answer;
+    name->lookup.may_be_container = true;
     (void)snprintf(name->lookup.host, sizeof(name->lookup.host), "%s", host);
     *GS_VEC_INSERT(&all->names, at) = name;
     if (all->is_running)
@@ -221,7 +222,11 @@ host_names_problem(const struct host_names *all, size_t index)
         return "it may have more addresses than a node uses";
     if (!name->is_known || name->instance_count > 0)
         return NULL;
-    return name->lookup.known_count > 0 ? "it is a name of this node" : "it has no address";
+    if (name->lookup.known_count > 0)
+        return "it is a name of this node";
+    return name->lookup.only_containers
+               ? "no running container has it; another host needs its full name"
+               : "it has no address";
 }
 
 /* ---- start and end ---- */

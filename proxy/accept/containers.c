@@ -111,6 +111,7 @@ update_names(struct containers *c)
         n->all = c;
         n->key = t->hosts.items[i].key;
         n->lookup.done = on_resolved;
+        n->lookup.may_be_container = true;
         (void)snprintf(n->lookup.host, sizeof(n->lookup.host), "%s", t->hosts.items[i].name);
         *GS_VEC_PUSH(&c->names) = n;
     }

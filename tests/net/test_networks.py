@@ -175,7 +175,7 @@ def test_check_names_the_mtu(mesh):
 
 
 @contextlib.contextmanager
-def name_server(answer, whole_names=False):
+def name_server(answer, whole_names=False, address="127.0.0.1"):
     """answer(name, family) returns an address, "" if there is none, or None for SERVFAIL."""
 
     def serve():
@@ -192,13 +192,13 @@ def name_server(answer, whole_names=False):
             )
 
     with socket.socket(type=socket.SOCK_DGRAM) as dns:
-        dns.bind(("127.0.0.1", 53))
+        dns.bind((address, 53))
         server = threading.Thread(target=serve)
         server.start()
         try:
             yield
         finally:
-            dns.sendto(b"", ("127.0.0.1", 53))
+            dns.sendto(b"", (address, 53))
             server.join()
 
 
@@ -297,6 +297,38 @@ def test_the_search_goes_on_as_in_the_c_library(mesh, domains):
             wait_for("the address", lambda: list(n.states("api.example")) == ["127.0.0.77:8080"])
     finally:
         resolv.write_text(before)
+
+
+@pytest.mark.parametrize("server, search", [("127.0.0.11", "corp.example"), ("127.0.0.1", "dns.podman corp.example")])
+@pytest.mark.parametrize("forwarded", ["", "192.0.2.7", None], ids=["unknown", "found", "failing"])
+def test_a_stopped_container_is_not_found_elsewhere(mesh, server, search, forwarded):
+    """An engine passes the names that it lacks on to the host's DNS."""
+
+    def answer(name, family):
+        if name == b"\7billing" and running.is_set():
+            return "10.9.7.2" if family == socket.AF_INET else ""
+        found = forwarded if name == b"\7billing" else "192.0.2.8"
+        return "" if found and family != socket.AF_INET else found
+
+    def declared(name, host):
+        return {"name": name, "instances": [{"address": f"{host}:8080", "health": {"enabled": False}}]}
+
+    running, resolv = threading.Event(), pathlib.Path("/etc/resolv.conf")
+    before = resolv.read_text()
+    resolv.write_text(f"nameserver {server}\nsearch {search}\noptions ndots:0\n")
+    running.set()
+    sh("ip link add engine up type veth peer name far; ip address add 10.9.7.3/24 dev engine; ip link set far up")
+    try:
+        with name_server(answer, whole_names=True, address=server):
+            n = mesh.node([declared("billing", "billing"), declared("far", "far.corp.example")], start=False).start()
+            wait_for("the container", lambda: list(n.states("billing")) == ["10.9.7.2:8080"])
+            running.clear()
+            wait_for("its end", lambda: "billing (no running container" in str(n.api("GET", "check")))
+            wait_for("the end of its instance", lambda: not n.states("billing"))
+            assert list(n.states("far")) == ["192.0.2.8:8080"]
+    finally:
+        resolv.write_text(before)
+        sh("ip link delete engine")
 
 
 def test_the_dns_is_used_whatever_nsswitch_has(mesh):

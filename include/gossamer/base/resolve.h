@@ -19,6 +19,10 @@ struct gs_resolve {
      * the addresses of that family from here. */
     const struct gs_addr *known;
     uint32_t known_count;
+    /* Set this for a name that may be a container's. Inside a container, a name without a dot is
+     * then found only in /etc/hosts and among the running containers, and `only_containers` is set.
+     * Otherwise the engine would pass a stopped container's name on to the host's DNS. */
+    bool may_be_container, only_containers;
     /* The result. GS_RESOLVE_UNKNOWN means that the name does not exist, or has no address. */
     enum gs_resolved result;
     struct gs_addr addrs[RESOLVED_MAX]; /* IPv4 first, unless only IPv6 has a route */

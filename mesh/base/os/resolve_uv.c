@@ -15,6 +15,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/interfaces.h>
 #include <gossamer/limits/io.h>
+#include <gossamer/limits/services.h>
 
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/base/resolv_conf.h"
@@ -145,13 +146,26 @@ add_address(struct gs_resolve *r, const struct gs_addr *a)
         *highest = *a;
 }
 
+/* An engine tells a container only of those with which it shares a network. */
+static bool
+is_on_own_network(const struct gs_addr *a)
+{
+    struct gs_interface own[OWN_ADDRESSES_MAX];
+    size_t count = gs_interfaces_list_all(own, GS_COUNT(own));
+
+    return GS_ANY(i, count, gs_addr_in_range(a, &own[i].address, own[i].bits));
+}
+
 static void
-copy_addresses(struct gs_resolve *r, const struct ares_addrinfo *found, int family)
+copy_addresses(struct gs_resolve *r, const struct ares_addrinfo *found, int family,
+               bool is_from_engine)
 {
     for (const struct ares_addrinfo_node *a = found->nodes; a; a = a->ai_next) {
         struct gs_addr address;
 
         if (a->ai_family != family || gs_addr_from_sockaddr(&address, a->ai_addr) != GS_E_OK)
+            continue;
+        if (is_from_engine && !is_on_own_network(&address))
             continue;
         address.port = r->port;
         add_address(r, &address);
@@ -216,10 +230,14 @@ on_result(void *arg, int status, int timeouts GS_UNUSED, struct ares_addrinfo *f
     struct gs_lookup *q = arg;
     struct gs_resolve *r = q->owner;
     bool is_searched = strlen(q->name) > q->search.host.len + 1; /* it has a search domain */
+    bool is_from_engine = r->only_containers && q->name[0];
 
+    /* An engine answers for a running container itself, so such an error is that of another DNS. */
+    if (is_from_engine && (status == ARES_ESERVFAIL || status == ARES_EREFUSED))
+        status = ARES_ENOTFOUND;
     if (status == ARES_SUCCESS && found->nodes) {
-        copy_addresses(r, found, AF_INET);
-        copy_addresses(r, found, AF_INET6);
+        copy_addresses(r, found, AF_INET, is_from_engine);
+        copy_addresses(r, found, AF_INET6, is_from_engine);
         for (const struct ares_addrinfo_cname *c = found->cnames; c; c = c->next)
             limit_ttl(r, c->ttl);
     }
@@ -253,7 +271,8 @@ open_channel(struct gs_lookup *q)
     char lookups[] = { q->name[0] ? 'b' : 'f', '\0' }; /* whatever nsswitch.conf has */
     struct ares_options options = {
         .flags = ARES_FLAG_NOSEARCH | (c->uses_tcp ? ARES_FLAG_USEVC : 0) |
-                 (c->uses_edns ? ARES_FLAG_EDNS : 0),
+                 (c->uses_edns ? ARES_FLAG_EDNS : 0) |
+                 (q->owner->only_containers ? ARES_FLAG_NOCHECKRESP : 0),
         .timeout = (int)c->timeout_s * 1000,
         .tries = (int)c->attempts,
         .lookups = lookups,
@@ -344,6 +363,10 @@ read_conf(struct gs_lookup *q)
     (void)gethostname(q->hostname, HOST_BYTES_MAX);
     q->conf = resolv_conf_parse(&(struct resolv_sources){
         gs_buf_slice(&q->file), q->hostname, getenv("LOCALDOMAIN"), getenv("RES_OPTIONS") });
+    q->owner->only_containers =
+        q->owner->may_be_container && q->conf.is_of_engine && !strchr(q->owner->host, '.');
+    if (q->owner->only_containers)
+        q->conf.search = GS_SLICE("");
     q->search = resolv_conf_search(&q->conf, q->owner->host);
 }
 
