@@ -87,7 +87,8 @@ struct workload_pod { /* a pod whose traffic is captured */
      * it is not known yet. */
     struct gs_addr ips[2];
     const uint16_t *probe_ports; /* kubelet connects to these for probes and lifecycle hooks */
-    uint32_t probe_port_count;
+    const uint16_t *plain_ports; /* those of them to which it sends plain HTTP */
+    uint32_t probe_port_count, plain_port_count;
     enum pod_identity {
         /* The pod has a certificate. That is always so, unless SPIRE issues the certificates of
          * pods. */

@@ -4,6 +4,7 @@
 #include "proxy/exchange/tunnel.h"
 
 #include <gossamer/limits/http.h>
+#include <gossamer/workload.h>
 
 #include "proxy/accept/callers.h"
 #include "proxy/tcp/detect.h"
@@ -52,15 +53,28 @@ needs_http(const struct subset *s)
            (s->balance->hash.source == HASH_FIELD || s->balance->hash.source == HASH_COOKIE);
 }
 
-/* May TLS pass to a port whose name suggests HTTP? It may not if the instance has responded to
- * plain HTTP, because an instance that accepts both would trust an identity header that a client
- * has hidden inside TLS. */
+static bool
+is_probed_in_plaintext(const struct snapshot *root, const struct endpoint *e)
+{
+    const struct workload_pod *pod =
+        e->local ? workload_table_pod_at(root->workloads, &e->addr) : NULL;
+
+    return pod && GS_ANY(i, pod->plain_port_count, pod->plain_ports[i] == e->addr.port);
+}
+
+/* May TLS pass to a port whose name suggests HTTP? It may not if the instance serves plain HTTP
+ * there, or gets claims in headers, because it would trust such a header that a client has hidden
+ * inside TLS. */
 bool
 tunnel_may_be_tls(const struct exchange *x)
 {
     if (trackers_evidence(x->root->trackers, x->attempt.endpoint->tracker)->speaks_http)
         x->worker->upstream.failure =
             "it has responded to plain HTTP; for TLS, set appProtocol: https";
+    else if (is_probed_in_plaintext(x->root, x->attempt.endpoint))
+        x->worker->upstream.failure = "its probe uses plain HTTP; for TLS, set appProtocol: https";
+    else if (x->route.service->claim_header_count > 0)
+        x->worker->upstream.failure = "it gets claims in headers; for TLS, set appProtocol: https";
     else if (x->route.subset->tls || (!x->route.inbound && needs_http(x->route.subset)))
         x->worker->upstream.failure =
             "its DestinationRule needs HTTP; for TLS, set appProtocol: https";

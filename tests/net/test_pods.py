@@ -25,6 +25,7 @@ from lib import gossamer, kube, wait
 from lib.gossamer import manifest
 from lib.http1 import Client
 from lib.issuer import Issuer, Spire, secure
+from lib.tokens import Key, key_set
 from lib.wait import BIN, DEADLINE_S, environment
 
 PLUGIN = pathlib.Path(BIN).with_name("gossamer-cni")
@@ -1943,13 +1944,22 @@ def test_the_name_of_a_port_is_a_hint(machine):
 
     hello, request = b"\x16\x03\x01\0\1\0", b"GET / HTTP/1.1\r\nHost: web\r\n\r\n"
     client, web, plain = Pod(machine, "client").run(), Pod(machine, "web").run(), Pod(machine, "plain", "plain").run()
-    for port in 9000, 9001:
+    web.manifest["spec"]["containers"][0].update(
+        readinessProbe={"httpGet": {"port": 9002, "scheme": "HTTP"}},
+        startupProbe={"httpGet": {"port": 9000, "scheme": "HTTPS"}},
+    )
+    machine.api.put(web.manifest)
+    for port in 9000, 9001, 9002:
         serve(web, port, lambda data, _: b"HTTP/1.1 204 No Content\r\n\r\n" if data.startswith(b"GET") else data)
     machine.api.put(
         kube.kube_service(
             "web",
             clusterIPs=["10.96.9.9"],
-            ports=[{"name": "http", "port": 9000}, {"name": "http-declared", "port": 9001, "appProtocol": "http"}],
+            ports=[
+                {"name": "http", "port": 9000},
+                {"name": "http-declared", "port": 9001, "appProtocol": "http"},
+                {"name": "http-probed", "port": 9002},
+            ],
         )
     )
     machine.run()
@@ -1958,9 +1968,12 @@ def test_the_name_of_a_port_is_a_hint(machine):
     assert ask(service, hello) == ask(pod, hello) == ask(pod, hello, plain) == hello
     assert b" 400 " in ask(("10.96.9.9", 9001), hello) and b" 400 " in ask(service, b"\0\1\2\r\n\r\n")
     assert not ask(service, b"\x16\x03" + request)
+    assert not any((ask(("10.96.9.9", 9002), hello), ask((web.ip, 9002), hello), ask((web.ip, 9002), hello, plain)))
+    claims = {"issuer": "i", "jwks": key_set(Key("k")), "outputClaimToHeaders": [{"header": "x-user", "claim": "sub"}]}
     for kind, spec in {
         "VirtualService": {"hosts": ["web"], "http": [{"directResponse": {"status": 403}}]},
         "RateLimit": {"host": "web", "limits": [{"requests": 1000, "period": "1s"}]},
+        "RequestAuthentication": {"jwtRules": [claims]},
         "DestinationRule": {"host": "web", "trafficPolicy": {"connectionPool": {"http": {"http2MaxRequests": 9}}}},
         "AuthorizationPolicy": {"action": "DENY", "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}]},
     }.items():

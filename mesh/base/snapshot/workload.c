@@ -51,6 +51,10 @@ copy_workload(struct gs_arena *a, const struct workload *from)
         w.pod.probe_ports =
             memcpy(NEW_ARRAY(a, uint16_t, from->pod.probe_port_count), from->pod.probe_ports,
                    from->pod.probe_port_count * sizeof(uint16_t));
+    if (from->pod.plain_port_count > 0)
+        w.pod.plain_ports =
+            memcpy(NEW_ARRAY(a, uint16_t, from->pod.plain_port_count), from->pod.plain_ports,
+                   from->pod.plain_port_count * sizeof(uint16_t));
     w.labels = labels;
     w.ports = ports;
     return w;

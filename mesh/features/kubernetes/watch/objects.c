@@ -21,7 +21,7 @@
 #define HINTS_MAX 8
 
 #define MIRROR "kubernetes.io/config.mirror"
-#define PROBE "{httpGet{port},tcpSocket{port},grpc{port}}"
+#define PROBE "{httpGet{port,scheme},tcpSocket{port},grpc{port}}"
 #define CONTAINER                                                                                  \
     "{name,ports{name,containerPort,protocol},livenessProbe" PROBE ",readinessProbe" PROBE         \
     ",startupProbe" PROBE ",lifecycle{postStart" PROBE ",preStop" PROBE "}}"
@@ -468,7 +468,14 @@ workload_of(struct kube_object *o, const struct tree *t)
 }
 
 static void
-read_container(struct kube_object *o, const struct tree *c, uint16_t *probes)
+add_probe_port(uint16_t *items, size_t *count, uint16_t port)
+{
+    if (port != 0 && *count < PROBES_MAX && GS_ALL(i, *count, items[i] != port))
+        items[(*count)++] = port;
+}
+
+static void
+read_container(struct kube_object *o, const struct tree *c, uint16_t *probes, uint16_t *plain)
 {
     static const char *const hooks[] = { "livenessProbe", "readinessProbe", "startupProbe",
                                          "lifecycle.postStart", "lifecycle.preStop" };
@@ -486,16 +493,14 @@ read_container(struct kube_object *o, const struct tree *c, uint16_t *probes)
     for (size_t i = 0; i < GS_COUNT(hooks); i++) {
         const char *text = "";
         uint16_t port;
-        size_t at = 0;
 
         for (size_t k = 0; k < GS_COUNT(ways) && !text[0]; k++)
             text = kube_text(tree_at(c, hooks[i]), ways[k]);
         port = port_of(gs_slice_str(text));
         port = port == 0 && text[0] ? kube_port_named(&own, text) : port;
-        while (at < p->spec.probes.count && probes[at] != port)
-            at++;
-        if (port != 0 && at == p->spec.probes.count && at < PROBES_MAX)
-            probes[p->spec.probes.count++] = port;
+        add_probe_port(probes, &p->spec.probes.count, port);
+        if (kube_is(tree_at(c, hooks[i]), "httpGet.scheme", "HTTP"))
+            add_probe_port(plain, &p->plain_ports.count, port);
     }
 }
 
@@ -658,7 +663,7 @@ read_pod(struct kube_object *o, const struct tree *t)
     const char *account = kube_text(t, "spec.serviceAccountName");
     struct kube_pod *p = NEW_ARRAY(&o->arena, o->pod, 1);
     size_t ports = 0;
-    uint16_t *probes;
+    uint16_t *probes, *plain;
 
     p->spec = (struct pod_spec){ copy(o, uid_of(t)), o->ns, o->name, .why_not = why_not_of(t) };
     p->created_ms = kube_time_ms(t, "metadata.creationTimestamp");
@@ -673,10 +678,11 @@ read_pod(struct kube_object *o, const struct tree *t)
         ports += kube_list(*c, "ports")->count;
     NEW_ARRAY(&o->arena, p->ports.items, ports);
     p->spec.probes.items = NEW_ARRAY(&o->arena, probes, PROBES_MAX);
+    p->plain_ports.items = NEW_ARRAY(&o->arena, plain, PROBES_MAX);
     KUBE_EACH(c, t, "spec.containers")
-        read_container(o, *c, probes);
+        read_container(o, *c, probes, plain);
     KUBE_EACH(c, t, "spec.initContainers")
-        read_container(o, *c, probes);
+        read_container(o, *c, probes, plain);
     read_exclusions(o, t);
     read_serving(o, t);
     read_status(p, t);

@@ -136,8 +136,9 @@ struct kube_pod {
     struct kube_labels labels;
     struct kube_ports ports;
     struct gs_addr ips[2];
-    struct serving serving; /* from its annotations */
-    uint64_t created_ms;    /* since 1970 */
+    struct pod_ports plain_ports; /* kubelet sends plain HTTP to these */
+    struct serving serving;       /* from its annotations */
+    uint64_t created_ms;          /* since 1970 */
     bool is_ready, is_terminating, has_ended;
     /* The rest is the state of workloads.c. */
     /* The Services that may have this pod. The vector is not in the arena. */

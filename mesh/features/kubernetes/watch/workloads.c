@@ -361,7 +361,9 @@ add_pod(struct building *b, const struct kube_object *o)
                                        .name = o->name,
                                        .ips = { ips[0], ips[1] },
                                        .probe_ports = p->spec.probes.items,
-                                       .probe_port_count = (uint32_t)p->spec.probes.count };
+                                       .probe_port_count = (uint32_t)p->spec.probes.count,
+                                       .plain_ports = p->plain_ports.items,
+                                       .plain_port_count = (uint32_t)p->plain_ports.count };
     if (capture && kube_spire_of(b->node))
         w.pod.identity = delegated_identity(kube_spire_of(b->node), p->spec.uid);
     if (capture)
