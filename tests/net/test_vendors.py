@@ -34,7 +34,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         fields = [("Content-Type", kind), ("Content-Length", len(body)), ("Connection", "close")]
         self.wfile.write(http1.head(f"HTTP/1.1 {status} S", fields) + body)
 
-    do_GET = do_POST
+    def do_GET(self):
+        self.do_POST()
 
     def log_message(self, *_):
         pass
