@@ -269,9 +269,11 @@ pod_of(const struct node *n, struct workload_port ports[static 2])
                                        .address = at_port(n->machine, POD_INBOUND_PORT) };
     w.ports = ports;
     w.port_count = 2;
-    w.pod = (struct workload_pod){
-        CALLER_NETNS + 1 + i->index, i->name, { at_port(n->machine, 0) }, &i->address.port, 1
-    };
+    w.pod = (struct workload_pod){ CALLER_NETNS + 1 + i->index,
+                                   i->name,
+                                   { at_port(n->machine, 0) },
+                                   &i->address.port,
+                                   .probe_port_count = 1 };
     return w;
 }
 
