@@ -272,6 +272,30 @@ void spending_load_values(struct spending *s, struct gs_slice bytes, bool is_sav
  * drop. */
 bool spending_sweep(struct spending *s, uint64_t now_ms);
 
+/* ---- surviving a kill ---- */
+
+/* What this process has charged to one account. It has no reservations. */
+struct spending_saved {
+    struct gs_slice key;   /* the same for each version of the share, and unique among processes */
+    struct gs_slice bytes; /* for spending_restore() */
+    uint64_t end_ms;       /* of its window, since 1970 */
+};
+
+/* Visits each share of this process that has changed after *position, which is 0 at first, and
+ * advances that. Any thread may call it. visit() runs without the lock. */
+void spending_each_change(struct spending *s, uint64_t *position,
+                          void (*visit)(void *arg, const struct spending_saved *share), void *arg);
+/* Has changed() called for the first change after each spending_each_change(), or never with NULL.
+ * It runs on the thread of that change, with the lock, so it must not call this header's
+ * functions. */
+void spending_watch(struct spending *s, void (*changed)(void *arg), void *arg);
+/* Merges the `bytes` of an earlier process of this node, from any thread. Merging them again, or an
+ * older version, changes nothing. Returns false if they are malformed. */
+bool spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms);
+/* Returns true if shares were restored since the last call. They must then be published. On a
+ * limited node, this does for them what spending_inherit() does. */
+bool spending_take_restored(struct spending *s, const struct terms *t, const struct gs_id *node);
+
 /* ---- for operators ---- */
 
 struct spending_row {

@@ -296,6 +296,16 @@ on_publish(struct gs_timer *t)
 }
 
 static void
+publish_restored(struct budgets *b)
+{
+    if (!spending_take_restored(b->node->spending, &b->node->config->invite, &b->node->id))
+        return;
+    arm_once(b, &b->keep, 0);
+    arm_once(b, &b->sweep, SWEEP_MS);
+    keepers_hurry(&b->keepers);
+}
+
+static void
 on_news(void *arg)
 {
     struct budgets *b = arg;
@@ -304,6 +314,7 @@ on_news(void *arg)
     uint64_t due_ms =
         b->published_ms + (news == SPENDING_LARGE_NEWS || b->is_stopping ? SOON_MS : LATER_MS);
 
+    publish_restored(b);
     if (b->has_users)
         keepers_hurry(&b->keepers);
     if (news == SPENDING_NO_NEWS || !b->wake)
@@ -702,6 +713,7 @@ budgets_start(void *self)
     gs_list_push_back(&b->node->identity->watches, &b->identity.link);
     if (spending_counters(b->node->spending).accounts == 0)
         return;
+    publish_restored(b);
     budgets_keep(b);
     persist_save(b->node->persist, NULL);
     mesh_clock_check(&b->clock);

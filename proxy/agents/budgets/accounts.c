@@ -273,6 +273,12 @@ accounts_raise(struct spending *s, struct account *a, struct share *share, unsig
         count_share(s, a, accounts_room_of(share), 1);
     }
     sum_share(a, share, 1);
+    if (share->source == s->source && which != RESERVED && which != RELEASED) {
+        accounts_log(&s->own_changes, &a->own_position, a, share->source);
+        if (s->changed && !s->has_told)
+            s->changed(s->changed_arg);
+        s->has_told = s->changed != NULL;
+    }
     /* Reservations are not reported. */
     if (a->has_value && (share->source == RESET || (which != RESERVED && which != RELEASED)))
         accounts_log(&s->changes, &share->position, a, share->source);
@@ -362,6 +368,7 @@ free_account(struct spending *s, struct account *a)
     if (a->owner != 0)
         (void)accounts_count_owned(s, a->owner, -(int)accounts_entry_bytes(a->key));
     accounts_log(&s->announced, &a->position, NULL, 0);
+    accounts_log(&s->own_changes, &a->own_position, NULL, 0);
     gs_free(a->shares.items);
     gs_free(a);
 }
@@ -436,5 +443,6 @@ spending_free(struct spending *s)
     gs_free(s->groups.items);
     gs_free(s->changes.items);
     gs_free(s->announced.items);
+    gs_free(s->own_changes.items);
     gs_free(s);
 }

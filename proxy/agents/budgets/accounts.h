@@ -57,6 +57,7 @@ struct share {
     /* Another process with this node's invite wrote the share, and this one carries it on in its
      * own record; see spending_inherit(). */
     bool is_inherited;
+    bool is_restored; /* by spending_restore() */
 };
 
 struct account {
@@ -67,8 +68,9 @@ struct account {
     uint64_t voided;          /* the sum of CHARGED over the void shares */
     uint64_t voided_reserved; /* the same for RESERVED */
     uint64_t unpublished;
-    uint64_t owner;   /* rate_limit.owner, once this process has used the account */
-    uint32_t charges; /* the open charges that point to this account */
+    uint64_t own_position; /* in spending.own_changes; 0: it is not there */
+    uint64_t owner;        /* rate_limit.owner, once this process has used the account */
+    uint32_t charges;      /* the open charges that point to this account */
     /* Money is counted in whole millionths of the currency unit. This is the remainder of the last
      * charge, in billionths, which is added to the next charge. */
     uint32_t rest_nanos;
@@ -135,6 +137,11 @@ struct spending {
     struct change_log changes, announced;
     uint64_t saved, judged; /* positions in `changes`: on disk, and examined for `announced` */
     bool has_value_news;
+    /* The accounts that this process has charged, and who watches them: see spending_watch(). */
+    struct change_log own_changes;
+    void (*changed)(void *arg);
+    void *changed_arg;
+    bool has_told, has_restored;
     /* The hour in which make_room() last dropped the accounts whose time window had ended. */
     uint64_t cleared_hour;
     enum spending_news news;

@@ -542,3 +542,84 @@ spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved, u
         pthread_mutex_unlock(&s->lock);
     }
 }
+
+/* ---- surviving a kill ---- */
+
+/* Changes that workers make meanwhile wait for the next call, so that this one ends. */
+void
+spending_each_change(struct spending *s, uint64_t *position,
+                     void (*visit)(void *arg, const struct spending_saved *share), void *arg)
+{
+    struct gs_buf entry = { .max = SUMS_BYTES };
+    const struct change *c;
+    uint64_t last;
+
+    pthread_mutex_lock(&s->lock);
+    s->has_told = false;
+    last = s->own_changes.last;
+    while (*position < last && (c = accounts_next_change(&s->own_changes, position))) {
+        struct share copy = *accounts_find_share(c->account, c->source);
+        struct gs_slice key = c->account->key;
+        uint64_t end_ms = (gs_get_be(key.ptr + 8, 4) + gs_get_be(key.ptr + 12, 2)) * HOUR_MS;
+
+        copy.n[RESERVED] = copy.n[RELEASED] = 0;
+        gs_buf_clear(&entry);
+        (void)put_entry(&entry, entry.max, c->account, &copy);
+        pthread_mutex_unlock(&s->lock);
+        visit(arg, &(struct spending_saved){ gs_slice(entry.ptr + 2, key.len + 8),
+                                             gs_buf_slice(&entry), end_ms });
+        pthread_mutex_lock(&s->lock);
+    }
+    pthread_mutex_unlock(&s->lock);
+    gs_buf_fini(&entry);
+}
+
+void
+spending_watch(struct spending *s, void (*changed)(void *arg), void *arg)
+{
+    pthread_mutex_lock(&s->lock);
+    s->changed = changed;
+    s->changed_arg = arg;
+    s->has_told = false;
+    pthread_mutex_unlock(&s->lock);
+}
+
+bool
+spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms)
+{
+    struct cursor c = { bytes };
+    struct share *share;
+    struct entry e;
+
+    if (!next_entry(&c, &e) || c.rest.len > 0 || e.share.source == RESET)
+        return false;
+    pthread_mutex_lock(&s->lock);
+    if (accounts_is_current(s, e.key, now_ms, 0))
+        merge_entry(s, &e);
+    if ((share = accounts_find_share(accounts_find(s, e.key), e.share.source))) {
+        if (!s->has_restored && s->wake)
+            gs_wake_send(s->wake);
+        share->is_restored = s->has_restored = true;
+    }
+    pthread_mutex_unlock(&s->lock);
+    return true;
+}
+
+bool
+spending_take_restored(struct spending *s, const struct terms *t, const struct gs_id *node)
+{
+    bool has_restored;
+
+    pthread_mutex_lock(&s->lock);
+    has_restored = s->has_restored;
+    s->has_restored = false;
+    for (size_t i = 0; has_restored && terms_are_limited(t) && i < s->accounts.count; i++) {
+        const struct account *a = s->accounts.items[i];
+
+        for (struct share *p = a->shares.items; p < a->shares.items + a->shares.count; p++)
+            p->is_inherited |= p->is_restored && p->source != s->source &&
+                               entry_fits(&(struct entry){ a->key, *p }, t, node);
+    }
+    pthread_mutex_unlock(&s->lock);
+    return has_restored;
+}
