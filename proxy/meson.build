@@ -64,6 +64,7 @@ proxy_sources = files(
     'agents/budgets/accounts.c',
     'agents/budgets/billing.c',
     'agents/budgets/cost.c',
+    'agents/budgets/reservation.c',
     'agents/budgets/spending.c',
     'agents/budgets/spending_records.c',
     'agents/budgets/totals.c',

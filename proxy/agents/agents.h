@@ -14,6 +14,7 @@
 #pragma once
 
 #include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/budgets/cost.h"
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/calls/follow_up.h"

@@ -3,6 +3,7 @@
  * WebSocket, and the copies for mirrors. Start reading at billing_admit(). */
 #include "proxy/agents/budgets/billing.h"
 
+#include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/calls/mcp_hold.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/prompt_read.h"
@@ -10,31 +11,6 @@
 #include "proxy/route/rate.h"
 
 /* ---- admitting a call ---- */
-
-/* Raises the amount that the request has reserved in its budgets to the estimated cost of the
- * prompt. If other requests have used up one of the budgets meanwhile, returns that budget's
- * description. Otherwise returns NULL. */
-static const char *
-reserve(struct exchange *x)
-{
-    bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
-    uint64_t tokens = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
-
-    if (x->root && billing_is_free(&x->head, x->route.service))
-        return NULL;
-    return spending_reserve(x->route.charge, cost_of_prompt(x, NULL, tokens));
-}
-
-/* `budget` is the description of a used-up budget, as reserve() returns it. Returns the details for
- * the 429 response, or NULL if `budget` is NULL. */
-static const char *
-refusal_for(struct exchange *x, const char *budget)
-{
-    if (!budget)
-        return NULL;
-    x->route.retry_after_s = RATE_RESERVED_WAIT_S;
-    return gs_arena_printf(&x->arena, RATE_RESERVED_FORMAT, budget);
-}
 
 enum reason
 billing_check_prices(struct exchange *x, const char **details)
@@ -161,26 +137,7 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
     }
     if (needs_prices(x) && billing_check_prices(x, details) != REASON_NONE)
         return REASON_DENIED;
-    if (!head_has_body(&x->head))
-        return REASON_NONE;
-    x->route.is_unreserved = !x->request_ended && !leaves && !billing_is_upload(&x->head);
-    *details = x->request_ended ? refusal_for(x, reserve(x)) : NULL;
-    return *details ? REASON_RATE_LIMITED : REASON_NONE;
-}
-
-/* Inside the mesh, the node does not wait for a body that it cannot read, such as JSON in UTF-16.
- * It forwards the request before it has reserved the prompt's cost, and the server may still
- * understand the body. A caller could exploit this: it could send the headers of many requests
- * while the budget has room, and their prompts afterwards. So such a call is ended here if its
- * prompt no longer fits into the budget. */
-const char *
-billing_on_body_end(struct exchange *x)
-{
-    const char *budget = reserve(x);
-    bool awaits_response =
-        gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_SENT) || gs_fsm_is(&x->fsm, X_PAUSED);
-
-    return x->route.is_unreserved && awaits_response ? refusal_for(x, budget) : NULL;
+    return reservation_admit(x, details);
 }
 
 /* ---- later charges ---- */

@@ -11,10 +11,7 @@
 
 struct prompt_facts;
 
-/* The next three functions require x->route.charge. */
-/* Call it when the request's body has ended. It raises the reservation to the estimated cost of the
- * prompt. Returns NULL, or the details with which the exchange must fail as REASON_RATE_LIMITED. */
-const char *billing_on_body_end(struct exchange *x);
+/* The next two functions require x->route.charge. */
 /* Refuses a call under a budget of money if the mesh has no prices, because that budget would never
  * be used up. Returns REASON_NONE, or REASON_DENIED and sets *details. */
 enum reason billing_check_prices(struct exchange *x, const char **details);

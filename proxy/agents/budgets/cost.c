@@ -255,10 +255,9 @@ cost_for_budgets(struct exchange *x, const struct model_use *u)
                                    .estimated = { billed_sum(u->estimated), cost.estimated } };
 }
 
-/* The price that the call will probably have. Before the first attempt no endpoint is chosen, so
- * this assumes the first one of the subset. */
-static const struct price *
-likely_price(struct exchange *x, const char *model)
+/* Before the first attempt no endpoint is chosen, so this assumes the first one of the subset. */
+const struct price *
+cost_likely_price(struct exchange *x, const char *model)
 {
     const struct subset *s = x->root && x->retries.attempts == 0 ? x->route.subset : NULL;
     const struct endpoint *e = s && s->count > 0 ? s->endpoints[0] : NULL;
@@ -269,18 +268,4 @@ likely_price(struct exchange *x, const char *model)
                    e && e->origin && e->origin->is_target ? e->origin->name
                                                           : x->route.service->name,
                    model_names_at(e, x->model->name), NULL);
-}
-
-struct spending_amount
-cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens)
-{
-    const struct price_table *t = x->worker->root->prices;
-    const struct price *p = NULL;
-    struct billed_tokens call = {
-        .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS }
-    };
-
-    if (t)
-        p = likely_price(x, model) ?: &t->highest;
-    return (struct spending_amount){ tokens, p ? prices_nanos(p, call) : 0 };
 }

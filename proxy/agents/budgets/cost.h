@@ -38,6 +38,6 @@ void cost_count_unknown(struct exchange *x);
 
 /* What to charge to budgets for this use. For a model without a price, see prices_assume(). */
 struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use *u);
-/* What to reserve for a call: see spending_reserve(). If `model` is NULL, the request's model is
- * used. */
-struct spending_amount cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens);
+/* The price that the call will probably have, or NULL. If `model` is NULL, the request's model is
+ * used. The snapshot must have prices. */
+const struct price *cost_likely_price(struct exchange *x, const char *model);

@@ -16,6 +16,7 @@
 #include <gossamer/spending.h>
 
 #include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/request.h"
