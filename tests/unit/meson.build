@@ -213,6 +213,7 @@ unit_tests = {
     'protocols': proxy_dep,
     'corporate': proxy_dep,
     'spending': proxy_dep,
+    'reservations': proxy_dep,
     'cost': mesh_dep,
     'traffic': [config_dep, model_dep],
     'vectors': mesh_dep,

@@ -15,56 +15,7 @@
 #include <cmocka.h>
 
 #include "proxy/route/per_value.h"
-
-static const struct rate_limit tokens = {
-    .id = 1, .allowance = 100000, .reset = BUDGET_DAILY, .counts_tokens = true, .per_caller = true
-};
-static const struct rate_limit *const budgets[] = { &tokens };
-
-/* NULL: it is refused. */
-static struct spending_charge *
-take(struct spending *s, const char *caller, uint64_t body_bytes)
-{
-    struct spending_charge *c;
-
-    (void)spending_take(s, &(struct spending_request){ budgets, 1, caller, true }, &c);
-    if (c)
-        (void)spending_reserve(c,
-                               (struct spending_amount){ body_bytes / SPENDING_BYTES_PER_TOKEN });
-    return c;
-}
-
-static void
-settle(struct spending_charge *c, uint64_t counted)
-{
-    spending_settle(c, (struct spending_cost){ 1, { counted } });
-}
-
-static struct spending_row
-row_of(struct spending *s, const char *caller)
-{
-    struct spending_row row = { "" };
-
-    for (size_t at = 0;
-         spending_next(s, 1, spending_window(BUDGET_DAILY, 0), strchr(caller, '='), &row, &at);) {
-        if (strcmp(row.caller, caller) == 0)
-            return row;
-    }
-    return (struct spending_row){ "" };
-}
-
-static void
-pass_on(struct spending *from, struct spending *to)
-{
-    struct gs_buf record;
-
-    gs_buf_init(&record, 2 * RECORD_VALUE_MAX);
-    spending_write_own(from, &(struct terms){ 0 }, &record);
-    assert_true(record.len <= RECORD_VALUE_MAX);
-    assert_true(spending_merge(to, gs_buf_slice(&record)));
-    assert_false(spending_merge(to, gs_slice(record.ptr, record.len - 1)));
-    gs_buf_fini(&record);
-}
+#include "tests/unit/accounts.h"
 
 static void
 windows_follow_the_calendar(void **state)
@@ -363,20 +314,6 @@ a_distrusted_record_lowers_no_usage(void **state)
         spending_free(other);
         spending_free(s);
     }
-}
-
-/* The tokens are charged even if they exceed the allowance. False: the call is refused. */
-static bool
-spend_for(struct spending *s, unsigned user, uint64_t counted)
-{
-    struct spending_value value;
-    struct spending_charge *c;
-
-    (void)snprintf(value.text, sizeof(value.text), "%06u", user);
-    (void)spending_take(s, &(struct spending_request){ budgets, 1, "a", .values = &value }, &c);
-    if (c)
-        settle(c, counted);
-    return c != NULL;
 }
 
 static bool
@@ -847,48 +784,6 @@ a_tenant_leaves_room_for_other_budgets(void **state)
     spending_free(s);
 }
 
-static void
-count_call(void *arg)
-{
-    ++*(unsigned *)arg;
-}
-
-static void
-restore_twice(void *arg, const struct spending_saved *share)
-{
-    assert_int_equal(share->end_ms, 86400000);
-    assert_true(spending_restore(arg, share->bytes, 0) && spending_restore(arg, share->bytes, 0));
-    assert_false(spending_restore(arg, share->key, 0));
-}
-
-static void
-charges_survive_a_kill_and_reservations_do_not(void **state)
-{
-    struct spending *s = spending_new(1), *next = spending_new(3), *later = spending_new(5);
-    struct spending_charge *open;
-    uint64_t position = 0;
-    unsigned calls = 0;
-
-    (void)state;
-    spending_watch(s, count_call, &calls);
-    open = take(s, "a", 400);
-    assert_int_equal(calls, 0);
-    settle(take(s, "a", 0), 7);
-    assert_true(spend_for(s, 1, 20));
-    assert_int_equal(calls, 1);
-    spending_each_change(s, &position, restore_twice, next);
-    assert_int_equal(row_of(next, "a").used, 7);
-    assert_int_equal(row_of(next, "a=000001").used, 20);
-    assert_true(spending_take_restored(next, &(struct terms){ 0 }, NULL));
-    settle(open, 1);
-    assert_int_equal(calls, 2);
-    spending_each_change(s, &position, restore_twice, later);
-    assert_int_equal(row_of(later, "a").used + row_of(later, "a=000001").used, 8);
-    spending_free(s);
-    spending_free(next);
-    spending_free(later);
-}
-
 int
 main(void)
 {
@@ -907,7 +802,6 @@ main(void)
         cmocka_unit_test(callers_that_invent_values_leave_room_for_others),
         cmocka_unit_test(a_value_is_safe_to_show),
         cmocka_unit_test(a_reservation_is_replaced),
-        cmocka_unit_test(charges_survive_a_kill_and_reservations_do_not),
         cmocka_unit_test(a_reset_gives_no_credit),
         cmocka_unit_test(small_changes_can_wait),
         cmocka_unit_test(money_is_counted_to_the_millionth),
