@@ -78,6 +78,7 @@ proxy_sources = files(
     'agents/calls/siblings.c',
     'agents/calls/work.c',
     'agents/models/habits.c',
+    'agents/models/hide.c',
     'agents/models/llm.c',
     'agents/models/prompt.c',
     'agents/models/relayed.c',

@@ -6,6 +6,8 @@
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/models/hide.h"
+#include "proxy/agents/models/watch.h"
 #include "proxy/agents/providers/failover.h"
 #include "proxy/agents/read/blame.h"
 #include "proxy/agents/read/prompt_read.h"
@@ -19,46 +21,6 @@
 /* A stream gets a cache for the common beginning of its events (struct tokens_prefix) only if the
  * events are less than this time apart, because the cache saves time but costs memory. */
 #define BUSY_GAP_NS 1000000000
-
-struct llm_watch { /* in the arena of the exchange */
-    struct tokens tokens;
-    /* Decodes the frames of Amazon's event stream. NULL if the response has another format. */
-    struct unframe_aws *aws;
-    /* The metrics of the model. NULL until the first token has arrived. */
-    struct stat_model *model;
-    /* The instance in the mesh that has responded, or else NULL. Such an instance may only have
-     * passed on the response of a model that it has called itself (relayed.h). */
-    struct endpoint_state *from;
-    /* The token usages that the instance's node reports as already counted (relayed.h), or NULL. */
-    struct relayed_list *counted;
-    bool is_model; /* the request is for a model, so a usage is expected */
-    /* An error in the body counts as a failure. That holds only for a model, because other
-     * applications use events named "error" as they like. */
-    bool is_provider;
-    /* The path is that of a model call that may not be billed by tokens (LLM_PATH_NO_PROMPT). */
-    bool has_no_prompt;
-    bool is_unreadable, is_complete;
-    bool is_unknown; /* the path is in no block of apis.def, although a provider has accepted it */
-    /* The usage that was last recorded with relayed_put(), so that it is not recorded twice. */
-    struct relayed_usage announced;
-    /* For a model's stream, the habit that its endpoint marks the end on this path. Otherwise 0. */
-    uint64_t marks_end;
-    uint64_t token_ns; /* when the last token arrived */
-    uint64_t text_events;
-    uint64_t content_ns, longest_wait_ns; /* see llm_content_ns() and llm_longest_wait_ns() */
-    /* A buffer of ERROR_BYTES, or NULL. It keeps the start of an incomplete document, which may
-     * turn out to be an error (see keep_incomplete()). */
-    char *error;
-    size_t error_len; /* The number of bytes given to `error`, including those that did not fit. */
-    struct llm_usage usage; /* includes the attempts that the node has given up */
-    /* The event with the token usage is not forwarded to the caller; see llm_hide_usage(). */
-    bool hides_usage;
-    bool is_passing; /* the beginning of the current event has gone to the caller */
-    /* Holds back the beginning of the current event. It has USAGE_EVENT_BYTES_MAX bytes, or is
-     * NULL. */
-    char *held;
-    size_t held_len;
-};
 
 /* Instead of a real struct llm_watch, x->llm may point to one of the two markers below, which are
  * never written. That saves most requests the memory for a struct of their own. */
@@ -203,46 +165,6 @@ llm_hide_usage(struct exchange *x, struct head *h)
     h->has_length = false;
 }
 
-static void
-release_held(struct exchange *x)
-{
-    struct llm_watch *l = x->llm;
-
-    if (l->held_len > 0)
-        side_data(x->downstream, gs_slice(l->held, l->held_len));
-    l->held_len = 0;
-}
-
-/* Forwards the bytes to the caller, without the event that has only a usage. Complete events pass
- * at once. An incomplete event is held, because only its end shows whether it has choices. That
- * delays nothing, because a client cannot use a part of an event. */
-static void
-pass_events(struct exchange *x, struct gs_slice bytes, struct tokens_step s)
-{
-    struct gs_slice last = gs_slice_from(bytes, s.event_at);
-    struct llm_watch *l = x->llm;
-
-    if (s.event_at > 0) {
-        release_held(x);
-        side_data(x->downstream, gs_slice_head(bytes, s.event_at));
-        l->is_passing = false;
-    }
-    if (last.len == 0)
-        return;
-    if (l->is_passing || l->held_len + last.len > USAGE_EVENT_BYTES_MAX) {
-        release_held(x);
-        side_data(x->downstream, last);
-        l->is_passing = !s.is_only_usage;
-    } else if (s.is_only_usage) {
-        l->held_len = 0;
-    } else {
-        l->held = l->held ?: gs_arena_bytes(&x->arena, USAGE_EVENT_BYTES_MAX);
-        memcpy(l->held + l->held_len, last.ptr, last.len);
-        l->held_len += last.len;
-        exchange_charge(x);
-    }
-}
-
 /* ---- on the node of an instance: see relayed.h ---- */
 
 static struct relayed_list
@@ -288,7 +210,7 @@ llm_before_end(struct exchange *x)
     if (is_watching(x)) {
         check_end(x);
         x->llm->is_complete = x->result.reason != REASON_UPSTREAM_CUT;
-        release_held(x);
+        hide_release(x);
     } else if (x->llm == &reporting && report_counted(x, &counted)) {
         side_trailers(x->downstream, &(struct head){ .fields = &counted, .count = 1 });
     }
@@ -323,7 +245,7 @@ llm_on_trailers(struct exchange *x, const struct head *t)
     if (x->llm == &reporting)
         x->llm = NULL;
     else if (is_watching(x))
-        release_held(x);
+        hide_release(x);
     return !read_report(x, t);
 }
 
@@ -648,7 +570,7 @@ read_some(struct exchange *x, struct gs_slice bytes)
     }
     on_read(x, bytes, s.events);
     if (l->hides_usage)
-        pass_events(x, bytes, s);
+        hide_pass_events(x, bytes, s);
     return s.used;
 }
 
