@@ -91,6 +91,7 @@ proxy_sources = files(
     'agents/read/api_paths.c',
     'agents/read/blame.c',
     'agents/read/estimate.c',
+    'agents/read/form_read.c',
     'agents/read/lexer.c',
     'agents/read/mcp_read.c',
     'agents/read/model_read.c',

@@ -21,7 +21,7 @@ net_groups = {
     'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'guests', 'holders',
                   'identity', 'keys', 'providers', 'output', 'routing', 'tcp', 'servers', 'dashboard', 'viewers'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances',
-                  'agents', 'usage', 'cost', 'targets', 'inference'],
+                  'agents', 'usage', 'cost', 'rates', 'targets', 'inference'],
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',
                     'wire_attacks', 'messages', 'protocol', 'reference'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],

@@ -19,6 +19,11 @@ FIELDS = {
     "cacheWrite": "cache_write_mtok",
     "output": "output_mtok",
 }
+MEDIA = {
+    "audio": {"input": "input_audio_mtok", "cachedInput": "cache_audio_read_mtok", "output": "output_audio_mtok"},
+    "images": {"input": "input_image_mtok", "cachedInput": "cache_image_read_mtok", "output": "output_image_mtok"},
+}
+TOOLS = {"webSearch": "web_searches_kcount", "fileSearch": "storage_searches_kcount"}  # for 1,000 uses
 WILDCARDS = {"equals": "%s", "starts_with": "%s*", "ends_with": "*%s", "contains": "*%s*"}
 
 
@@ -32,20 +37,43 @@ def names(clause):
     return [dated[1].replace("\\", "") + mark + "20*" for mark in ("-@" if "@" in dated[2] else "-")] if dated else []
 
 
-def row(model):
-    prices = model.get_prices(datetime.now(timezone.utc))
-    usual, long = {"input": 0, "output": 0}, {}
+def given(prices, fields, per=1):
+    found = {field: vars(prices).get(key) for field, key in fields.items()}
+    return {field: float(getattr(price, "base", price) / per) for field, price in found.items() if price is not None}
+
+
+def rates(model, context=None):
+    prices = model.get_prices(datetime.now(timezone.utc), context)
+    usual, long = {"input": 0, "output": 0} | given(prices, FIELDS), {}
     for field, key in FIELDS.items():
-        price = vars(prices).get(key)
-        if hasattr(price, "tiers"):
+        if hasattr(price := vars(prices).get(key), "tiers"):
             long |= {"above": price.tiers[-1].start, field: float(price.tiers[-1].price)}
-        if price is not None:
-            usual[field] = float(getattr(price, "base", price))
-    if any(usual.values()) and names(model.match):
+    groups = {group: given(prices, fields) for group, fields in MEDIA.items()}
+    if model.id.startswith("gemini"):  # the package has a rate for Gemini's audio only where it differs from text
+        heard = {field: usual[field] for field in ("input", "cachedInput") if field in usual}
+        groups["audio"] = groups["audio"] or heard | ({"output": usual["output"]} if "-tts" in model.id else {})
+    groups |= {"longContext": long and usual | long, "tools": {} if context else given(prices, TOOLS, 1000)}
+    return usual | {group: fields for group, fields in groups.items() if fields}
+
+
+def tiers(model):
+    """A response never shows the tier of a batch, and Anthropic calls its tier a speed."""
+    contexts = {
+        name: variant.when
+        for variant in model.price_variants or ()
+        for key, name in variant.when.items()
+        if key in ("service_tier", "speed") and name != "default" and len(variant.when) == 1
+    }
+    return [{"name": name, **rates(model, context)} for name, context in contexts.items()]
+
+
+def row(model):
+    usual = rates(model)
+    if (usual["input"] or usual["output"]) and names(model.match):
         return {
             "names": list(dict.fromkeys(names(model.match))),
             **usual,
-            **({"longContext": usual | long} if long else {}),
+            **({"tiers": tiers(model)} if tiers(model) else {}),
         }
 
 

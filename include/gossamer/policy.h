@@ -418,12 +418,26 @@ struct pricing_tier { /* prices for a million tokens */
     struct policy_int above;
 };
 
-struct pricing_model {
+struct pricing_media { /* for a million tokens of audio, or of pictures */
+    struct policy_place place;
+    struct policy_number input, cached, output;
+};
+
+struct pricing_tools { /* for one use */
+    struct policy_place place;
+    struct policy_number web_search, file_search, code_execution, image_generation;
+};
+
+struct pricing_model { /* also an item of its own `tiers` */
     struct policy_place place;
     POLICY_LIST(struct policy_text) names;
     struct policy_text target;                           /* empty: any */
+    struct policy_text tier;                             /* only in an item of `tiers` */
     struct policy_number input, output, cached, written; /* as in struct pricing_tier */
     struct pricing_tier long_context;
+    struct pricing_media audio, images;
+    struct pricing_tools tools;
+    POLICY_LIST(struct pricing_model) tiers;
 };
 
 struct pricing {

@@ -21,12 +21,36 @@ enum price_kind {
     PRICE_KINDS
 };
 
-/* A provider can bill a call at another tier than that of its list of prices. For example, OpenAI's
- * "priority" costs about twice as much, and "flex" half. BILLED_OTHER is any further tier. */
-enum billed_tier { BILLED_STANDARD, BILLED_PRIORITY, BILLED_FLEX, BILLED_BATCH, BILLED_OTHER };
+/* What has a rate of its own. Audio and pictures are *parts* of the tokens above: PRICE_INPUT,
+ * PRICE_CACHED_INPUT or PRICE_OUTPUT includes them. The rest counts uses of tools that the provider
+ * runs for a fee. */
+enum price_extra {
+    EXTRA_AUDIO_INPUT,
+    EXTRA_AUDIO_CACHED,
+    EXTRA_AUDIO_OUTPUT,
+    EXTRA_IMAGE_INPUT,
+    EXTRA_IMAGE_CACHED,
+    EXTRA_IMAGE_OUTPUT,
+    EXTRA_WEB_SEARCH,
+    EXTRA_FILE_SEARCH,
+    EXTRA_CODE_EXECUTION,
+    EXTRA_IMAGE_GENERATION,
+    PRICE_EXTRAS
+};
+#define EXTRA_FIRST_TOOL EXTRA_WEB_SEARCH
+#define EXTRAS_OF_AUDIO                                                                            \
+    (1U << EXTRA_AUDIO_INPUT | 1U << EXTRA_AUDIO_CACHED | 1U << EXTRA_AUDIO_OUTPUT)
 
 struct billed_tokens {
     uint64_t n[PRICE_KINDS];
+    uint32_t extras[PRICE_EXTRAS];
+};
+
+/* A provider can bill a call at another *tier* than that of its list of prices. For example,
+ * OpenAI's "priority" costs about twice as much, and "flex" half. */
+#define TIER_NAME_BYTES 24
+struct tier_name {
+    char text[TIER_NAME_BYTES]; /* in lower case; empty for the standard tier */
 };
 
 struct price { /* prices for a million tokens, in millionths of the currency */
@@ -34,6 +58,17 @@ struct price { /* prices for a million tokens, in millionths of the currency */
     /* If a call has more than `above` input tokens, all its tokens have these prices instead. */
     uint64_t long_context[PRICE_KINDS];
     uint64_t above;
+    uint64_t extras[PRICE_EXTRAS]; /* for a tool, the price of one use */
+    /* A bit for each of `extras` that is known. Other parts cost as much as text, and other tools
+     * nothing. */
+    uint32_t has_extras;
+    uint32_t tier_count;
+    const struct price_tier *tiers;
+};
+
+struct price_tier {
+    struct tier_name name;
+    struct price price;
 };
 
 struct price_row {                 /* its texts are in lower case, and may have wildcards */
@@ -85,11 +120,32 @@ const struct price *prices_find_cached(struct price_cache *c, const struct price
 void prices_raise(struct price *highest, const struct price *p); /* to at least those of p */
 uint64_t prices_nanos(const struct price *p, struct billed_tokens tokens);
 
+/* Returns the tier that a provider or a caller means by this word. A word that is no plain name
+ * gives "other". */
+struct tier_name prices_tier_named(struct gs_slice word);
+/* Is the tier known to cost no more than the standard one? */
+bool prices_tier_is_cheap(const struct tier_name *tier);
+/* Returns the prices of p at a tier, or NULL if p lacks that tier. */
+const struct price *prices_at_tier(const struct price *p, const struct tier_name *tier);
+/* `used` has a bit for each enum price_extra. Returns those whose rate p lacks. Pictures in a
+ * prompt need none, because most providers bill them like text. */
+unsigned prices_lacking(const struct price *p, unsigned used);
+
 static inline uint64_t
 billed_input(struct billed_tokens t)
 {
     return t.n[PRICE_INPUT] + t.n[PRICE_CACHED_INPUT] + t.n[PRICE_CACHE_WRITE] +
            t.n[PRICE_HOUR_WRITE];
+}
+
+static inline unsigned
+billed_extras(const struct billed_tokens *t)
+{
+    unsigned bits = 0;
+
+    for (unsigned i = 0; i < PRICE_EXTRAS; i++)
+        bits |= (unsigned)(t->extras[i] > 0) << i;
+    return bits;
 }
 
 static inline uint64_t

@@ -81,6 +81,8 @@ agents_on_body(struct exchange *x, struct gs_slice bytes)
         call_on_body(x, bytes);
     if (begins_json)
         llm_on_body(x, bytes);
+    if (x->llm)
+        llm_on_upload(x, bytes);
     if (x->llm || x->body.has_prompt)
         estimate_feed(&x->body.prompt, x->result.received, bytes);
 }

@@ -106,6 +106,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     struct head *trailers;      /* kept for a retry; NULL: none */
     const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
     const struct prompt_facts *facts; /* see body_facts(); NULL until they are needed */
+    const struct prompt_rates *rates; /* NULL unless a budget of money has needed them */
     struct mcp_outline *outline;      /* see body_outline(); NULL for a small body */
     struct estimate prompt;           /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In

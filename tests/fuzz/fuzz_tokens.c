@@ -2,6 +2,7 @@
  * does not depend on the pieces. Single bytes take the slow way, and larger pieces the fast one. */
 #include <gossamer/base/check.h>
 
+#include "proxy/agents/read/form_read.h"
 #include "proxy/agents/read/tokens.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -19,9 +20,24 @@ feed(struct tokens *t, const uint8_t *data, size_t size, size_t step)
     return events;
 }
 
+/* The request of such a call may be a form, which names the model. */
+static void
+feed_form(const uint8_t *data, size_t size)
+{
+    struct form whole, bytewise;
+
+    GS_ASSERT(form_read_init(&whole, GS_SLICE("multipart/form-data; boundary=b")));
+    bytewise = whole;
+    form_read_feed(&whole, gs_slice(data, size));
+    for (size_t i = 0; i < size; i++)
+        form_read_feed(&bytewise, gs_slice(data + i, 1));
+    GS_ASSERT(strcmp(form_read_model(&whole), form_read_model(&bytewise)) == 0);
+}
+
 int
 LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    feed_form(data, size);
     for (int way = 0; way < 6; way++) {
         struct tokens slow, fast;
 

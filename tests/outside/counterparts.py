@@ -20,7 +20,7 @@ SYSTEM_PYTHON = "/usr/bin/python3"  # for counterparts that cannot be installed 
 PYTHON_PACKAGES = ["grpcio==1.86.1", "grpcio-health-checking==1.86.1", "grpcio-reflection==1.86.1"]
 GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai==3.80.0"]
 SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt").read_text().split()
-PRICE_PACKAGES = ["genai-prices==0.4.2"]
+PRICE_PACKAGES = ["genai-prices==0.4.3"]
 BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", *PRICE_PACKAGES]
 LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
 A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.59.1"]

@@ -401,6 +401,18 @@ spec:
     cacheWrite: 3
     output: 4
     longContext: { above: 10, input: 5, cachedInput: 6, cacheWrite: 7, output: 8 }
+    audio: { input: 9, cachedInput: 10, output: 11 }
+    images: { input: 12, cachedInput: 13, output: 14 }
+    tools: { webSearch: 15, fileSearch: 16, codeExecution: 17, imageGeneration: 18 }
+    tiers:
+    - name: priority
+      input: 21
+      cachedInput: 22
+      cacheWrite: 23
+      output: 24
+      longContext: { above: 20, input: 25, output: 28 }
+      audio: { input: 29 }
+      images: { output: 30 }
 ---
 apiVersion: gossamer.dev/v1
 kind: MaintenanceList

@@ -125,8 +125,11 @@ describe_target(struct gs_buf *out, const struct snapshot *s, const struct host_
 static void
 describe_price(struct gs_buf *out, const struct price *p)
 {
-    if (p)
-        (void)gs_buf_put(out, p, sizeof(*p));
+    if (!p)
+        return;
+    (void)gs_buf_put(out, p, offsetof(struct price, tiers));
+    GS_EACH(const struct price_tier, tier, p->tiers, p->tier_count)
+        (void)gs_buf_put(out, tier, sizeof(*tier));
 }
 
 /* Asks each rule alone, so that an earlier one hides nothing. */

@@ -132,6 +132,70 @@ the_cache_gives_what_the_table_gives(void **state)
 }
 
 static void
+tiers_media_and_tools_have_their_rates(void **state)
+{
+    static const struct {
+        const char *tier;
+        struct billed_tokens tokens;
+        const char *cost;
+    } rows[] = {
+        { "", { { MILLION }, { [EXTRA_AUDIO_INPUT] = MILLION / 2 } }, "16.5" },
+        { "", { { MILLION }, { [EXTRA_AUDIO_INPUT] = 2 * MILLION } }, "32" },
+        { "", { { [PRICE_CACHED_INPUT] = MILLION }, { [EXTRA_AUDIO_CACHED] = MILLION } }, "32" },
+        { "", { { MILLION }, { [EXTRA_IMAGE_INPUT] = MILLION } }, "1" },
+        { "", { { [PRICE_OUTPUT] = MILLION }, { [EXTRA_IMAGE_OUTPUT] = MILLION } }, "30" },
+        { "", { { 0 }, { [EXTRA_WEB_SEARCH] = 3, [EXTRA_FILE_SEARCH] = 1 } }, "0.03" },
+        { "priority", { { MILLION }, { [EXTRA_WEB_SEARCH] = 1 } }, "2.01" },
+        { "priority", { { MILLION }, { [EXTRA_AUDIO_INPUT] = MILLION } }, "32" },
+        { "priority", { { 2 * MILLION, [PRICE_OUTPUT] = MILLION } }, "14" },
+    };
+    const struct price_table *t =
+        apply(*state, PRICING("a", "{ names: [m], input: 1, output: 4, audio: { input: 32 },"
+                                   "  longContext: { above: 1000000, input: 3, output: 5 },"
+                                   "  images: { output: 30 }, tools: { webSearch: 0.01 },"
+                                   "  tiers: [{ name: priority, input: 2, output: 8 }] }"));
+    const struct price *p = prices_find(t, GS_SLICE(""), GS_SLICE("m"));
+    char text[MONEY_TEXT];
+
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct tier_name tier = prices_tier_named(gs_slice_str(rows[i].tier));
+
+        assert_string_equal(
+            prices_text(prices_nanos(prices_at_tier(p, &tier), rows[i].tokens), text),
+            rows[i].cost);
+    }
+    assert_null(prices_at_tier(p, &(struct tier_name){ "flex" }));
+    assert_int_equal(prices_lacking(p, EXTRAS_OF_AUDIO | 1U << EXTRA_IMAGE_INPUT),
+                     1U << EXTRA_AUDIO_OUTPUT);
+}
+
+static void
+the_price_of_one_token_is_refused(void **state)
+{
+#define ITEM(fields) PRICING("a", "{ names: [m], " fields " }")
+    static const struct {
+        const char *manifest;
+        size_t errors;
+    } rows[] = {
+        { ITEM("input: 1.5e-07, output: 0.0006"), 2 },
+        { ITEM("input: 1, output: 1, cachedInput: 7.5e-08, audio: { input: 4e-05 }"), 2 },
+        { ITEM("input: 1, output: 1, longContext: { above: 9, input: 1, output: 1e-5 }"), 1 },
+        { ITEM("input: 1, output: 1, tiers: [{ name: flex, input: 1e-6, output: 1 }]"), 1 },
+        { ITEM("input: 1, output: 1, tiers: [{ name: default, input: 1, output: 1 }]"), 1 },
+        { ITEM("input: 0.001, output: 0, cachedInput: 0.0001, tools: { webSearch: 0.0005 }"), 0 },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct reading r;
+
+        reading_init(&r, rows[i].manifest, strlen(rows[i].manifest));
+        assert_int_equal(r.problems.count, rows[i].errors);
+        reading_fini(&r);
+    }
+}
+
+static void
 a_tenant_sets_no_price(void **state)
 {
     assert_null(apply(*state, "apiVersion: gossamer.dev/v1\nkind: Pricing\nmetadata: { name: a, "
@@ -168,6 +232,9 @@ main(void)
         cmocka_unit_test_setup_teardown(a_tenant_sets_no_price, world_setup, world_teardown),
         cmocka_unit_test_setup_teardown(an_unknown_model_costs_the_most_of_its_family, world_setup,
                                         world_teardown),
+        cmocka_unit_test_setup_teardown(tiers_media_and_tools_have_their_rates, world_setup,
+                                        world_teardown),
+        cmocka_unit_test(the_price_of_one_token_is_refused),
         cmocka_unit_test(a_name_that_never_applies_is_reported),
     };
 

@@ -14,6 +14,7 @@
 #include <gossamer/snapshot.h>
 
 #include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/read/form_read.h"
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
@@ -330,6 +331,65 @@ an_outline_changes_no_result(void **state)
     }
 }
 
+static void
+a_request_shows_which_rates_it_needs(void **state)
+{
+    static const struct {
+        const char *body, *tier;
+        unsigned extras;
+    } rows[] = {
+        { "{'service_tier':'auto','modalities':['text'],'speed':1.5}", "", 0 },
+        { "{'service_tier':'priority','serviceTier':'flex'}", "priority", 0 },
+        { "{'serviceTier':{'type':'priority'}}", "priority", 0 },
+        { "{'speed':'fast','service_tier':'standard_only'}", "fast", 0 },
+        { "{'service_tier':'\\u0070riority'}", "other", 0 },
+        { "{'modalities':['text','audio']}", "", 1U << EXTRA_AUDIO_OUTPUT },
+        { "{'generationConfig':{'responseModalities':['IMAGE']}}", "", 1U << EXTRA_IMAGE_OUTPUT },
+        { "{'messages':[{'content':[{'type': 'input_audio'}]}]}", "", 1U << EXTRA_AUDIO_INPUT },
+        { "{'contents':[{'inlineData':{'mimeType':'audio/wav'}}]}", "", 1U << EXTRA_AUDIO_INPUT },
+        { "{'input':'write \\'type\\': \\'input_audio\\'','tools':[{'enum':['audio/wav']}]}", "",
+          0 },
+    };
+    char text[200];
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        struct prompt_rates r = prompt_read_rates(json_of(rows[i].body, text), NULL);
+
+        if (strcmp(r.tier.text, rows[i].tier) != 0 || r.extras != rows[i].extras)
+            fail_msg("%s", rows[i].body);
+    }
+}
+
+static void
+a_form_names_its_model(void **state)
+{
+#define PART(name, value)                                                                          \
+    "--b\r\nContent-Disposition: form-data; name=" name "\r\n\r\n" value "\r\n"
+    static const char *const rows[][2] = {
+        { PART("\"image\"; filename=\"a\"", "\1\2\n--bb\n") PART("\"model\"", "m") "--b--", "m" },
+        { PART("model", "m") PART("\"model\"", "m"), "m" },
+        { PART("model", "dear") PART("\"model\"", "cheap"), "" },
+        { PART("\"mod\\el\"", "dear") PART("\"model\"", "cheap"), "" },
+        { PART("\"prompt\"", "Content-Disposition: form-data; name=\"model\"\r\n\r\nm"), "" },
+        { PART("\"model\"", ""), "" },
+    };
+    struct form f;
+
+    (void)state;
+    assert_false(form_read_init(&f, GS_SLICE("application/json; boundary=b")));
+    for (size_t i = 0; i < GS_COUNT(rows); i++) {
+        size_t len = strlen(rows[i][0]);
+
+        for (size_t piece = 1; piece <= len; piece++) {
+            assert_true(form_read_init(&f, GS_SLICE("multipart/form-data; boundary=\"b\"")));
+            for (size_t at = 0; at < len; at += piece)
+                form_read_feed(&f, gs_slice(rows[i][0] + at, GS_MIN(piece, len - at)));
+            assert_string_equal(form_read_model(&f), rows[i][1]);
+        }
+    }
+}
+
 int
 main(void)
 {
@@ -339,6 +399,8 @@ main(void)
         cmocka_unit_test(very_many_or_long_keys_are_unreadable),
         cmocka_unit_test(an_outline_changes_no_result),
         cmocka_unit_test(a_long_name_is_not_cut),
+        cmocka_unit_test(a_request_shows_which_rates_it_needs),
+        cmocka_unit_test(a_form_names_its_model),
         cmocka_unit_test(a_renamed_body_may_end_with_trailers_or_a_reset),
         cmocka_unit_test(a_charset_may_have_quotes),
         cmocka_unit_test(what_servers_read_differently_is_unreadable),

@@ -205,29 +205,12 @@ surcharges_are_found(void **state)
         const char *body;
         enum surcharge found; /* SURCHARGES: none */
     } cases[] = {
-        { "{\"usage\":{\"speed\":\"fast\"}}", SURCHARGE_FAST },
         { "{\"message\":{\"usage\":{\"inference_geo\":\"us\"}}}", SURCHARGE_REGION },
-        { "{\"usage\":{\"server_tool_use\":{\"web_search_requests\":2}}}", SURCHARGE_TOOLS },
-        { "{\"output\":[{\"type\":\"web_search_call\"}]}", SURCHARGE_TOOLS },
-        { "{\"candidates\":[{\"groundingMetadata\":{\"webSearchQueries\":[\"a\"]}}]}",
+        { "{\"candidates\":[{\"groundingMetadata\":{\"retrievalQueries\":[\"a\"]}}]}",
           SURCHARGE_TOOLS },
-        { "{\"usage\":{\"completion_tokens_details\":{\"audio_tokens\":9}}}", SURCHARGE_AUDIO },
-        { "{\"usageMetadata\":{\"promptTokensDetails\":[{\"modality\":\"AUDIO\"}]}}",
-          SURCHARGE_AUDIO },
-        { "{\"usageMetadata\":{\"candidatesTokensDetails\":[{\"modality\":\"IMAGE\"}]}}",
-          SURCHARGE_IMAGES },
         { "{\"usage\":{\"iterations\":[{\"type\":\"advisor_message\"}]}}", SURCHARGE_ADVISOR },
         { "{\"usage\":{\"iterations\":[{\"type\":\"fallback_message\"}]}}", SURCHARGE_FALLBACK },
-        { "{\"choices\":[{\"message\":{\"annotations\":[{\"type\":\"url_citation\"}]}}]}",
-          SURCHARGE_TOOLS },
-        { "{\"usage\":{\"speed\":\"standard\",\"inference_geo\":\"not_available\",\"server_tool_"
-          "use\":"
-          "{\"web_search_requests\":0},\"prompt_tokens_details\":{\"audio_tokens\":0}}}",
-          SURCHARGES },
-        { "{\"usageMetadata\":{\"promptTokensDetails\":[{\"modality\":\"IMAGE\"}]}}", SURCHARGES },
-        { "{\"usage\":{},\"content\":[{\"type\":\"function_call\",\"input\":{\"speed\":\"fast\"}}]"
-          "}",
-          SURCHARGES },
+        { "{\"usage\":{\"speed\":\"standard\",\"inference_geo\":\"not_available\"}}", SURCHARGES },
     };
 
     (void)state;
@@ -240,6 +223,83 @@ surcharges_are_found(void **state)
             (void)tokens_feed(&bytewise, gs_slice(c, 1));
         if (whole.surcharges != expected || bytewise.surcharges != expected)
             fail_msg("%s", cases[i].body);
+    }
+}
+
+static void
+what_has_a_rate_of_its_own_is_counted(void **state)
+{
+    static const struct {
+        const char *body, *tier; /* the body has ' for " */
+        uint32_t extras[PRICE_EXTRAS];
+    } cases[] = {
+        { "{'usage':{'speed':'fast','service_tier':'standard'}}", "fast" },
+        { "{'service_tier':'ultrafast'}", "ultrafast" },
+        { "{'service_tier':'a b'}", "other" },
+        { "{'serviceTier':{'type':'priority'}}", "priority" },
+        { "{'usageMetadata':{'trafficType':'ON_DEMAND_FLEX'}}", "flex" },
+        { "{'usageMetadata':{'serviceTier':'unspecified'}}", "" },
+        { "{'usageMetadata':{'trafficType':'TRAFFIC_TYPE_UNSPECIFIED'}}", "" },
+        { "{'usage':{'prompt_tokens_details':{'audio_tokens':4},"
+          "'completion_tokens_details':{'audio_tokens':9}}}",
+          "",
+          { 4, 0, 9 } },
+        { "{'response':{'usage':{'input_token_details':{'audio_tokens':9,'image_tokens':5,"
+          "'cached_tokens_details':{'audio_tokens':2,'image_tokens':1}},"
+          "'output_token_details':{'audio_tokens':3}}}}",
+          "",
+          { 7, 2, 3, 4, 1 } },
+        { "{'usageMetadata':{'promptTokensDetails':[{'modality':'TEXT','tokenCount':99},"
+          "{'tokenCount':8,'modality':'AUDIO'}],'cacheTokensDetails':[{'modality':'AUDIO',"
+          "'tokenCount':3}],'candidatesTokensDetails':[{'modality':'IMAGE','tokenCount':6}]}}",
+          "",
+          { 5, 3, 0, 0, 0, 6 } },
+        { "{'usage':{'output_tokens_by_modality':[{'modality':'audio','tokens':6}]}}",
+          "",
+          { 0, 0, 6 } },
+        { "{'usage':{'server_tool_use':{'web_search_requests':2}}}",
+          "",
+          { [EXTRA_WEB_SEARCH] = 2 } },
+        { "{'output':[{'type':'web_search_call'},{'type':'web_search_call','action':{'type':"
+          "'open_page'}},{'type':'web_search_call'},{'type':'file_search_call'},{'type':"
+          "'shell_call'},{'type':'code_interpreter_call'},{'type':'image_generation_call'},"
+          "{'type':'url_citation'}]}",
+          "",
+          { [EXTRA_WEB_SEARCH] = 2, 1, 1, 1 } },
+        { "data: {'item':{'type':'web_search_call'}}\n\ndata: {'item':{'type':'web_search_call'}}"
+          "\n\ndata: {'response':{'output':[{'type':'web_search_call'}]}}\n\n",
+          "",
+          { [EXTRA_WEB_SEARCH] = 1 } },
+        { "{'choices':[{'message':{'annotations':[{'type':'url_citation'}]}}]}",
+          "",
+          { [EXTRA_WEB_SEARCH] = 1 } },
+        { "{'candidates':[{'webSearchQueries':['a','','b']}],'modelVersion':'gemini-3'}",
+          "",
+          { [EXTRA_WEB_SEARCH] = 2 } },
+        { "{'candidates':[{'webSearchQueries':['a','b']}],'modelVersion':'gemini-2.5-pro'}",
+          "",
+          { [EXTRA_WEB_SEARCH] = 1 } },
+        { "{'usage':{},'content':[{'type':'function_call','input':{'speed':'fast',"
+          "'audio_tokens':5}}]}",
+          "" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(cases); i++) {
+        size_t len = strlen(cases[i].body);
+        char body[512];
+
+        for (size_t k = 0; k < len; k++)
+            body[k] = cases[i].body[k] == '\'' ? '"' : cases[i].body[k];
+        for (size_t piece = 1; piece <= len; piece++) {
+            struct tokens t = { .events = cases[i].body[0] == 'd' };
+
+            for (size_t at = 0; at < len; at += piece)
+                (void)tokens_feed(&t, gs_slice(body + at, GS_MIN(len - at, piece)));
+            if (strcmp(tokens_tier(&t).text, cases[i].tier) != 0 ||
+                memcmp(tokens_billed(&t).extras, cases[i].extras, sizeof(cases[i].extras)) != 0)
+                fail_msg("%s, in pieces of %zu", cases[i].body, piece);
+        }
     }
 }
 
@@ -318,6 +378,7 @@ main(void)
                                         cmocka_unit_test(each_part_of_a_compaction_has_its_price),
                                         cmocka_unit_test(errors_are_found),
                                         cmocka_unit_test(surcharges_are_found),
+                                        cmocka_unit_test(what_has_a_rate_of_its_own_is_counted),
                                         cmocka_unit_test(text_begins_with_its_first_byte),
                                         cmocka_unit_test(an_error_is_open_from_its_brace_on),
                                         cmocka_unit_test(estimates_leave_out_base64) };

@@ -533,7 +533,7 @@ spec:
                         type: string
                         nullable: true
                       input:
-                        description: "The price of a million tokens of input. Write 0 if they cost nothing. Required."
+                        description: "The price of a million tokens of input. Write 0 if they cost nothing. A price between 0 and 0.001 is refused, because it must be that of one token. Required."
                         type: number
                         nullable: true
                       cachedInput:
@@ -574,6 +574,155 @@ spec:
                             description: "The price of a million tokens of output in such a call. Required."
                             type: number
                             nullable: true
+                      audio:
+                        description: "The prices of audio tokens. Without them, `gossamer cost` takes those of text and names such calls, and a budget of money refuses them. Default: none."
+                        type: object
+                        nullable: true
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          input:
+                            description: "The price of a million such tokens of input. Default: none."
+                            type: number
+                            nullable: true
+                          cachedInput:
+                            description: "The price of a million such tokens that the provider reads from its cache. Default: `input` beside it."
+                            type: number
+                            nullable: true
+                          output:
+                            description: "The price of a million such tokens of output. Default: none."
+                            type: number
+                            nullable: true
+                      images:
+                        description: "The prices of the tokens of pictures. Pictures in a prompt otherwise cost as much as text. Without `output`, a budget of money refuses a chat that asks for pictures. Default: none."
+                        type: object
+                        nullable: true
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          input:
+                            description: "The price of a million such tokens of input. Default: none."
+                            type: number
+                            nullable: true
+                          cachedInput:
+                            description: "The price of a million such tokens that the provider reads from its cache. Default: `input` beside it."
+                            type: number
+                            nullable: true
+                          output:
+                            description: "The price of a million such tokens of output. Default: none."
+                            type: number
+                            nullable: true
+                      tools:
+                        description: "The fees for tools that the provider runs. `gossamer cost` names the calls whose fee is missing. Default: none."
+                        type: object
+                        nullable: true
+                        x-kubernetes-preserve-unknown-fields: true
+                        properties:
+                          webSearch:
+                            description: "The fee for one web search, such as 0.01. Default: none."
+                            type: number
+                            nullable: true
+                          fileSearch:
+                            description: "The fee for one search in stored files. Default: none."
+                            type: number
+                            nullable: true
+                          codeExecution:
+                            description: "The fee for a response that has run code in OpenAI's code interpreter or shell. Default: none."
+                            type: number
+                            nullable: true
+                          imageGeneration:
+                            description: "The fee for one picture from OpenAI's tool `image_generation`. Default: none."
+                            type: number
+                            nullable: true
+                      tiers:
+                        description: "The prices at other service tiers. A tier that is missing gets the standard prices, and a budget of money refuses a call that asks for it, except for `flex` and `batch`. Default: none."
+                        type: array
+                        nullable: true
+                        items:
+                          type: object
+                          nullable: true
+                          x-kubernetes-preserve-unknown-fields: true
+                          properties:
+                            name:
+                              description: "The tier as the provider names it, such as `priority` or `flex`. Anthropic's fast mode is `fast`. Required."
+                              type: string
+                              nullable: true
+                            input:
+                              description: "The price of a million tokens of input. Write 0 if they cost nothing. A price between 0 and 0.001 is refused, because it must be that of one token. Required."
+                              type: number
+                              nullable: true
+                            cachedInput:
+                              description: "The price of a million tokens of input that the provider reads from its cache. Default: the value of `input`."
+                              type: number
+                              nullable: true
+                            cacheWrite:
+                              description: "The price of a million tokens of input that the provider writes to its cache. Default: the value of `input`."
+                              type: number
+                              nullable: true
+                            output:
+                              description: "The price of a million tokens of output, which includes reasoning. Required."
+                              type: number
+                              nullable: true
+                            longContext:
+                              description: "The tier's prices for calls with a long input. Default: the higher of the tier's prices and the model's `longContext`."
+                              type: object
+                              nullable: true
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                above:
+                                  description: "These prices apply to a call whose input has more than this many tokens. Required."
+                                  type: integer
+                                  nullable: true
+                                input:
+                                  description: "The price of a million tokens of input in such a call. Required."
+                                  type: number
+                                  nullable: true
+                                cachedInput:
+                                  description: "The price of a million tokens that such a call reads from the provider's cache. Default: `input` of `longContext`."
+                                  type: number
+                                  nullable: true
+                                cacheWrite:
+                                  description: "The price of a million tokens that such a call writes to the provider's cache. Default: `input` of `longContext`."
+                                  type: number
+                                  nullable: true
+                                output:
+                                  description: "The price of a million tokens of output in such a call. Required."
+                                  type: number
+                                  nullable: true
+                            audio:
+                              description: "The tier's prices of audio tokens. Default: the model's."
+                              type: object
+                              nullable: true
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                input:
+                                  description: "The price of a million such tokens of input. Default: none."
+                                  type: number
+                                  nullable: true
+                                cachedInput:
+                                  description: "The price of a million such tokens that the provider reads from its cache. Default: `input` beside it."
+                                  type: number
+                                  nullable: true
+                                output:
+                                  description: "The price of a million such tokens of output. Default: none."
+                                  type: number
+                                  nullable: true
+                            images:
+                              description: "The tier's prices of the tokens of pictures. Default: the model's."
+                              type: object
+                              nullable: true
+                              x-kubernetes-preserve-unknown-fields: true
+                              properties:
+                                input:
+                                  description: "The price of a million such tokens of input. Default: none."
+                                  type: number
+                                  nullable: true
+                                cachedInput:
+                                  description: "The price of a million such tokens that the provider reads from its cache. Default: `input` beside it."
+                                  type: number
+                                  nullable: true
+                                output:
+                                  description: "The price of a million such tokens of output. Default: none."
+                                  type: number
+                                  nullable: true
                 currency:
                   description: "The code that is shown after each amount, such as `USD` or `EUR`. Nothing is converted. Default: none."
                   type: string

@@ -4,6 +4,7 @@
 /* ---- prices, and what was spent ---- */
 #define PRICE_MODELS_MAX 1024 /* items of `models` in one Pricing object */
 #define PRICE_NAMES_MAX 64    /* model names in one item of `models` */
+#define PRICE_TIERS_MAX 8     /* `tiers` in one item of `models` */
 /* Model names in all Pricing objects together. They are limited because finding the price of a call
  * may compare its model with every name. */
 #define PRICE_ROWS_MAX 8192

@@ -53,6 +53,9 @@ prices_raise(struct price *highest, const struct price *p)
         highest->long_context[k] = GS_MAX(highest->long_context[k], p->long_context[k]);
     }
     highest->above = GS_MIN(highest->above, p->above);
+    for (enum price_extra e = 0; e < PRICE_EXTRAS; e++)
+        highest->extras[e] = GS_MAX(highest->extras[e], p->extras[e]);
+    highest->has_extras |= p->has_extras;
 }
 
 /* Returns the first word of a name or a pattern, without a folder such as "openai/". */
@@ -81,7 +84,7 @@ prices_assume(const struct price_table *t, struct gs_slice model)
         prices_raise(&highest, r->price);
         if (r->target.len == 0) {
             first = first ?: r->price;
-            has_several |= memcmp(first, r->price, sizeof(*first)) != 0;
+            has_several |= memcmp(first, r->price, offsetof(struct price, extras)) != 0;
         }
     }
     return has_several ? highest : t->highest;
@@ -139,15 +142,84 @@ prices_find_cached(struct price_cache *c, const struct price_table *t, struct gs
     return NULL;
 }
 
+/* The kind of tokens of which audio or pictures are a part. */
+static enum price_kind
+whole_of(enum price_extra part)
+{
+    static const enum price_kind kinds[] = { PRICE_INPUT, PRICE_CACHED_INPUT, PRICE_OUTPUT };
+
+    return kinds[part % GS_COUNT(kinds)];
+}
+
 uint64_t
 prices_nanos(const struct price *p, struct billed_tokens tokens)
 {
     const uint64_t *each = billed_input(tokens) > p->above ? p->long_context : p->usual;
     double nanos = 0;
 
+    for (enum price_extra e = 0; e < PRICE_EXTRAS; e++) {
+        uint64_t count = tokens.extras[e];
+
+        if (count == 0 || !(p->has_extras >> e & 1))
+            continue;
+        if (e < EXTRA_FIRST_TOOL) {
+            count = GS_MIN(count, tokens.n[whole_of(e)]);
+            tokens.n[whole_of(e)] -= count;
+        }
+        nanos += (double)count * (double)p->extras[e] * NANOS_PER_MILLIONTH /
+                 (e < EXTRA_FIRST_TOOL ? 1e6 : 1);
+    }
     for (enum price_kind k = 0; k < PRICE_KINDS; k++)
         nanos += (double)tokens.n[k] * (double)each[k] * NANOS_PER_MILLIONTH / 1e6;
     return (uint64_t)(nanos < CALL_NANOS_MAX ? nanos + 0.5 : CALL_NANOS_MAX);
+}
+
+/* OpenAI repeats "default" in every event, so that is recognized first. Vertex AI writes
+ * ON_DEMAND_PRIORITY, and Gemini's Protobuf SERVICE_TIER_PRIORITY. */
+struct tier_name
+prices_tier_named(struct gs_slice word)
+{
+    static const struct gs_slice prefixes[] = { { "on_demand_", 10 },
+                                                { "service_tier_", 13 },
+                                                { "traffic_type_", 13 } };
+    struct tier_name tier = { "" };
+
+    if (gs_slice_eq(word, GS_SLICE("default")))
+        return tier;
+    GS_EACH(const struct gs_slice, prefix, prefixes, GS_COUNT(prefixes))
+        word = gs_slice_from(word, gs_slice_starts_nocase(word, *prefix) ? prefix->len : 0);
+    if (gs_slice_among_nocase(word, "default auto standard standard_only on_demand unspecified"))
+        return tier;
+    if (word.len >= sizeof(tier.text))
+        return (struct tier_name){ "other" };
+    word = gs_slice_lower(word, tier.text);
+    return strspn(tier.text, "abcdefghijklmnopqrstuvwxyz0123456789_-") == word.len
+               ? tier
+               : (struct tier_name){ "other" };
+}
+
+bool
+prices_tier_is_cheap(const struct tier_name *tier)
+{
+    return !tier->text[0] || gs_slice_among(gs_slice_str(tier->text), "flex batch");
+}
+
+const struct price *
+prices_at_tier(const struct price *p, const struct tier_name *tier)
+{
+    if (!tier->text[0])
+        return p;
+    GS_EACH(const struct price_tier, t, p->tiers, p->tier_count) {
+        if (strcmp(t->name.text, tier->text) == 0)
+            return &t->price;
+    }
+    return NULL;
+}
+
+unsigned
+prices_lacking(const struct price *p, unsigned used)
+{
+    return used & ~(p->has_extras | 1U << EXTRA_IMAGE_INPUT | 1U << EXTRA_IMAGE_CACHED);
 }
 
 const char *

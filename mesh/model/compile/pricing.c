@@ -32,19 +32,63 @@ set_prices(uint64_t out[static PRICE_KINDS], struct pricing_tier p)
     out[PRICE_HOUR_WRITE] = GS_MAX(2 * out[PRICE_INPUT], out[PRICE_CACHE_WRITE]);
 }
 
-static const struct price *
-build_price(const struct pricing_model *m, struct price_table *t)
+static void
+set_extra(struct price *p, enum price_extra which, struct policy_number rate)
+{
+    if (!rate.place.given)
+        return;
+    p->extras[which] = rate.millionths;
+    p->has_extras |= 1U << which;
+}
+
+static void
+set_media(struct price *p, enum price_extra input, const struct pricing_media *m)
+{
+    set_extra(p, input, m->input);
+    set_extra(p, input + 1, m->cached.place.given ? m->cached : m->input);
+    set_extra(p, input + 2, m->output);
+}
+
+/* `standard` has what applies where m, a model or one of its tiers, has no rate. */
+static struct price
+read_price(const struct pricing_model *m, const struct price *standard)
 {
     struct pricing_tier usual = { .place = m->place,
                                   .input = m->input,
                                   .output = m->output,
                                   .cached = m->cached,
                                   .written = m->written };
-    struct price *p = gs_arena_alloc(&t->arena, sizeof(*p));
+    struct price p = *standard;
 
-    set_prices(p->usual, usual);
-    set_prices(p->long_context, m->long_context.place.given ? m->long_context : usual);
-    p->above = m->long_context.place.given ? m->long_context.above.n : UINT64_MAX;
+    set_prices(p.usual, usual);
+    for (enum price_kind k = 0; k < PRICE_KINDS; k++)
+        p.long_context[k] = GS_MAX(p.usual[k], p.above < UINT64_MAX ? p.long_context[k] : 0);
+    if (m->long_context.place.given) {
+        set_prices(p.long_context, m->long_context);
+        p.above = m->long_context.above.n;
+    }
+    set_media(&p, EXTRA_AUDIO_INPUT, &m->audio);
+    set_media(&p, EXTRA_IMAGE_INPUT, &m->images);
+    set_extra(&p, EXTRA_WEB_SEARCH, m->tools.web_search);
+    set_extra(&p, EXTRA_FILE_SEARCH, m->tools.file_search);
+    set_extra(&p, EXTRA_CODE_EXECUTION, m->tools.code_execution);
+    set_extra(&p, EXTRA_IMAGE_GENERATION, m->tools.image_generation);
+    return p;
+}
+
+static const struct price *
+build_price(const struct pricing_model *m, struct price_table *t)
+{
+    struct price *p = gs_arena_alloc(&t->arena, sizeof(*p));
+    struct price_tier *tiers =
+        m->tiers.count > 0 ? gs_arena_alloc(&t->arena, m->tiers.count * sizeof(*tiers)) : NULL;
+
+    *p = read_price(m, &(struct price){ .above = UINT64_MAX });
+    for (size_t i = 0; i < m->tiers.count; i++)
+        tiers[i] = (struct price_tier){ prices_tier_named(m->tiers.items[i].tier.text),
+                                        read_price(&m->tiers.items[i], p) };
+    p->tiers = tiers;
+    p->tier_count = (uint32_t)m->tiers.count;
     prices_raise(&t->highest, p);
     return p;
 }

@@ -285,7 +285,8 @@ read_number(struct reader *r, const struct field *f, const struct tree *t, void 
                        f->max > 0 ? (int32_t)f->max : INT32_MAX, GS_SLICE_FMT(t->text));
         return false;
     }
-    return !out || field_set_number(f, out, llround(v * FIELD_MILLION));
+    /* A number that is not 0 must not become 0, which often means "nothing" or "free". */
+    return !out || field_set_number(f, out, GS_MAX(llround(v * FIELD_MILLION), (long long)(v > 0)));
 }
 
 /* Stores a scalar that has the right type. False: an error was reported. */

@@ -25,6 +25,38 @@ billing_check_prices(struct exchange *x, const char **details)
     return REASON_DENIED;
 }
 
+enum reason
+billing_check_rates(struct exchange *x, const char *model, const struct prompt_rates *rates,
+                    const char **details)
+{
+    unsigned kind;
+    const char *budget = spending_find_money(x->route.charge);
+    const char *missing = budget ? cost_find_missing_rate(x, model, rates, &kind) : NULL;
+
+    if (!missing || !spending_forbids(x->route.charge, kind))
+        return REASON_NONE;
+    *details = gs_arena_printf(&x->arena,
+                               "denied: the cost cannot be counted for %s; add %s to the prices "
+                               "of this model in its Pricing object",
+                               budget, missing);
+    return REASON_DENIED;
+}
+
+/* Sets x->body.rates. The facts of the body exist only if it is complete and kept. */
+static void
+read_rates(struct exchange *x)
+{
+    struct prompt_rates *r = gs_arena_zalloc(&x->arena, sizeof(*r));
+
+    if (x->body.facts && x->body.state == BODY_KEPT)
+        *r = prompt_read_rates(gs_buf_slice(&x->body.kept), x->body.outline);
+    GS_EACH(const struct field, f, x->head.fields, x->head.count) {
+        if (api_has_word(API_TIER_HEADER, f->name) && prices_tier_is_cheap(&r->tier))
+            r->tier = prices_tier_named(f->value);
+    }
+    x->body.rates = r;
+}
+
 /* Returns true if the request might select the fields or the format of its response. With Google's
  * APIs, a caller can leave the usage out, or ask for Protobuf. A percent-encoded letter in the
  * query could hide either choice, so such a query gives true as well. */
@@ -137,6 +169,11 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
     }
     if (needs_prices(x) && billing_check_prices(x, details) != REASON_NONE)
         return REASON_DENIED;
+    if (billing_of(&x->head) == BILLING_COUNTED && spending_find_money(x->route.charge)) {
+        read_rates(x);
+        if (billing_check_rates(x, NULL, x->body.rates, details) != REASON_NONE)
+            return REASON_DENIED;
+    }
     return reservation_admit(x, details);
 }
 

@@ -10,11 +10,16 @@
 #include "proxy/exchange/exchange.h"
 
 struct prompt_facts;
+struct prompt_rates;
 
-/* The next two functions require x->route.charge. */
+/* The next three functions require x->route.charge. */
 /* Refuses a call under a budget of money if the mesh has no prices, because that budget would never
  * be used up. Returns REASON_NONE, or REASON_DENIED and sets *details. */
 enum reason billing_check_prices(struct exchange *x, const char **details);
+/* Likewise refuses audio, pictures or a dear tier if the model's prices lack that rate. `model` is
+ * as for cost_likely_price(). */
+enum reason billing_check_rates(struct exchange *x, const char *model,
+                                const struct prompt_rates *rates, const char **details);
 /* Call it before the first attempt. Returns REASON_NONE if the call is admitted. Otherwise it
  * returns the reason for the refusal, and sets *details. */
 enum reason billing_admit(struct exchange *x, const struct prompt_facts *facts,

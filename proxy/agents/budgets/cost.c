@@ -8,6 +8,7 @@
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/providers/model_names.h"
+#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/tokens.h"
@@ -73,13 +74,14 @@ find_price(struct exchange *x, const struct model_use *u)
 static struct priced
 price_of(const struct price *p, const struct model_use *u)
 {
-    struct billed_tokens all;
+    struct billed_tokens all = u->exact;
     uint64_t exact, sum;
 
     if (!p)
         return (struct priced){ 0 };
+    p = prices_at_tier(p, &u->tier) ?: p;
     for (enum price_kind k = 0; k < PRICE_KINDS; k++)
-        all.n[k] = u->exact.n[k] + u->estimated.n[k];
+        all.n[k] += u->estimated.n[k];
     exact = prices_nanos(p, u->exact);
     sum = prices_nanos(p, all);
     return (struct priced){ exact, sum > exact ? sum - exact : 0 };
@@ -157,34 +159,36 @@ add_to_totals(struct exchange *x, struct gs_slice model, const struct model_use 
 static void
 count_remark(struct exchange *x, const char *what, struct gs_slice model)
 {
-    char name[sizeof(TOTALS_TIER "priority ") + MODEL_NAME_MAX];
+    char name[sizeof(TOTALS_TIER) + TIER_NAME_BYTES + MODEL_NAME_MAX];
 
     (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", what, GS_SLICE_FMT(model));
     add_to_totals(x, gs_slice_str(name), &(struct model_use){ "" }, NULL, (struct priced){ 0 });
 }
 
-/* Prices have no tiers and no surcharges, so `cost` must name the calls for which its total is
- * wrong. A surcharge is stored like a tier, so that older builds show it too. */
+/* `cost` must name the calls whose rate is missing, because its total is wrong for them. A
+ * surcharge is stored like a tier, so that older builds show it too. */
 static void
-count_remarks(struct exchange *x, struct gs_slice model, const struct model_use *u)
+count_remarks(struct exchange *x, struct gs_slice model, const struct model_use *u,
+              const struct price *p)
 {
-    static const char *const tiers[] = { [BILLED_PRIORITY] = "priority",
-                                         [BILLED_FLEX] = "flex",
-                                         [BILLED_BATCH] = "batch",
-                                         [BILLED_OTHER] = "other" };
-    static const char *const surcharges[SURCHARGES] = {
-        [SURCHARGE_FAST] = "fast",         [SURCHARGE_REGION] = "region",
-        [SURCHARGE_TOOLS] = "tools",       [SURCHARGE_AUDIO] = "audio",
-        [SURCHARGE_IMAGES] = "images",     [SURCHARGE_ADVISOR] = "advisor",
-        [SURCHARGE_FALLBACK] = "fallback",
-    };
+    const struct price *at_tier = prices_at_tier(p, &u->tier);
+    unsigned lacking = prices_lacking(at_tier ?: p, billed_extras(&u->exact));
 
-    if (u->tier != BILLED_STANDARD)
-        count_remark(x, tiers[u->tier], model);
-    for (unsigned i = 0; i < SURCHARGES; i++) {
-        if (u->surcharges >> i & 1)
-            count_remark(x, surcharges[i], model);
-    }
+    if (!at_tier)
+        count_remark(x, u->tier.text, model);
+    if (lacking & EXTRAS_OF_AUDIO)
+        count_remark(x, "audio", model);
+    /* A model of the Images API makes nothing else, so its `output` is the price of pictures. */
+    if ((lacking >> EXTRA_IMAGE_OUTPUT & 1) && !(api_path_of(x->head.path)->traits & API_PICTURES))
+        count_remark(x, "images", model);
+    if (lacking >> EXTRA_FIRST_TOOL || (u->surcharges >> SURCHARGE_TOOLS & 1))
+        count_remark(x, "tools", model);
+    if (u->surcharges >> SURCHARGE_REGION & 1)
+        count_remark(x, "region", model);
+    if (u->surcharges >> SURCHARGE_ADVISOR & 1)
+        count_remark(x, "advisor", model);
+    if (u->surcharges >> SURCHARGE_FALLBACK & 1)
+        count_remark(x, "fallback", model);
 }
 
 /* On a WebSocket, this runs for each message that has a usage. So it must not allocate in the
@@ -201,7 +205,7 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
     model = serving_model_id(model, id);
     add_to_totals(x, model, u, p, cost);
     if (p)
-        count_remarks(x, model, u);
+        count_remarks(x, model, u, p);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
     stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
     stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);
@@ -256,8 +260,8 @@ cost_for_budgets(struct exchange *x, const struct model_use *u)
 }
 
 /* Before the first attempt no endpoint is chosen, so this assumes the first one of the subset. */
-const struct price *
-cost_likely_price(struct exchange *x, const char *model)
+static const struct price *
+likely_standard_price(struct exchange *x, const char *model)
 {
     const struct subset *s = x->root && x->retries.attempts == 0 ? x->route.subset : NULL;
     const struct endpoint *e = s && s->count > 0 ? s->endpoints[0] : NULL;
@@ -268,4 +272,32 @@ cost_likely_price(struct exchange *x, const char *model)
                    e && e->origin && e->origin->is_target ? e->origin->name
                                                           : x->route.service->name,
                    model_names_at(e, x->model->name), NULL);
+}
+
+const struct price *
+cost_likely_price(struct exchange *x, const char *model)
+{
+    const struct price *p = likely_standard_price(x, model);
+
+    return p && x->body.rates ? prices_at_tier(p, &x->body.rates->tier) ?: p : p;
+}
+
+const char *
+cost_find_missing_rate(struct exchange *x, const char *model, const struct prompt_rates *rates,
+                       unsigned *kind)
+{
+    bool is_cheap = prices_tier_is_cheap(&rates->tier);
+    const struct price *p = rates->extras || !is_cheap ? likely_standard_price(x, model) : NULL;
+    const struct price *at_tier = p ? prices_at_tier(p, &rates->tier) : NULL;
+    unsigned lacking = p ? prices_lacking(at_tier ?: p, rates->extras) : 0;
+
+    *kind = UNCOUNTED_OTHER;
+    if (p && !at_tier && !is_cheap)
+        return gs_arena_printf(&x->arena, "the tier %s", rates->tier.text);
+    if (lacking >> EXTRA_IMAGE_OUTPUT & 1)
+        return "images.output";
+    *kind = UNCOUNTED_AUDIO;
+    if (lacking >> EXTRA_AUDIO_OUTPUT & 1)
+        return "audio.output";
+    return lacking & EXTRAS_OF_AUDIO ? "audio.input" : NULL;
 }

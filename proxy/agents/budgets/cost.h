@@ -10,11 +10,13 @@
 
 #include "proxy/exchange/exchange.h"
 
+struct prompt_rates;
+
 /* The tokens of one response, or of an attempt that the node has given up. */
 struct model_use {
     const char *model; /* as the response names it; may be empty */
     struct billed_tokens exact, estimated;
-    enum billed_tier tier;
+    struct tier_name tier;
     unsigned surcharges; /* as in struct tokens */
 };
 
@@ -41,3 +43,8 @@ struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use
 /* The price that the call will probably have, or NULL. If `model` is NULL, the request's model is
  * used. The snapshot must have prices. */
 const struct price *cost_likely_price(struct exchange *x, const char *model);
+/* Returns the field of a Pricing item that the model lacks for these rates, such as "audio.output",
+ * and sets *kind to the enum uncounted that admits the call without it. Returns NULL if no rate is
+ * missing, or if the model has no price at all. `model` is as for cost_likely_price(). */
+const char *cost_find_missing_rate(struct exchange *x, const char *model,
+                                   const struct prompt_rates *rates, unsigned *kind);

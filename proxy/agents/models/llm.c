@@ -10,6 +10,7 @@
 #include "proxy/agents/models/watch.h"
 #include "proxy/agents/providers/failover.h"
 #include "proxy/agents/read/blame.h"
+#include "proxy/agents/read/form_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/hold.h"
@@ -74,6 +75,15 @@ may_call_model(const struct exchange *x, enum llm_path path)
     return !x->route.egress && (api_holds_for(x->route.service) || x->route.is_inner);
 }
 
+static void
+watch_form(struct exchange *x)
+{
+    struct form f;
+
+    if (form_read_init(&f, head_value(&x->head, GS_SLICE("content-type"))))
+        x->llm->form = memcpy(gs_arena_alloc(&x->arena, sizeof(f)), &f, sizeof(f));
+}
+
 void
 llm_on_request(struct exchange *x)
 {
@@ -94,7 +104,16 @@ llm_on_request(struct exchange *x)
         path == LLM_PATH_MODEL || (x->route.counts_tokens && path != LLM_PATH_NO_PROMPT &&
                                    !(api_path_of(h->path)->traits & API_UPLOAD));
     x->llm->has_no_prompt = path == LLM_PATH_NO_PROMPT;
+    if (api_path_of(h->path)->traits & API_UNNAMED)
+        watch_form(x);
     request_wish(x, REQUEST_UNCOMPRESSED);
+}
+
+void
+llm_on_upload(struct exchange *x, struct gs_slice bytes)
+{
+    if (x->llm->form)
+        form_read_feed(x->llm->form, bytes);
 }
 
 void
@@ -296,6 +315,10 @@ read_count_headers(struct tokens *t, const struct head *h)
         (void)gs_slice_to_u64(head_value(h, *name), &input);
     GS_VEC_EACH(const struct gs_slice, name, api_words(API_OUTPUT_HEADER))
         (void)gs_slice_to_u64(head_value(h, *name), &output);
+    GS_VEC_EACH(const struct gs_slice, name, api_words(API_TIER_HEADER)) {
+        if (head_find(h, *name))
+            tokens_assume_tier(t, head_value(h, *name));
+    }
     if ((input | output) <= UINT32_MAX)
         tokens_assume(t, (uint32_t)input, (uint32_t)output);
 }
@@ -403,6 +426,8 @@ llm_on_response(struct exchange *x, struct head *h)
     x->llm->is_unreadable = is_compressed;
     x->llm->is_model = x->llm->is_model || (is_compressed && x->body.has_prompt);
     use_framing(x, framing);
+    if (x->llm->form && !x->to.model)
+        x->to.model = form_read_model(x->llm->form);
     if (!events && x->attempt.endpoint->origin)
         read_count_headers(&x->llm->tokens, h);
     x->llm->is_provider = x->llm->is_model || (events && is_stream_of_provider(x));
@@ -421,7 +446,7 @@ usage_hash(const struct tokens *t)
     uint64_t both = tokens_count(t, TOKENS_INPUT) << 32 ^ tokens_count(t, TOKENS_OUTPUT);
     uint32_t counts = (uint32_t)(both * UINT64_C(0x9e3779b97f4a7c15) >> 32) | 1;
 
-    return (struct relayed_usage){ counts, t->id != 0 ? (counts ^ t->id) | 1 : 0 };
+    return (struct relayed_usage){ counts, t->id != 0 ? (counts ^ (uint32_t)t->id) | 1 : 0 };
 }
 
 static void
@@ -678,8 +703,12 @@ static struct model_use
 use_of(const struct exchange *x)
 {
     struct model_use u = { x->llm->tokens.model, tokens_billed(&x->llm->tokens),
-                           .tier = x->llm->tokens.tier, .surcharges = x->llm->tokens.surcharges };
+                           .tier = tokens_tier(&x->llm->tokens),
+                           .surcharges = x->llm->tokens.surcharges };
 
+    if (u.exact.extras[EXTRA_IMAGE_OUTPUT] == 0 &&
+        (api_path_of(x->head.path)->traits & API_PICTURES))
+        u.exact.extras[EXTRA_IMAGE_OUTPUT] = (uint32_t)u.exact.n[PRICE_OUTPUT];
     if (needs_estimate(x)) {
         u.estimated.n[PRICE_INPUT] = estimate_of(x, TOKENS_INPUT);
         u.estimated.n[PRICE_OUTPUT] = estimate_of(x, TOKENS_OUTPUT);

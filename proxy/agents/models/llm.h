@@ -11,6 +11,8 @@ void llm_on_request(struct exchange *x);
 /* Call it with the beginning of a JSON request body. Those bytes decide whether the request is for
  * a model, if its path does not show that. */
 void llm_on_body(struct exchange *x, struct gs_slice first);
+/* Needs x->llm. Call it with each part of the request's body, which may be a form. */
+void llm_on_upload(struct exchange *x, struct gs_slice bytes);
 /* Sets x->llm for a response that may have tokens, and clears it for any other. */
 void llm_on_response(struct exchange *x, struct head *h);
 /* Call it after llm_on_response(), if the node itself has asked for the usage of this stream. The

@@ -57,9 +57,9 @@ bytes_to_hold(const struct exchange *x)
         return 0;
     if (x->route.counts_tokens)
         return billing_is_upload(h) ? 0 : bytes;
-    /* Only these APIs name a user in the body, or need include_usage. */
+    /* Only these APIs name a user in the body, need include_usage, or name the model only there. */
     if (api_path_of(h->path)->kind != LLM_PATH_MODEL &&
-        !has_trait(x, API_ASKS_USAGE | API_BACKGROUND))
+        !has_trait(x, API_ASKS_USAGE | API_BACKGROUND | API_UNNAMED))
         return 0;
     return gs_slice_contains(type, "json") ? bytes : 0;
 }

@@ -18,6 +18,7 @@
 #include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/models/llm.h"
+#include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/unframe.h"
 #include "proxy/exchange/request.h"
 #include "proxy/route/rate.h"
@@ -45,6 +46,8 @@ struct model_socket { /* in the arena of the exchange */
      * and `texts` is the number of events with text that the model has sent since then. */
     uint64_t context, prompt, texts;
     uint64_t created_ns;
+    /* The tier of the caller's last message, and the audio that the socket has carried so far. */
+    struct prompt_rates rates;
     struct llm_usage total; /* of all responses */
     char model_name[STAT_MODEL_BYTES];
 };
@@ -128,6 +131,8 @@ renew(struct exchange *x)
                            cost_of_prompt(x, model, s->prompt + (s->open > 0 ? s->context : 0)));
     if (s->refusal == REASON_NONE)
         s->refusal = billing_check_prices(x, &x->result.details);
+    if (s->refusal == REASON_NONE)
+        s->refusal = billing_check_rates(x, model, &s->rates, &x->result.details);
 }
 
 /* Sends the caller an error message and a Close frame, and returns false. A used-up budget gets the
@@ -195,10 +200,13 @@ static bool
 admit_message(struct exchange *x)
 {
     struct model_socket *s = x->socket;
-    enum tokens_stage stage = s->is_realtime ? s->caller.message.stage : STAGE_NONE;
-    uint64_t tokens = stage == STAGE_AUDIO ? 0 : estimate_tokens(&s->estimate, s->message_bytes);
-    bool asks = stage != STAGE_AUDIO && stage != STAGE_OTHER_INPUT;
+    enum tokens_stage stage = s->caller.message.stage;
+    bool is_recording = stage == (s->is_realtime ? STAGE_AUDIO : STAGE_UPLOAD);
+    uint64_t tokens = is_recording ? 0 : estimate_tokens(&s->estimate, s->message_bytes);
+    bool asks = !is_recording && !(s->is_realtime && stage == STAGE_OTHER_INPUT);
 
+    s->rates.tier = tokens_tier(&s->caller.message);
+    s->rates.extras |= (unsigned)(stage == STAGE_AUDIO) << EXTRA_AUDIO_INPUT;
     s->asked += asks;
     s->prompt += tokens;
     renew(x);
@@ -249,7 +257,7 @@ count(struct exchange *x, const struct tokens *t)
 {
     struct model_socket *s = x->socket;
     uint64_t input = s->prompt + (s->open > 0 || s->texts > 0 ? s->context : 0);
-    struct model_use u = { s->model_name, .tier = t ? t->tier : BILLED_STANDARD,
+    struct model_use u = { s->model_name, .tier = t ? tokens_tier(t) : s->rates.tier,
                            .surcharges = t ? t->surcharges : 0 };
 
     if (t)
@@ -257,6 +265,7 @@ count(struct exchange *x, const struct tokens *t)
     else
         u.estimated =
             (struct billed_tokens){ .n = { [PRICE_INPUT] = input, [PRICE_OUTPUT] = s->texts } };
+    s->rates.extras |= billed_extras(&u.exact) & EXTRAS_OF_AUDIO;
     llm_count_response(x, &u, s->created_ns);
     if (!x->route.charge)
         renew(x);

@@ -9,6 +9,7 @@ struct llm_watch { /* in the arena of the exchange */
     struct tokens tokens;
     /* Decodes the frames of Amazon's event stream. NULL if the response has another format. */
     struct unframe_aws *aws;
+    struct form *form; /* reads the model from the request; NULL unless that is an upload */
     /* The metrics of the model. NULL until the first token has arrived. */
     struct stat_model *model;
     /* The instance in the mesh that has responded, or else NULL. Such an instance may only have

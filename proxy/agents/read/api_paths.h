@@ -45,6 +45,8 @@ enum api_trait {
     API_COMMON = 1 << 11,      /* other vendors offer this path too, so any target may get it */
     API_ADDS_MODEL = 1 << 12,  /* after a success, the server has the model that it names */
     API_RENAMES = 1 << 13,     /* it makes a model from another one, which no policy can judge */
+    API_PICTURES = 1 << 14,    /* the output is pictures, unless the usage says otherwise */
+    API_UNNAMED = 1 << 15,     /* the response names no model */
 };
 
 struct api_path { /* a PATH line */
@@ -63,6 +65,7 @@ enum api_role {
     /* Of a response: the number of input tokens, if the body lacks it. */
     API_INPUT_HEADER,
     API_OUTPUT_HEADER,
+    API_TIER_HEADER, /* of a request or a response: the service tier */
 
     /* Texts in JSON. */
     API_PROMPT_KEY, /* a request that begins with two such keys looks like a prompt */
@@ -70,7 +73,10 @@ enum api_role {
     API_USER_KEY,
     /* A pattern for values of that key which change with each conversation. */
     API_NO_USER,
-    API_END_TYPE, /* the "type" of the last event of a response */
+    /* A key of a request, in any spelling: the service tier that it asks for. */
+    API_TIER_KEY,
+    API_MODALITIES_KEY, /* likewise "key" or "object.key": the kinds of output that it asks for */
+    API_END_TYPE,       /* the "type" of the last event of a response */
 
     /* Paths. */
     /* A caller's list shows a model if a policy allows it on such a path. */

@@ -198,3 +198,99 @@ prompt_read(struct gs_slice body, const struct mcp_outline *outline)
     GS_ASSERT(f.at + f.unasked.len <= body.len);
     return f;
 }
+
+/* ---- what has a rate of its own ---- */
+
+/* `key` has its quotes. */
+static bool
+is_key(struct gs_slice key, struct gs_slice name)
+{
+    char text[PROMPT_KEY_BYTES_MAX + 1] = "";
+
+    GS_ASSERT(name.len < sizeof(text));
+    memcpy(text, name.ptr, name.len);
+    return key.len >= 2 && is_alike(gs_slice(key.ptr + 1, key.len - 2), text);
+}
+
+/* If a request names several tiers, any of them may apply, so a dear one wins. */
+static void
+read_tier(const struct mcp_part *member, struct prompt_rates *r)
+{
+    struct mcp_part inner = { member->value, .count_max = PROMPT_MEMBERS_MAX,
+                              .outline = member->outline };
+    struct gs_slice json = member->value;
+
+    /* Bedrock writes {"type": "priority"}. */
+    if (gs_slice_starts(json, GS_SLICE("{")) && mcp_read_next(&inner))
+        json = inner.value;
+    if (json.len >= 2 && json.ptr[0] == '"' && prices_tier_is_cheap(&r->tier)) {
+        struct tier_name tier = prices_tier_named(gs_slice(json.ptr + 1, json.len - 2));
+
+        r->tier = tier.text[0] ? tier : r->tier;
+    }
+}
+
+static void
+read_modalities(struct gs_slice json, struct prompt_rates *r)
+{
+    char lower[PROMPT_KEY_BYTES_MAX];
+    bool is_hidden = json.len > sizeof(lower) || gs_slice_find(json, '\\') >= 0;
+
+    json = is_hidden ? GS_SLICE("audio image") : gs_slice_lower(json, lower);
+    r->extras |= (unsigned)gs_slice_contains(json, "audio") << EXTRA_AUDIO_OUTPUT |
+                 (unsigned)gs_slice_contains(json, "image") << EXTRA_IMAGE_OUTPUT;
+}
+
+static void
+read_rates_of(const struct mcp_part *member, struct prompt_rates *r)
+{
+    GS_VEC_EACH(const struct gs_slice, name, api_words(API_TIER_KEY)) {
+        if (is_key(member->key, *name))
+            read_tier(member, r);
+    }
+    GS_VEC_EACH(const struct gs_slice, name, api_words(API_MODALITIES_KEY)) {
+        struct gs_slice inner = *name, outer;
+        struct mcp_part p = { member->value, .count_max = PROMPT_MEMBERS_MAX,
+                              .outline = member->outline };
+
+        if (!gs_slice_cut(&inner, '.', &outer) || !is_key(member->key, outer))
+            continue;
+        if (inner.len == 0)
+            read_modalities(member->value, r);
+        while (inner.len > 0 && mcp_read_next(&p)) {
+            if (is_key(p.key, inner))
+                read_modalities(p.value, r);
+        }
+    }
+}
+
+/* Does the JSON have a member whose key ends like `key`, and whose value begins like `value`? `key`
+ * ends with its quote, so the same words inside a text, where a quote is escaped, do not match. */
+static bool
+has_member(struct gs_slice json, struct gs_slice key, struct gs_slice value)
+{
+    for (const char *at; json.len > 0 && (at = memmem(json.ptr, json.len, key.ptr, key.len));) {
+        json = gs_slice_from(json, (size_t)(at - json.ptr) + key.len);
+        while (json.len > 0 && (json.ptr[0] == ':' || (unsigned char)json.ptr[0] <= ' '))
+            json = gs_slice_from(json, 1);
+        if (gs_slice_starts(json, value))
+            return true;
+    }
+    return false;
+}
+
+struct prompt_rates
+prompt_read_rates(struct gs_slice body, const struct mcp_outline *outline)
+{
+    struct mcp_part p = { .rest = body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
+    struct prompt_rates r = { .extras = 0 };
+
+    while (mcp_read_next(&p) && !p.is_broken)
+        read_rates_of(&p, &r);
+    /* OpenAI's part of a message, and Google's "mimeType" or "mime_type". */
+    if (has_member(body, GS_SLICE("\"type\""), GS_SLICE("\"input_audio\"")) ||
+        has_member(body, GS_SLICE("mimeType\""), GS_SLICE("\"audio/")) ||
+        has_member(body, GS_SLICE("mime_type\""), GS_SLICE("\"audio/")))
+        r.extras |= 1U << EXTRA_AUDIO_INPUT;
+    return r;
+}

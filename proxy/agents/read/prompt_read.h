@@ -3,6 +3,7 @@
 
 #include <gossamer/base/arena.h>
 #include <gossamer/base/slice.h>
+#include <gossamer/prices.h>
 
 struct mcp_outline;
 
@@ -24,5 +25,13 @@ struct prompt_facts {
 };
 /* It has no side effects. `outline` is that of the body (mcp_read.h), or NULL. */
 struct prompt_facts prompt_read(struct gs_slice body, const struct mcp_outline *outline);
+
+struct prompt_rates { /* what a request asks for that has a rate of its own */
+    struct tier_name tier;
+    unsigned extras; /* a bit for each enum price_extra */
+};
+/* Reads those from a body that prompt_read() has found readable. */
+struct prompt_rates prompt_read_rates(struct gs_slice body, const struct mcp_outline *outline);
+
 /* Returns the decoded user_json, in the arena. Its ptr is NULL if the request names no user. */
 struct gs_slice prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena);

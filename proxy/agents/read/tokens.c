@@ -28,7 +28,11 @@ enum scope {
     SCOPE_CHOICE,
     SCOPE_ITERATIONS,
     SCOPE_ITERATION,
+    SCOPE_INPUTS, /* these three split a count by modality, in the order of enum price_extra */
+    SCOPE_CACHED,
     SCOPE_OUTPUTS,
+    SCOPE_TIER,
+    SCOPE_SEARCHES,
 };
 enum key {
     KEY_NONE,
@@ -48,12 +52,19 @@ enum key {
     KEY_ITERATIONS,
     KEY_SPEED,
     KEY_REGION,
+    KEY_INPUTS,
+    KEY_CACHED,
     KEY_OUTPUTS,
     KEY_MODALITY,
     KEY_SEARCHES,
-    KEY_HOUR_WRITE, /* this key and the following ones have a number as their value */
-    KEY_TOOL_USES,
+    KEY_RETRIEVALS,
+    KEY_STATUS,
+    KEY_HOUR_WRITE, /* this key and the following ones have a number or a boolean as their value */
+    KEY_BACKGROUND,
+    KEY_WEB_SEARCHES,
     KEY_AUDIO,
+    KEY_IMAGE,
+    KEY_AMOUNT,
     KEY_COUNT,
     KEY_ROOT_COUNT = KEY_COUNT + USAGE_FIELDS,
 };
@@ -116,12 +127,37 @@ note_surcharge(struct tokens *t, enum surcharge which, bool applies)
     t->surcharges |= (uint8_t)(applies << which);
 }
 
-/* Records the error of the document that has ended. An error of JSON-RPC does not count, because it
- * is no error of a model. */
+static void
+raise_rated(struct tokens *t, enum price_extra which, uint32_t count)
+{
+    t->rated[which] = GS_MAX(t->rated[which], count);
+}
+
+/* Records the tokens of audio or pictures. `input` is their kind as input, and the object `in`
+ * shows of which count they are a part. */
+static void
+count_media(struct tokens *t, enum price_extra input, enum scope in, uint32_t count)
+{
+    if (in == SCOPE_DETAILS)
+        raise_rated(t, input, count);
+    else if (in >= SCOPE_INPUTS && in <= SCOPE_OUTPUTS)
+        raise_rated(t, input + (in - SCOPE_INPUTS), count);
+}
+
+static uint16_t *
+uses_of(struct tokens_document *d, enum price_extra tool)
+{
+    return &d->uses[tool - EXTRA_FIRST_TOOL];
+}
+
+/* Records the error and the tools of the document that has ended. An error of JSON-RPC does not
+ * count, because it is no error of a model. The last event of a stream lists all tools again. */
 static void
 end_document(struct tokens *t)
 {
     t->has_error = t->has_error || (t->doc.has_error && !t->doc.is_rpc);
+    for (enum price_extra tool = EXTRA_FIRST_TOOL; tool < PRICE_EXTRAS; tool++)
+        raise_rated(t, tool, *uses_of(&t->doc, tool));
 }
 
 static void
@@ -149,9 +185,13 @@ enter(struct tokens *t)
         inner = SCOPE_ITERATIONS;
     else if (scope_of(d) == SCOPE_ITERATIONS)
         inner = SCOPE_ITERATION;
-    else if (d->key == KEY_OUTPUTS && scope_of(d) == SCOPE_USAGE)
-        inner = SCOPE_OUTPUTS;
-    note_surcharge(t, SURCHARGE_TOOLS, d->key == KEY_SEARCHES);
+    else if (d->key >= KEY_INPUTS && d->key <= KEY_OUTPUTS && is_in_usage(d))
+        inner = SCOPE_INPUTS + (d->key - KEY_INPUTS);
+    else if (d->key == KEY_TIER && is_at_top(d)) /* Bedrock writes {"type": "priority"} */
+        inner = SCOPE_TIER;
+    else if (d->key == KEY_SEARCHES)
+        inner = SCOPE_SEARCHES;
+    note_surcharge(t, SURCHARGE_TOOLS, d->key == KEY_RETRIEVALS);
     d->has_choice = d->has_choice || inner == SCOPE_CHOICE;
     if (d->depth == 1)
         d->is_start = d->key == KEY_MESSAGE;
@@ -215,6 +255,10 @@ leave(struct tokens *t)
     }
     if (scope_of(d) == SCOPE_ITERATION)
         leave_iteration(t);
+    if (d->modality > 0)
+        count_media(t, d->modality - 1U, outer_scope_of(d), d->amount);
+    d->modality = 0;
+    d->amount = 0;
     d->depth -= d->depth > 0;
     if (d->depth > 0)
         return;
@@ -252,6 +296,8 @@ stage_of(struct gs_slice type)
         return STAGE_ENDED;
     if (gs_slice_eq(type, GS_SLICE("input_audio_buffer.append")))
         return STAGE_AUDIO;
+    if (gs_slice_starts(type, GS_SLICE("content_part_buffer.")))
+        return STAGE_UPLOAD;
     if (gs_slice_among(gs_slice_before(type, '.'),
                        "session conversation input_audio_buffer output_audio_buffer") ||
         gs_slice_eq(type, GS_SLICE("response.cancel")))
@@ -270,50 +316,51 @@ reports_error(const struct tokens_document *d, struct gs_slice text)
            (d->key == KEY_TYPE && gs_slice_eq(text, GS_SLICE("error")));
 }
 
-/* OpenAI repeats the tier in every event, so the usual names are recognized first. A response may
- * begin with the tier that was requested, so the last one counts. */
-static enum billed_tier
-tier_of(struct gs_slice name)
+/* OpenAI shows a paid tool only as the type of an item of the output, or of a citation. It bills a
+ * search, but not the pages that the same tool then opens, and a container only once. */
+static void
+count_tool(struct tokens *t, struct gs_slice type)
 {
-    if (gs_slice_eq(name, GS_SLICE("default")) ||
-        gs_slice_among(name, "auto standard on_demand ON_DEMAND TRAFFIC_TYPE_UNSPECIFIED") ||
-        name.len == 0)
-        return BILLED_STANDARD;
-    if (gs_slice_among(name, "priority ON_DEMAND_PRIORITY"))
-        return BILLED_PRIORITY;
-    if (gs_slice_among(name, "flex ON_DEMAND_FLEX"))
-        return BILLED_FLEX;
-    return gs_slice_eq(name, GS_SLICE("batch")) ? BILLED_BATCH : BILLED_OTHER;
+    struct tokens_document *d = &t->doc;
+    uint16_t *searches = uses_of(d, EXTRA_WEB_SEARCH);
+
+    if (gs_slice_eq(type, GS_SLICE("web_search_call")))
+        ++*searches;
+    else if (gs_slice_eq(type, GS_SLICE("file_search_call")))
+        ++*uses_of(d, EXTRA_FILE_SEARCH);
+    else if (gs_slice_eq(type, GS_SLICE("image_generation_call")))
+        ++*uses_of(d, EXTRA_IMAGE_GENERATION);
+    else if (gs_slice_ends(type, GS_SLICE("_call")))
+        raise_rated(t, EXTRA_CODE_EXECUTION,
+                    gs_slice_among(type, "code_interpreter_call shell_call"));
+    else if (gs_slice_eq(type, GS_SLICE("url_citation")))
+        raise_rated(t, EXTRA_WEB_SEARCH, 1);
+    else if (*searches > 0 && gs_slice_among(type, "open_page find find_in_page"))
+        --*searches;
 }
 
-#define PAID_TOOLS                                                                                 \
-    "web_search_call file_search_call code_interpreter_call image_generation_call shell_call"
-
-/* Looks for a surcharge in a string value. OpenAI shows a paid tool only as the type of an item of
- * the output, or of a citation. */
+/* Looks in a string value for what makes the call dearer. */
 static void
 read_surcharge(struct tokens *t, struct gs_slice text)
 {
-    const struct tokens_document *d = &t->doc;
+    struct tokens_document *d = &t->doc;
 
-    if (d->key == KEY_TYPE && gs_slice_ends(text, GS_SLICE("_call")))
-        note_surcharge(t, SURCHARGE_TOOLS, gs_slice_among(text, PAID_TOOLS));
-    else if (d->key == KEY_TYPE)
-        note_surcharge(t, SURCHARGE_TOOLS, gs_slice_eq(text, GS_SLICE("url_citation")));
+    if (d->key == KEY_TYPE)
+        count_tool(t, text);
+    if (scope_of(d) == SCOPE_SEARCHES && text.len > 0)
+        ++*uses_of(d, EXTRA_WEB_SEARCH);
     if (!is_in_usage(d))
         return;
     if (d->key == KEY_TYPE) {
         note_surcharge(t, SURCHARGE_ADVISOR, gs_slice_eq(text, GS_SLICE("advisor_message")));
         note_surcharge(t, SURCHARGE_FALLBACK, gs_slice_eq(text, GS_SLICE("fallback_message")));
     } else if (d->key == KEY_SPEED) {
-        note_surcharge(t, SURCHARGE_FAST, gs_slice_eq(text, GS_SLICE("fast")));
+        t->is_fast |= gs_slice_eq(text, GS_SLICE("fast"));
     } else if (d->key == KEY_REGION) {
         note_surcharge(t, SURCHARGE_REGION,
                        text.len > 0 && !gs_slice_among(text, "global not_available"));
-    } else if (d->key == KEY_MODALITY) {
-        note_surcharge(t, SURCHARGE_AUDIO, gs_slice_among_nocase(text, "audio"));
-        note_surcharge(t, SURCHARGE_IMAGES,
-                       outer_scope_of(d) == SCOPE_OUTPUTS && gs_slice_among_nocase(text, "image"));
+    } else if (d->key == KEY_MODALITY && gs_slice_among_nocase(text, "audio image")) {
+        d->modality = 1 + ((text.ptr[0] | 0x20) == 'a' ? EXTRA_AUDIO_INPUT : EXTRA_IMAGE_INPUT);
     }
 }
 
@@ -348,9 +395,13 @@ end_string(struct tokens *t, struct gs_slice text)
         d->has_error = d->has_error || reports_error(d, text);
     }
     if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
-        t->id = (uint32_t)gs_hash(text.ptr, text.len, 0) | 1;
-    if (d->key == KEY_TIER && (is_at_top(d) || scope_of(d) == SCOPE_USAGE))
-        t->tier = (uint8_t)tier_of(text);
+        t->id = gs_hash(text.ptr, text.len, 0) | 1;
+    if (d->key == KEY_STATUS && is_at_top(d))
+        t->is_running = gs_slice_among(text, "queued in_progress");
+    /* A response may begin with the tier that was requested, so the last one counts. */
+    if ((d->key == KEY_TIER && (is_at_top(d) || scope_of(d) == SCOPE_USAGE)) ||
+        (d->key == KEY_TYPE && scope_of(d) == SCOPE_TIER))
+        t->tier = prices_tier_named(text);
     if (d->key != KEY_MODEL || !is_at_top(d))
         return;
     t->has_model = true;
@@ -401,6 +452,20 @@ count_hour_write(struct tokens *t, uint32_t count)
 }
 
 static void
+count_rated(struct tokens *t, uint32_t count)
+{
+    struct tokens_document *d = &t->doc;
+
+    if (d->key == KEY_WEB_SEARCHES)
+        raise_rated(t, EXTRA_WEB_SEARCH, count);
+    else if (d->key == KEY_AMOUNT)
+        d->amount = count;
+    else
+        count_media(t, d->key == KEY_AUDIO ? EXTRA_AUDIO_INPUT : EXTRA_IMAGE_INPUT, scope_of(d),
+                    count);
+}
+
+static void
 end_number(struct tokens *t)
 {
     struct tokens_document *d = &t->doc;
@@ -408,8 +473,9 @@ end_number(struct tokens *t)
     int field = d->key - (is_at_root ? KEY_ROOT_COUNT : KEY_COUNT);
 
     d->state = IN_SPACE;
-    if ((d->key == KEY_TOOL_USES || d->key == KEY_AUDIO) && is_in_usage(d))
-        note_surcharge(t, d->key == KEY_AUDIO ? SURCHARGE_AUDIO : SURCHARGE_TOOLS, d->number > 0);
+    if (d->key >= KEY_WEB_SEARCHES && d->key <= KEY_AMOUNT && d->number <= UINT32_MAX &&
+        is_in_usage(d))
+        count_rated(t, (uint32_t)d->number);
     if (d->key == KEY_HOUR_WRITE && d->number <= UINT32_MAX)
         count_hour_write(t, (uint32_t)d->number);
     if (field >= 0 && !is_at_root && d->number <= UINT32_MAX && scope_of(d) == SCOPE_ITERATION)
@@ -475,6 +541,8 @@ feed_json(struct tokens *t, char c)
         /* JSON has no such letter outside its strings, so this is [DONE]. */
         if (c == 'D' && d->depth == 1)
             t->has_end = true;
+        if (c == 'f' && d->key == KEY_BACKGROUND && is_at_top(d))
+            t->is_foreground = true;
         feed_mark(t, c);
     }
 }
@@ -503,6 +571,13 @@ shortened(struct gs_slice text)
     return gs_slice(text.ptr, text.len < STAT_MODEL_BYTES ? text.len : STAT_MODEL_BYTES);
 }
 
+/* In these objects a string matters even without a known key, so they take the slow path. */
+static bool
+needs_each_string(const struct tokens_document *d)
+{
+    return scope_of(d) == SCOPE_ERROR || scope_of(d) == SCOPE_SEARCHES;
+}
+
 /* Reads keys and values up to the next generated text, and returns where it has stopped. Whole
  * strings are compared in place. Only the last one is copied to t->text, because it may turn out to
  * be a key. */
@@ -511,9 +586,9 @@ skim_values(struct tokens *t, const char *p, const char *end)
 {
     struct tokens_document *d = &t->doc;
     struct gs_slice text = gs_slice(t->text, d->len);
-    bool in_error = scope_of(d) == SCOPE_ERROR;
+    bool is_slow = needs_each_string(d);
 
-    while (p < end && !in_error) {
+    while (p < end && !is_slow) {
         if (*p == '"') {
             const char *quote = json_scan_text(p + 1, end);
 
@@ -537,7 +612,7 @@ skim_values(struct tokens *t, const char *p, const char *end)
                 continue;
         } else if (*p == '{' || *p == '[' || *p == '}' || *p == ']') {
             feed_mark(t, *p++);
-            in_error = scope_of(d) == SCOPE_ERROR;
+            is_slow = needs_each_string(d);
         } else if (*p == ' ') {
             p++;
         } else {
@@ -815,9 +890,29 @@ tokens_billed(const struct tokens *t)
     cached = cached < input ? cached : input;
     written = written < input - cached ? written : input - cached;
     for_hour = GS_MIN(written, (uint64_t)t->hour_written);
-    all = (struct billed_tokens){ { input - cached - written, cached, written - for_hour,
-                                    count_of_usage(t, TOKENS_OUTPUT), for_hour } };
+    all = (struct billed_tokens){ .n = { input - cached - written, cached, written - for_hour,
+                                         count_of_usage(t, TOKENS_OUTPUT), for_hour } };
     for (size_t i = 0; i < PRICE_KINDS; i++)
         all.n[i] += t->extra[i];
+    memcpy(all.extras, t->rated, sizeof(all.extras));
+    all.extras[EXTRA_AUDIO_INPUT] -=
+        GS_MIN(t->rated[EXTRA_AUDIO_INPUT], t->rated[EXTRA_AUDIO_CACHED]);
+    all.extras[EXTRA_IMAGE_INPUT] -=
+        GS_MIN(t->rated[EXTRA_IMAGE_INPUT], t->rated[EXTRA_IMAGE_CACHED]);
+    /* Before Gemini 3, Google bills a prompt with searches once, and not each of its queries. */
+    if (all.extras[EXTRA_WEB_SEARCH] > 1 && strstr(t->model, "gemini-2"))
+        all.extras[EXTRA_WEB_SEARCH] = 1;
     return all;
+}
+
+struct tier_name
+tokens_tier(const struct tokens *t)
+{
+    return t->is_fast ? (struct tier_name){ "fast" } : t->tier;
+}
+
+void
+tokens_assume_tier(struct tokens *t, struct gs_slice word)
+{
+    t->tier = prices_tier_named(word);
 }

@@ -20,13 +20,10 @@ enum tokens_field {
     USAGE_FIELDS
 };
 
-/* What can make a call dearer than the prices of its tokens, apart from its tier. */
+/* What can make a call dearer, although a Pricing object has no rate for it. */
 enum surcharge {
-    SURCHARGE_FAST,     /* a faster mode of the model */
     SURCHARGE_REGION,   /* inference that is kept in one region */
-    SURCHARGE_TOOLS,    /* a tool that the provider runs for a fee, such as a web search */
-    SURCHARGE_AUDIO,    /* tokens of audio */
-    SURCHARGE_IMAGES,   /* tokens of generated pictures */
+    SURCHARGE_TOOLS,    /* a tool with a fee that is no enum price_extra */
     SURCHARGE_ADVISOR,  /* tokens of a second model */
     SURCHARGE_FALLBACK, /* tokens of a first model, which has declined */
     SURCHARGES
@@ -38,7 +35,8 @@ enum tokens_stage {
     STAGE_CREATED,
     STAGE_ENDED,
     STAGE_ERROR,
-    STAGE_AUDIO, /* a caller of the Realtime API sends audio */
+    STAGE_AUDIO,  /* a caller of the Realtime API sends audio */
+    STAGE_UPLOAD, /* a caller of the Responses API sends a piece of a later request's input */
     /* A caller of the Realtime API sends a message that is not audio and asks for no response, such
      * as a setting or an item of the history. */
     STAGE_OTHER_INPUT,
@@ -51,7 +49,6 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool is_list;
     /* The enum tokens_stage of the last document that had a stage. It is set only with is_list. */
     uint8_t stage;
-    uint8_t tier;       /* enum billed_tier */
     uint8_t surcharges; /* a bit for each enum surcharge that the response has shown */
     bool has_model, has_usage;
     bool is_answered;             /* the last event had the final usage */
@@ -60,7 +57,9 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool is_running_count;        /* the usage came with generated text, so more may follow */
     bool has_error;               /* the response, or one of its events, reports an error */
     char model[STAT_MODEL_BYTES]; /* STAT_OTHER if it is too long or not printable */
-    uint32_t id;                  /* a hash of the response's id; 0: it has none */
+    uint64_t id;                  /* a hash of the response's id; 0: it has none */
+    bool is_running;              /* the last "status" says that the response is not finished */
+    bool is_foreground;           /* the response states that it does not run in the background */
     /* How many events or items of a list have ended, apart from pings and blank ones. */
     uint32_t messages;
     /* Optional zeroed memory, in which the reader caches the beginning that most events of a stream
@@ -68,8 +67,11 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     struct tokens_prefix *prefix;
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
-    uint32_t hour_written;       /* the part of USAGE_CACHE_WRITE that stays cached for an hour */
-    uint32_t extra[PRICE_KINDS]; /* the tokens that Anthropic bills beyond `usage` */
+    uint32_t hour_written;        /* the part of USAGE_CACHE_WRITE that stays cached for an hour */
+    uint32_t extra[PRICE_KINDS];  /* the tokens that Anthropic bills beyond `usage` */
+    uint32_t rated[PRICE_EXTRAS]; /* the cached tokens are still a part of the input here */
+    struct tier_name tier;
+    bool is_fast;
     /* While the start of a line is compared with "data:", this is the number of bytes that have
      * matched so far. Otherwise it is one of the LINE_ values in tokens.c. */
     uint8_t column;
@@ -90,7 +92,12 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
          * steps that are billed extra. See leave_iteration(). */
         uint32_t step[PRICE_KINDS], extra[PRICE_KINDS];
         bool is_extra, is_for_hour;
-        uint8_t scopes[6]; /* the scope at each depth */
+        /* The current item of a list by modality: its count, and its enum price_extra for input,
+         * plus 1. */
+        uint32_t amount;
+        uint8_t modality;
+        uint16_t uses[PRICE_EXTRAS - EXTRA_FIRST_TOOL]; /* of the tools that the document lists */
+        uint8_t scopes[6];                              /* the scope at each depth */
         uint8_t state, key, len;
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
         bool has_data, has_text, has_details;
@@ -140,3 +147,7 @@ bool tokens_has_text(const struct tokens *t); /* generated text has begun in thi
  * although some providers report that only in the total. */
 uint64_t tokens_count(const struct tokens *t, enum stat_tokens kind);
 struct billed_tokens tokens_billed(const struct tokens *t); /* split by the kind of price */
+/* The tier at which the response is billed. Anthropic's fast mode counts as the tier "fast". */
+struct tier_name tokens_tier(const struct tokens *t);
+/* Sets that tier, for example from a header. One in the body replaces it. */
+void tokens_assume_tier(struct tokens *t, struct gs_slice word);
