@@ -2,7 +2,7 @@
 #
 #     docker build -t gossamer:dev -f Containerfile .
 #
-# docs/install/container.md shows how to run the demo in it. BASE must be a Debian 12.
+# docs/install/docker.md shows how to run the demo in it. BASE must be a Debian 12.
 ARG BASE=debian:12
 
 FROM ${BASE} AS build

@@ -659,7 +659,7 @@ LABELS = {  # The first pattern that matches a whole name applies. The values of
 }
 
 
-# The metrics that docs/install/stability.md promises: those that an operator needs for alerts,
+# The metrics that docs/install/upgrade.md promises: those that an operator needs for alerts,
 # dashboards and scaling. Any other metric is internal, and so a new one is until it is added here.
 STABLE_METRICS = re.compile(
     r"""process_.* | istio_.* | gossamer_(
@@ -718,7 +718,7 @@ def metrics():
     sections = (
         (
             "`/metrics`",
-            "These metrics [stay stable](../docs/install/stability.md), so you can build alerts and dashboards on them.",
+            "These metrics [stay stable](../docs/install/upgrade.md#what-stays-stable), so you can build alerts and dashboards on them.",
             stable - istio,
         ),
         (

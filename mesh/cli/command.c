@@ -58,7 +58,7 @@ unknown(const struct command *group, const char *prefix, const char *name)
         { "stop", "systemctl stop gossamer" },
         { "restart", "systemctl reload gossamer, which fails no request" },
         { "reload", "systemctl reload gossamer, or gossamer run --take-over" },
-        { "uninstall", "apt remove gossamer; for the single file, see docs/install/systemd.md" },
+        { "uninstall", "apt remove gossamer; for the single file, see docs/install/uninstall.md" },
     };
     const char *names[COMMANDS_MAX];
     size_t name_count = 0;

@@ -410,7 +410,7 @@ def test_each_example_has_a_short_readme_that_leads_to_the_manual():
 
 PAGES_WITH_YAML = [
     "agents/self-hosted.md",
-    "install/machines.md",
+    "install/docker.md",
     "migrate/consul.md",
     "migrate/linkerd.md",
     "migrate/litellm.md",
@@ -486,7 +486,7 @@ def test_without_apt_run_prints_the_container_commands_of_the_guides(command, tm
     p = run_without_tools(tmp_path, command)
     printed = re.findall(r"^  (docker .*)", p.stderr, re.M)
     assert p.returncode == 77 and len(printed) == 2, p.stderr
-    for guide in (ROOT / "README.md", DOCS / "install/container.md"):
+    for guide in (ROOT / "README.md", DOCS / "install/docker.md"):
         assert re.findall(r"^    (docker (?:build|run) .*)", guide.read_text(), re.M) == printed
 
 

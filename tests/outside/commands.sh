@@ -32,7 +32,7 @@ These need root:
 
   kubernetes [PART...]   the DaemonSet on a real cluster on this machine; see --help
   transparent [PART...]  calls by name on three small virtual machines with systemd
-  tutorial               follow docs/install/machines.md as printed, on two such machines
+  tutorial               follow docs/install/linux.md as printed, on two such machines
   parity [PATTERN]       real clients and servers, with and without the mesh, also in pods
   stacks                 etcd, MongoDB, Temporal and S3 on their way to least privilege
   hangs [PART...]        threads that hang under systemd, a throttled node, a frozen disk

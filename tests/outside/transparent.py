@@ -147,7 +147,7 @@ def join_at_once(addresses, key):
 
 
 def install(package):
-    """The commands of docs/install/systemd.md."""
+    """The commands of docs/install/linux.md."""
     for m in ADDRESSES:
         sh(m, "cat >gossamer.deb; apt-get install -y ./gossamer.deb", package.read_bytes())
     key = sh("a", "gossamer keys generate")

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Follows docs/install/machines.md as printed, on two bare machines with systemd.
+"""Follows docs/install/linux.md as printed, on two bare machines with systemd.
 
 A user with sudo types each command that has a prompt on that page. The command must succeed, print
 no error, and print what the page shows. The second half makes the mistakes of a newcomer.
@@ -18,7 +18,7 @@ import sys
 
 from transparent import DEADLINE_S, HERE, attempt, join_at_once, report, results, sh, until, vm
 
-PAGE = (HERE / "../../docs/install/machines.md").read_text()
+PAGE = (HERE / "../../docs/install/linux.md").read_text()
 ADDRESSES = {"a1": "10.0.0.1", "a2": "10.0.0.2"}
 CONFIG = "/etc/gossamer/gossamer.yaml"
 PROMPT = "Paste the mesh key"
@@ -138,7 +138,7 @@ def make_mistakes(key):
 
 
 def start_as_a_script_does():
-    """The commands of docs/install/systemd.md."""
+    """The commands of docs/install/linux.md."""
     for machine in ADDRESSES:
         reset(machine)
     outputs = join_at_once(ADDRESSES, sh("a1", "gossamer keys generate"))

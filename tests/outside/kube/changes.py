@@ -85,11 +85,7 @@ def update_pools():
     """an update of the DaemonSet resets idle connections, and the manual's pools lose no query to that"""
     python, postgres = counterparts.python(counterparts.POOL_PACKAGES), counterparts.conda("postgresql=17")
     folders = [pathlib.Path(python).parents[1], postgres]
-    section = (
-        (lab.ROOT / "docs/operate/troubleshooting-kubernetes.md")
-        .read_text()
-        .split("## If queries fail after an update")[1]
-    )
+    section = (lab.ROOT / "docs/install/upgrade.md").read_text().split("## If queries fail after an update")[1]
     small, large = re.findall(r"```python\n(.*?)```", section, re.DOTALL)[:2]
     ns = namespace("update-pools")
     apply(ns, STRICT, client("client", 1, folders=folders), *traffic.database(postgres, folders))
