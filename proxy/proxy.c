@@ -54,6 +54,7 @@ free_parts(struct proxy *p)
     (void)pthread_mutex_destroy(&p->line_lock);
     (void)pthread_mutex_destroy(&p->spent_lock);
     totals_clear(&p->spent);
+    call_rows_clear(&p->calls);
     gs_free(p->names);
     gs_free(p);
 }
@@ -352,6 +353,20 @@ proxy_take_spent(struct proxy *p, struct gs_wake *next)
     totals_init(&p->spent, COST_ROWS_MAX, p->opts.seed);
     (void)pthread_mutex_unlock(&p->spent_lock);
     return spent;
+}
+
+struct call_rows
+proxy_take_calls(struct proxy *p, struct gs_wake *next, uint64_t *left_out)
+{
+    struct call_rows calls;
+
+    (void)pthread_mutex_lock(&p->spent_lock);
+    calls = p->calls;
+    *left_out = p->calls_left_out;
+    p->calls = (struct call_rows){ 0 };
+    p->calls_wake = next;
+    (void)pthread_mutex_unlock(&p->spent_lock);
+    return calls;
 }
 
 void

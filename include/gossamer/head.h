@@ -81,6 +81,7 @@ struct head {
     bool te_trailers;
     bool has_own_field;   /* a FIELD_GOSSAMER was dropped */
     bool has_proxy_login; /* a FIELD_PROXY_AUTHORIZATION was dropped */
+    bool has_node_trace;  /* a node has begun its trace, and not the caller */
     bool has_mcp_session, has_a2a_version;
     /* `length` is known. A response to HEAD, or a 304, may have a length but still has no body. */
     bool has_length;

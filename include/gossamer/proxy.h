@@ -4,6 +4,7 @@
 #pragma once
 
 #include <gossamer/base/addr.h>
+#include <gossamer/call_row.h>
 #include <gossamer/drain.h>
 #include <gossamer/base/loop.h>
 #include <gossamer/snapshot.h>
@@ -232,6 +233,9 @@ void proxy_take_requests(const struct proxy *p, proxy_request_cb each, void *arg
 /* Takes the totals of the calls to models since the last call. The caller must free the result with
  * totals_clear(). The next call to a model wakes `next`, unless that is NULL. */
 struct totals proxy_take_spent(struct proxy *p, struct gs_wake *next);
+/* Likewise takes the rows for the journal, for call_rows_clear(). The next row, or the next change
+ * of the totals, wakes `next`. *left_out gets the number of rows that have ever found no room. */
+struct call_rows proxy_take_calls(struct proxy *p, struct gs_wake *next, uint64_t *left_out);
 
 struct tap_filter { /* which requests a tap shows; an empty member matches any */
     char service[256], ns[64], caller[CALLER_NAME_MAX + 1], method[32];

@@ -1,5 +1,6 @@
-/* totals.h - sums of tokens and money, by caller, service, model and user. Workers add each call to
- * a model to such a table, and mesh/features/cost/ keeps one for each day. A table has no lock. */
+/* totals.h - sums of tokens and money, by caller, service, model, user and provider. Workers add
+ * each call to a model to such a table, and mesh/features/cost/ keeps one for each day. A table has
+ * no lock. */
 #pragma once
 
 #include <gossamer/base/map.h>
@@ -14,7 +15,7 @@
  * "TIER priority gpt-5". Both kinds of rows are *remarks*, and are no part of any total. */
 #define TOTALS_TIER "TIER "
 
-enum totals_name { BY_CALLER, BY_SERVICE, BY_MODEL, BY_USER, BY_DATE, TOTALS_NAMES };
+enum totals_name { BY_CALLER, BY_SERVICE, BY_MODEL, BY_USER, BY_PROVIDER, BY_DATE, TOTALS_NAMES };
 
 /* Files and messages depend on this order. Money is in nanos, which are billionths of the currency
  * (prices.h). */
@@ -32,9 +33,23 @@ enum total {
 };
 
 struct totals_row {
-    struct gs_slice names[TOTALS_NAMES]; /* may be empty. In a table, they are printable ASCII */
+    struct gs_slice names[TOTALS_NAMES]; /* may be empty. In a table, they are printable */
     uint64_t n[TOTALS];
 };
+
+/* The money of these numbers, with the estimates. */
+static inline uint64_t
+totals_cost(const uint64_t n[static TOTALS])
+{
+    return n[TOTAL_COST] + n[TOTAL_ESTIMATED_COST];
+}
+
+/* How many changes these numbers stand for. Of two copies of a sum, the newer one has more. */
+static inline uint64_t
+totals_changes(const uint64_t n[static TOTALS])
+{
+    return n[TOTAL_CALLS];
+}
 
 static inline bool
 totals_is_unknown(const struct totals_row *row)
@@ -56,13 +71,17 @@ struct totals {
     size_t rows_max;
 };
 
+/* Copies at most CALLER_NAME_MAX bytes of a name to `out`. Invalid UTF-8, and each character that
+ * could control a terminal, become question marks. */
+struct gs_slice totals_printable(struct gs_slice name, char *out);
+
 /* rows_max must be at least 64. The seed of the hash must be secret, because callers choose some of
  * the names. */
 void totals_init(struct totals *t, size_t rows_max, uint64_t seed);
 void totals_clear(struct totals *t); /* frees all memory; the table stays usable */
 /* Adds the numbers of `row` to the table's row with the same names. Sums stop at INT64_MAX. A full
  * table makes room by merging its smallest users into TOTALS_OTHERS, then its smallest models,
- * services and callers. So no amount is lost. */
+ * providers, services and callers. So no amount is lost. */
 void totals_add(struct totals *t, const struct totals_row *row);
 void totals_add_numbers(uint64_t to[static TOTALS], const uint64_t n[static TOTALS]);
 /* Keeps the `kept` largest values in one column, for example the 10 largest users, and merges the

@@ -132,6 +132,7 @@ struct workload {
     uint64_t lease;
     uint64_t lease_cgroup; /* the cgroup in which that command runs; 0: not known */
     uint16_t lease_port;   /* that command's own proxy port on 127.0.0.1 */
+    bool is_run;           /* that command serves no port, so its calls are one run */
     /* Containers that have this host name count as this workload. NULL: none. */
     const char *host;
     uint64_t started_ms; /* of its pod or its command, since 1970; 0: not known */
@@ -209,6 +210,7 @@ struct caller {
     uint32_t label_count;
     const char *account; /* NS/ACCOUNT; NULL: the node */
     uint32_t id;         /* index of workload_table.names; 0: the node */
+    uint64_t command;    /* identifies a command of `gossamer exec` without a port; otherwise 0 */
     /* It matches every condition on the caller. That finds the limits which a sender might meet, if
      * it could not be identified. */
     bool may_be_any;

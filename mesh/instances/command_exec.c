@@ -92,6 +92,7 @@ registration_of(struct gs_arena *a, const struct lease *l, const char *address)
     json_ku64(&j, "port", l->port);
     json_kstr(&j, "cgroup", gs_arena_printf(a, "%llu", (unsigned long long)l->cgroup));
     json_ku64(&j, "started", l->started_ms);
+    json_kbool(&j, "run", given.port == 0);
     put_labels(&j, a);
     json_obj_end(&j);
     if (address) {

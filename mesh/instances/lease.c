@@ -20,6 +20,7 @@ read_ids(const struct tree *root, const struct tree *exec, struct lease *l)
 {
     const char *uid = tree_text(tree_find(root, "identity"), "uid");
 
+    l->is_run = strcmp(tree_text_or(exec, "run", ""), "true") == 0;
     if (!uid || !gs_slice_to_u64(gs_slice_str(uid), &l->uid) ||
         !gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "port", "0")), &l->port) ||
         !gs_slice_to_u64(gs_slice_str(tree_text_or(exec, "started", "0")), &l->started_ms))

@@ -29,6 +29,7 @@ struct lease {
     uint64_t uid;
     uint64_t port;       /* of the command's listener; 0: the registration names none */
     uint64_t started_ms; /* of the command, since 1970; 0: not known */
+    bool is_run;         /* see workload.is_run */
     struct label *labels;
     uint32_t label_count;
 };

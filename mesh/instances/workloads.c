@@ -252,6 +252,7 @@ node_workloads_leased(const struct node_workloads *w, const struct config *c, co
         at->lease_cgroup = l->cgroup;
         at->lease_port = (uint16_t)l->port;
         at->started_ms = l->started_ms;
+        at->is_run = l->is_run;
         at->labels = l->labels;
         at->label_count = l->label_count;
     }

@@ -150,6 +150,7 @@ holder_stream_begin(struct in_stream *is, struct side *downstream, struct head *
     const struct route_rule *reported;
     struct route_decision d;
 
+    holder_read_run(h, &from);
     /* All callers without a valid name would share one allowance. */
     if (strcmp(from.name, STAT_OTHER) == 0)
         route->source.unidentified = true;

@@ -16,6 +16,7 @@
 #include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/budgets/cost.h"
+#include "proxy/agents/budgets/recording.h"
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/calls/follow_up.h"
 #include "proxy/agents/calls/mcp_hold.h"
@@ -568,6 +569,8 @@ agents_on_done(struct exchange *x)
         llm_end(x);
     if (x->call)
         call_end(x);
+    if (x->call || x->llm || x->result.status >= 400)
+        recording_end(x);
 }
 
 /* The status by which to judge an exchange that ends with r. */

@@ -92,6 +92,7 @@ begin_trace(struct exchange *x)
     value = memcpy(gs_arena_bytes(&x->arena, sizeof(shape)), shape, sizeof(shape));
     gs_rng_hex(rng, value + 3, 32);
     gs_rng_hex(rng, value + 36, 16);
+    h->has_node_trace = true;
     h->fields[h->count++] = (struct field){ .name = GS_SLICE("traceparent"),
                                             .value = gs_slice(value, sizeof(shape) - 1) };
 }
@@ -142,6 +143,7 @@ static void
 take_route(struct exchange *x, const struct exchange_route *route)
 {
     x->route = *route;
+    x->command = route->from ? route->from->command : 0;
     if (route->service->kind == SERVICE_HELD) {
         x->route.holder = TO_HOLDER;
         request_wish(x, REQUEST_DESCRIBES_CALLER);
@@ -246,6 +248,7 @@ exchange_refuse(struct worker *w, struct side *downstream, struct head *h,
     x->route.retry_after_s = route->retry_after_s;
     x->route.rule = route->rule;
     x->route.backend = route->backend;
+    x->command = route->from ? route->from->command : 0;
     count_request(x, route, route->stat);
     sample(x);
     exchange_fail(x, r, details);

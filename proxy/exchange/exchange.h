@@ -210,7 +210,8 @@ struct exchange {
     /* Count the request for the node instead of `caller`, because an operator's tool such as curl
      * has probably sent it; see seems_to_call_itself(). */
     bool counts_for_node;
-    uint8_t wishes; /* enum request_wish */
+    uint8_t wishes;   /* enum request_wish */
+    bool is_recorded; /* the journal has the row of its last response */
 
     /* The request, and where it goes: begin.c. */
     char request_id[36]; /* a UUID, if the client sent none */
@@ -224,6 +225,8 @@ struct exchange {
     struct head head;
     const char *caller;         /* the caller's name */
     const char *caller_version; /* NULL: unknown */
+    uint64_t command;           /* caller.command */
+    const uint8_t *caller_span; /* if the node has replaced it with a span of its own; else NULL */
     const char *rule_name; /* a copy, made when `root` is released; NULL if the rule has no name */
     struct snapshot *root; /* the pinned snapshot; NULL once no retry is possible */
     /* If a retry or a wait has replaced `root` with a newer snapshot, this pins the one that has

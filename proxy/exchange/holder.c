@@ -14,9 +14,11 @@
 #define MORE_LABELS "*" /* an item which stands for labels that are left out */
 #define NOTE_LAST ":last"
 #define NOTE_REROUTED ":rerouted"
-#define NOTE_PAGE ":page"         /* KEY_NEVER */
-#define NOTE_STRANGER ":stranger" /* KEY_IF_NAMED */
-#define NOTE_RULE ":rule="        /* then INDEX.HASH, with the hash of the rule's name */
+#define NOTE_PAGE ":page"             /* KEY_NEVER */
+#define NOTE_STRANGER ":stranger"     /* KEY_IF_NAMED */
+#define NOTE_NODE_TRACE ":node-trace" /* head.has_node_trace */
+#define NOTE_COMMAND ":command="      /* then caller.command */
+#define NOTE_RULE ":rule="            /* then INDEX.HASH, with the hash of the rule's name */
 
 /* ---- the caller ---- */
 
@@ -59,6 +61,10 @@ holder_describe_call(const struct exchange *x, bool has_other, struct gs_arena *
     if (x->route.source.key_use != KEY_ALLOWED)
         (void)gs_buf_put_str(&text, x->route.source.key_use == KEY_NEVER ? "," NOTE_PAGE
                                                                          : "," NOTE_STRANGER);
+    if (x->asked->has_node_trace)
+        (void)gs_buf_put_str(&text, "," NOTE_NODE_TRACE);
+    if (x->command != 0)
+        (void)gs_buf_printf(&text, "," NOTE_COMMAND "%" PRIu64, x->command);
     if (x->affinity.session || !has_other)
         (void)gs_buf_put_str(&text, "," NOTE_LAST);
     return (struct field){ GS_SLICE(FIELD_FROM), gs_arena_copy(arena, gs_buf_slice(&text)),
@@ -133,6 +139,16 @@ holder_read_is_rerouted(const struct head *h)
     struct gs_slice value;
 
     return find_note(h, GS_SLICE(NOTE_REROUTED), &value);
+}
+
+void
+holder_read_run(struct head *h, struct caller *from)
+{
+    struct gs_slice value;
+
+    h->has_node_trace = find_note(h, GS_SLICE(NOTE_NODE_TRACE), &value);
+    if (!find_note(h, GS_SLICE(NOTE_COMMAND), &value) || !gs_slice_to_u64(value, &from->command))
+        from->command = 0;
 }
 
 enum key_use

@@ -36,6 +36,8 @@ const struct route_rule *holder_read_rule(const struct head *h, const struct rou
 /* Does that header note that the caller has called another host? Its credentials are then meant for
  * that host (origin_is_foreign()). A node that lies about this only exposes its own callers'. */
 bool holder_read_is_rerouted(const struct head *h);
+/* Copies what run_of() needs, and only the caller's node knows, to h and *from. */
+void holder_read_run(struct head *h, struct caller *from);
 /* Returns what the caller's node has decided, which alone knows the caller's user. A node that
  * lies about this gains nothing, because it can call as its own services anyway. */
 enum key_use holder_read_key_use(const struct head *h);

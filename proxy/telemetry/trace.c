@@ -434,8 +434,10 @@ trace_begin(struct exchange *x)
     if (c.formats == 0) {
         make_id(x, c.trace);
         make_id(x, c.trace + 8);
+        x->head.has_node_trace = true;
     }
     t->context = c;
+    x->caller_span = t->context.span;
     make_id(x, t->request);
     make_id(x, t->client);
     make_id(x, t->server);

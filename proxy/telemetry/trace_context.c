@@ -65,6 +65,12 @@ read_w3c(struct gs_slice rest, struct trace_context *c)
     return true;
 }
 
+void
+trace_context_read_parent(struct gs_slice traceparent, struct trace_context *out)
+{
+    out->formats = read_w3c(traceparent, out) ? TRACE_W3C : 0;
+}
+
 static enum trace_decision
 b3_decision(struct gs_slice s)
 {
@@ -104,7 +110,8 @@ trace_context_read(const struct head *h, struct trace_context *out)
         if (!values[which].ptr)
             values[which] = f->value;
     }
-    found[0].formats = parents == 1 && read_w3c(values[PARENT], &found[0]) ? TRACE_W3C : 0;
+    if (parents == 1)
+        trace_context_read_parent(values[PARENT], &found[0]);
     found[1].formats = read_b3(values[B3], &found[1]) ? TRACE_B3_SINGLE : 0;
     found[2].formats = read_ids(values[B3_TRACE], values[B3_SPAN], &found[2]) ? TRACE_B3_MULTI : 0;
     found[2].decision = gs_slice_eq(values[B3_FLAGS], GS_SLICE("1"))
@@ -127,6 +134,13 @@ write_hex(char *at, const uint8_t *bytes, size_t count)
     for (size_t i = 0; i < 2 * count; i++)
         *at++ = "0123456789abcdef"[bytes[i / 2] >> (i % 2 ? 0 : 4) & 15];
     return at;
+}
+
+const char *
+trace_context_hex(const uint8_t *id, size_t bytes, char *out)
+{
+    *write_hex(out, id, bytes) = '\0';
+    return out;
 }
 
 void

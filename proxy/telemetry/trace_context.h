@@ -42,6 +42,9 @@ trace_context_is_likely(const struct head *h)
 }
 
 void trace_context_read(const struct head *h, struct trace_context *out);
+void trace_context_read_parent(struct gs_slice traceparent, struct trace_context *out);
+/* Writes an id with two digits for each byte, and a NUL. Returns `out`. */
+const char *trace_context_hex(const uint8_t *id, size_t bytes, char *out);
 /* Replaces the head's trace headers in the formats that c has, or adds traceparent if c has no
  * format. The new headers point into *values, so a later trace_context_write() updates them in the
  * head and in all its copies. The head is left with room for two more fields. */

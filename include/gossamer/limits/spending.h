@@ -86,6 +86,8 @@
 #define COST_RECENT_LIMITED_BYTES (4u << 20) /* The same for limited nodes. */
 /* What a block counts beyond its rows, there and in a report. So tiny blocks cannot be numerous. */
 #define COST_BLOCK_EXTRA_BYTES 2048
+/* Rows that may wait for the journal's next commit. Further calls are only in its sums. */
+#define JOURNAL_QUEUED_MAX 16384
 #define COST_GAPS_MAX 256 /* lines in which `cost` names a node whose last calls may be missing */
 /* Token buckets of rate limits per node, of 32 bytes each. Limits per header value have a second
  * table of the same size. gossamer_rate_limit_overflows_total rises when a table is too full. */

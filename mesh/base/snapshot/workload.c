@@ -444,6 +444,7 @@ derive_leases(struct workload_table *t)
         if (w->lease == 0 || w->lapsed || w->ports->address.family != 0)
             continue;
         merge(&m, w, &t->arena);
+        m.caller.command = w->is_run ? gs_hash(&w->lease, sizeof(w->lease), 0) | 1 : 0;
         memmove(l + 1, l, (t->leases.count++ - at) * sizeof(*l));
         *l = (struct lease_caller){ w->lease, w->uid, m.caller, w->lease_port };
     }

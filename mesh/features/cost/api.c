@@ -26,7 +26,8 @@
 
 /* The names by which rows can be grouped, in the order of enum totals_name. "day" and "month" are
  * both BY_DATE. */
-static const char *const names[] = { "caller", "service", "model", "user", "day", "month" };
+static const char *const names[] = { "caller",   "service", "model", "user",
+                                     "provider", "day",     "month" };
 
 /* ---- the question ---- */
 
@@ -82,7 +83,7 @@ read_grouping(struct admin_call *c, const struct admin_request *r, struct days_q
             i++;
         if (i == GS_COUNT(names) || (i >= BY_DATE && q->by >> BY_DATE)) {
             admin_error(c, 400, "GS0400",
-                        "write some of caller, service, model and user, and day or month",
+                        "write some of caller, service, model, user and provider, and day or month",
                         "by: cannot group by \"%.*s\"", GS_SLICE_FMT(word));
             return false;
         }
@@ -247,8 +248,8 @@ send_rows(struct ledger_job *job)
 void
 api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    static const char *const known[] = { "since", "until", "by",     "caller",     "service",
-                                         "model", "user",  "stored", "with-banned" };
+    static const char *const known[] = { "since", "until", "by",       "caller", "service",
+                                         "model", "user",  "provider", "stored", "with-banned" };
     struct days_question q = { 0 };
     struct ledger_job *job;
     bool is_stored = false;

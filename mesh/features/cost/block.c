@@ -10,6 +10,7 @@
 #include "mesh/history/tally.h"
 
 #define DAY_MAX 65535 /* the last valid day, which is in the year 2149 */
+#define BEFORE_PROVIDER TOTAL_UNPRICED
 #define MARK '\xff'
 #define MARK_NAME_MAX 127 /* so that its length is one byte */
 
@@ -58,15 +59,20 @@ block_ban(struct block *b, const struct invite_bans *bans)
     return true;
 }
 
+/* A row has the provider among its numbers, because readers skip what follows the numbers that they
+ * know. */
 static void
 put_row(const struct totals_row *row, struct gs_buf *out)
 {
-    GS_BUF_LOCAL(numbers, 16 * TOTALS);
+    GS_BUF_LOCAL(numbers, 16 * TOTALS + 2 * CALLER_NAME_MAX);
 
-    for (enum totals_name i = 0; i < BY_DATE; i++)
+    for (enum totals_name i = 0; i < BY_PROVIDER; i++)
         tally_put_bytes(out, row->names[i]);
-    for (enum total i = 0; i < TOTALS; i++)
+    for (enum total i = 0; i < TOTALS; i++) {
         tally_put_number(&numbers, row->n[i]);
+        if (i == BEFORE_PROVIDER)
+            tally_put_bytes(&numbers, row->names[BY_PROVIDER]);
+    }
     tally_put_bytes(out, gs_buf_slice(&numbers));
 }
 
@@ -86,7 +92,7 @@ block_of(struct block_id id, const struct totals *t, size_t users, struct gs_buf
         totals_add_numbers(sums, copy.rows.items[i]->n);
     }
     totals_clear(&copy);
-    return (struct block){ id, sums[TOTAL_CALLS], gs_buf_slice(rows) };
+    return (struct block){ id, totals_changes(sums), gs_buf_slice(rows) };
 }
 
 void
@@ -98,6 +104,7 @@ block_fold(struct block *b, unsigned step, uint64_t seed, struct gs_buf *rows)
     totals_init(&t, COST_ROWS_MAX, seed);
     block_add_rows(b, &t);
     totals_fold(&t, BY_MODEL, kept[step]);
+    totals_fold(&t, BY_PROVIDER, kept[step]);
     totals_fold(&t, BY_SERVICE, kept[step]);
     if (step == BLOCK_FOLDS - 1 && b->id.invite == 0)
         totals_fold(&t, BY_CALLER, 0);
@@ -159,7 +166,7 @@ block_next_row(struct gs_slice *rest, struct totals_row *out)
     struct gs_slice numbers;
 
     *out = (struct totals_row){ 0 };
-    for (enum totals_name i = 0; i < BY_DATE; i++) {
+    for (enum totals_name i = 0; i < BY_PROVIDER; i++) {
         if (!tally_take_bytes(rest, &out->names[i]))
             return false;
     }
@@ -167,6 +174,9 @@ block_next_row(struct gs_slice *rest, struct totals_row *out)
         return false;
     for (enum total i = 0; i < TOTALS && numbers.len > 0; i++) {
         if (!tally_take_number(&numbers, &out->n[i]))
+            return false;
+        if (i == BEFORE_PROVIDER && numbers.len > 0 &&
+            !tally_take_bytes(&numbers, &out->names[BY_PROVIDER]))
             return false;
     }
     return true;

@@ -2,7 +2,8 @@
  * in state_dir/costs are both a sequence of such blocks. Pure functions.
  *
  *     block:  length | day | invite | node | nonce | calls | rows | mark | checksum
- *     row:    caller | service | model | user | the numbers of enum total
+ *     row:    caller | service | model | user | the numbers of enum total, with the provider
+ *             after the ninth
  *     mark:   the name of the node | its length again | 0xff        (only in an open block)
  *
  * Numbers are LEB128. Names, and the list of a row's numbers, come after their length. No row

@@ -5,22 +5,23 @@
 
 /* How many of the first columns hold names, such as the caller or the model. Rows can be grouped by
  * those columns. */
-#define NAMES 6
+#define NAMES 7
 
 static struct {
-    const char *since, *until, *by, *caller, *service, *model, *user, *with_banned;
+    const char *since, *until, *by, *caller, *service, *model, *user, *provider, *with_banned;
     /* The format may also be any value of enum cli_format. */
     enum { TABLE, CSV = CLI_YAML + 1 } format;
 } given;
 
 static const struct cli_option options[] = {
     { 0, "by", CLI_TEXT, &given.by, "NAMES",
-      "some of caller (the default), service, model, user, day, month" },
+      "some of caller (the default), service, provider, model, user, day, month" },
     { 0, "since", CLI_TEXT, &given.since, "DAY",
       "the first day: 2026-01-31, 2026-01, or 7d for a week" },
     { 0, "until", CLI_TEXT, &given.until, "DAY", "the last day or month" },
     { 0, "caller", CLI_TEXT, &given.caller, "NAME", "only this caller" },
     { 0, "service", CLI_TEXT, &given.service, "NAME", "only calls to this service" },
+    { 0, "provider", CLI_TEXT, &given.provider, "NAME", "only calls to this target" },
     { 0, "model", CLI_TEXT, &given.model, "NAME", "only this model" },
     { 0, "user", CLI_TEXT, &given.user, "ID", "only this user" },
     { 0, "with-banned", CLI_TEXT, &given.with_banned, "NAMES",
@@ -34,6 +35,7 @@ static const struct list_column columns[] = {
     { "MONTH", "month", LIST_TEXT, LIST_IF_PRESENT },
     { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },
     { "SERVICE", "service", LIST_TEXT, LIST_IF_PRESENT },
+    { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
     { "MODEL", "model", LIST_TEXT, LIST_IF_PRESENT },
     { "USER", "user", LIST_TEXT, LIST_IF_PRESENT },
     { "BANNED INVITE", "invite", LIST_TEXT, LIST_IF_PRESENT },
@@ -120,7 +122,7 @@ show(struct invocation *in)
     unknown = tree_list(a->root, "unknown");
     if (rows->count + banned->count + unknown->count == 0)
         (void)fprintf(stderr, "there are no %s from %s to %s; --since takes an earlier day\n",
-                      given.caller || given.service || given.model || given.user
+                      given.caller || given.service || given.provider || given.model || given.user
                           ? "calls with these names"
                           : "calls to models",
                       tree_text(a->root, "since"), tree_text(a->root, "until"));

@@ -7,12 +7,12 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/budgets/recording.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/tokens.h"
-#include "proxy/route/per_value.h"
 
 struct priced {
     uint64_t exact, estimated; /* costs, in billionths of the currency unit */
@@ -36,24 +36,6 @@ model_of(struct exchange *x, const struct model_use *u)
     return name.len > 0 ? name : model_read_path(x->head.path, &x->arena);
 }
 
-/* The called service as "NAMESPACE/NAME", or the host if it is outside the mesh. */
-static struct gs_slice
-service_of(const struct exchange *x)
-{
-    return gs_slice_before(gs_slice_str(x->route.egress ? x->to.origin : x->to.service), ':');
-}
-
-/* The target name by which prices are looked up. For a service without targets, that is the name of
- * the service. */
-static struct gs_slice
-target_of(const struct exchange *x)
-{
-    struct gs_slice service = service_of(x);
-
-    return x->to.target ? gs_slice_str(x->to.target)
-                        : gs_slice_from(service, (size_t)(gs_slice_find(service, '/') + 1));
-}
-
 static const struct price *
 look_up(struct worker *w, struct gs_slice target, struct gs_slice model, struct price *assumed)
 {
@@ -66,7 +48,9 @@ look_up(struct worker *w, struct gs_slice target, struct gs_slice model, struct 
 static const struct price *
 find_price(struct exchange *x, const struct model_use *u)
 {
-    return x->worker->root->prices ? look_up(x->worker, target_of(x), model_of(x, u), NULL) : NULL;
+    return x->worker->root->prices
+               ? look_up(x->worker, recording_provider_of(x), model_of(x, u), NULL)
+               : NULL;
 }
 
 /* The price of a token may depend on the size of the whole input. So the estimated tokens are not
@@ -110,50 +94,37 @@ add_square(struct stat_model *m, enum stat_square which, uint64_t n)
     stat_add(&m->squares[which], n * n);
 }
 
-/* Returns the end user to whom the cost is attributed. That is `user.id` in the header `baggage`,
- * as in OpenTelemetry's conventions. Without it, if a budget counts separately for each value of a
- * header, such as a user id, the request's value of that header is used. The user in the body
- * comes after that header, which the operator has chosen, but before the value of a budget for each
- * model or session. */
-static const char *
-user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX + 1])
+static void
+record_use(struct exchange *x, struct gs_slice model, const struct model_use *u,
+           const struct price *p, struct priced cost)
 {
-    struct head h = *x->asked;
+    struct call_record r;
+    uint64_t *n = r.row.n;
 
-    h.mcp = &(struct mcp_call){ .user = x->body.facts && !x->route.account_is_header
-                                            ? x->body.facts->user
-                                            : GS_SLICE_NONE };
-    return per_value_name(&h, GS_SLICE("baggage"), GS_SLICE(USER_MEMBER), out) ?: x->route.account;
+    recording_describe(x, CALL_TO_MODEL, model, u->started_ns ?: x->time.started_ns, &r);
+    r.row.numbers[CALL_CACHE_WRITTEN] =
+        u->exact.n[PRICE_CACHE_WRITE] + u->exact.n[PRICE_HOUR_WRITE];
+    n[TOTAL_CALLS] = 1;
+    n[TOTAL_INPUT] = billed_input(u->exact);
+    n[TOTAL_CACHED] = u->exact.n[PRICE_CACHED_INPUT];
+    n[TOTAL_OUTPUT] = u->exact.n[PRICE_OUTPUT];
+    n[TOTAL_COST] = cost.exact;
+    n[TOTAL_ESTIMATED_INPUT] = billed_input(u->estimated);
+    n[TOTAL_ESTIMATED_OUTPUT] = u->estimated.n[PRICE_OUTPUT];
+    n[TOTAL_ESTIMATED_COST] = cost.estimated;
+    n[TOTAL_UNPRICED] = p ? 0 : billed_sum(u->exact) + billed_sum(u->estimated);
+    x->is_recorded = gs_fsm_is(&x->fsm, X_DONE);
+    recording_add(x->worker->proxy, &r.row);
 }
 
 static void
-add_to_totals(struct exchange *x, struct gs_slice model, const struct model_use *u,
-              const struct price *p, struct priced cost)
+record_remark(struct exchange *x, struct gs_slice text)
 {
-    struct proxy *proxy = x->worker->proxy;
-    char user[SPENDING_VALUE_MAX + 1];
-    const struct totals_row row = {
-        { [BY_CALLER] = gs_slice_str(exchange_billed_name(x)),
-          [BY_SERVICE] = service_of(x),
-          [BY_MODEL] = model,
-          [BY_USER] = gs_slice_str(user_of(x, user)) },
-        { [TOTAL_CALLS] = 1,
-          [TOTAL_INPUT] = billed_input(u->exact),
-          [TOTAL_CACHED] = u->exact.n[PRICE_CACHED_INPUT],
-          [TOTAL_OUTPUT] = u->exact.n[PRICE_OUTPUT],
-          [TOTAL_COST] = cost.exact,
-          [TOTAL_ESTIMATED_INPUT] = billed_input(u->estimated),
-          [TOTAL_ESTIMATED_OUTPUT] = u->estimated.n[PRICE_OUTPUT],
-          [TOTAL_ESTIMATED_COST] = cost.estimated,
-          [TOTAL_UNPRICED] = p ? 0 : billed_sum(u->exact) + billed_sum(u->estimated) }
-    };
+    struct call_record r;
 
-    (void)pthread_mutex_lock(&proxy->spent_lock);
-    totals_add(&proxy->spent, &row);
-    if (proxy->spent_wake)
-        gs_wake_send(proxy->spent_wake);
-    proxy->spent_wake = NULL;
-    (void)pthread_mutex_unlock(&proxy->spent_lock);
+    recording_describe(x, CALL_TO_MODEL, text, x->time.started_ns, &r);
+    r.row.n[TOTAL_CALLS] = 1;
+    recording_add_to_totals(x->worker->proxy, &r.row, GS_SLICE_NONE);
 }
 
 static void
@@ -162,7 +133,7 @@ count_remark(struct exchange *x, const char *what, struct gs_slice model)
     char name[sizeof(TOTALS_TIER) + TIER_NAME_BYTES + MODEL_NAME_MAX];
 
     (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", what, GS_SLICE_FMT(model));
-    add_to_totals(x, gs_slice_str(name), &(struct model_use){ "" }, NULL, (struct priced){ 0 });
+    record_remark(x, gs_slice_str(name));
 }
 
 /* `cost` must name the calls whose rate is missing, because its total is wrong for them. A
@@ -203,7 +174,7 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 
     model.len = GS_MIN(model.len, sizeof(id));
     model = serving_model_id(model, id);
-    add_to_totals(x, model, u, p, cost);
+    record_use(x, model, u, p, cost);
     if (p)
         count_remarks(x, model, u, p);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
@@ -237,8 +208,7 @@ cost_count_unknown(struct exchange *x)
         end = letters >= len || is_version ? mempcpy(end, at, len) : mempcpy(end, "*", 1);
         at += len;
     }
-    add_to_totals(x, gs_slice(text, (size_t)(end - text)), &(struct model_use){ "" }, NULL,
-                  (struct priced){ 0 });
+    record_remark(x, gs_slice(text, (size_t)(end - text)));
 }
 
 /* ---- for budgets ---- */
@@ -248,7 +218,8 @@ cost_for_budgets(struct exchange *x, const struct model_use *u)
 {
     const struct price_table *t = x->worker->root->prices;
     struct price assumed = { .above = 0 };
-    const struct price *p = t ? look_up(x->worker, target_of(x), model_of(x, u), &assumed) : NULL;
+    const struct price *p =
+        t ? look_up(x->worker, recording_provider_of(x), model_of(x, u), &assumed) : NULL;
     struct priced cost;
 
     /* Only the response's name counts for the family, because the caller chooses the other. */

@@ -18,6 +18,7 @@ struct model_use {
     struct billed_tokens exact, estimated;
     struct tier_name tier;
     unsigned surcharges; /* as in struct tokens */
+    uint64_t started_ns; /* 0: with the exchange */
 };
 
 /* The sum of all model_use of an exchange. exchange.usage has it for the log and the span. */

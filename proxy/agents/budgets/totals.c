@@ -1,10 +1,11 @@
 /* totals.c - a table of what calls to models have cost, with a row for each combination of caller,
- * service, model, user and date. When the table is full, the names with the smallest cost are
- * joined into one, so its size is bounded and no sum is lost. */
+ * service, model, user, provider and date. When the table is full, the names with the smallest cost
+ * are joined into one, so its size is bounded and no sum is lost. */
 #include <gossamer/totals.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/check.h>
+#include <gossamer/base/json_out.h>
 #include <gossamer/limits/shared.h>
 
 #define KEY_BYTES (TOTALS_NAMES * (CALLER_NAME_MAX + 1))
@@ -45,15 +46,44 @@ totals_add_numbers(uint64_t to[static TOTALS], const uint64_t n[static TOTALS])
         to[i] = plus(to[i], n[i]);
 }
 
-/* The key of a row is its names in printable ASCII, each followed by a NUL. */
+/* Returns the length of the character at s, or 0 if it is invalid, a control character (C0 or C1),
+ * a separator of lines, or changes the direction of the text that follows. */
+static size_t
+printable_len(const unsigned char *s, size_t left)
+{
+    size_t len = json_utf8_len(s, left);
+    unsigned code = len == 3 ? (s[0] & 15U) << 12 | (s[1] & 63U) << 6 | (s[2] & 63U) : 0;
+
+    if (len < 2 || (s[0] == 0xc2 && s[1] < 0xa0))
+        return 0;
+    return (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069) ? 0 : len;
+}
+
+struct gs_slice
+totals_printable(struct gs_slice name, char *out)
+{
+    size_t end = GS_MIN(name.len, (size_t)CALLER_NAME_MAX);
+    const unsigned char *s = (const unsigned char *)name.ptr;
+
+    for (size_t i = 0; i < end;) {
+        size_t len = s[i] >= ' ' && s[i] <= '~' ? 1 : printable_len(s + i, end - i);
+
+        if (len == 0)
+            out[i++] = '?';
+        for (; len > 0; len--, i++)
+            out[i] = name.ptr[i];
+    }
+    return gs_slice(out, end);
+}
+
+/* The key of a row is its printable names, each followed by a NUL. */
 static struct gs_slice
 key_of(const struct totals_row *row, char out[static KEY_BYTES])
 {
     size_t len = 0;
 
     for (const struct gs_slice *name = row->names; name < row->names + TOTALS_NAMES; name++) {
-        for (size_t i = 0; i < name->len && i < CALLER_NAME_MAX; i++)
-            out[len++] = name->ptr[i] >= ' ' && name->ptr[i] <= '~' ? name->ptr[i] : '?';
+        len += totals_printable(*name, out + len).len;
         out[len++] = '\0';
     }
     return gs_slice(out, len);
@@ -176,12 +206,15 @@ totals_fold(struct totals *t, enum totals_name name, size_t kept)
 void
 totals_add(struct totals *t, const struct totals_row *row)
 {
+    static const enum totals_name order[] = { BY_USER, BY_MODEL, BY_PROVIDER, BY_SERVICE,
+                                              BY_CALLER };
+
     put_row(t, row);
     if (t->rows.count <= t->rows_max)
         return;
     for (size_t kept = t->rows_max / 2; kept > 0 && t->rows.count > t->rows_max / 2;) {
         kept /= 2;
-        for (int name = BY_USER; name >= 0 && t->rows.count > t->rows_max / 2; name--)
-            totals_fold(t, (enum totals_name)name, kept);
+        for (size_t i = 0; i < GS_COUNT(order) && t->rows.count > t->rows_max / 2; i++)
+            totals_fold(t, order[i], kept);
     }
 }

@@ -728,13 +728,15 @@ count_estimate(const struct exchange *x, struct stat_model *m, enum stat_tokens 
 void
 llm_count_response(struct exchange *x, const struct model_use *u, uint64_t started_ns)
 {
+    struct model_use timed = *u;
     struct stat_model *m;
 
     if (!x->cell || !is_measured(x) || x->attempt.is_inner)
         return;
+    timed.started_ns = started_ns;
     m = stats_of(x, u->model);
     gs_hist_add(&m->times[TIME_TOTAL], (x->worker->loop->now_ns - started_ns) / 1000);
-    cost_count(x, u, m);
+    cost_count(x, &timed, m);
     if (billed_sum(u->exact) == 0)
         count_estimate(x, m, TOKENS_UNKNOWN);
 }

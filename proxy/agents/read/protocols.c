@@ -107,6 +107,7 @@ enum field_of_call {
     CONTENT,
     IS_ERROR,
     STORED,
+    TRACE,
 };
 
 /* The fields that are read from a request. One table serves all protocols, because the protocol is
@@ -116,6 +117,7 @@ static const struct lexer_field request_fields[] = {
     LEXER_FIELD(".params", PARAMS),
     LEXER_FIELD(".params.name", NAME),
     LEXER_FIELD(".params.id", ID),
+    LEXER_FIELD(".params._meta.traceparent", TRACE),
     LEXER_FIELD(".params.taskId", TASK),
     LEXER_FIELD(".params.requestState", CONTEXT),
     LEXER_FIELD(".params.contextId", CONTEXT), /* of ListTasks */
@@ -409,6 +411,8 @@ protocol_read_request(struct protocol_request *r, struct lexer *l, struct gs_sli
             r->task = handle_of(&t);
         else if (t.id == CONTEXT)
             r->context = handle_of(&t);
+        else if (t.id == TRACE && t.kind == LEXER_STRING)
+            trace_context_read_parent(t.text, &r->trace);
     }
 }
 

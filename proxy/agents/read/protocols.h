@@ -10,6 +10,7 @@
 #include <gossamer/limits/shared.h>
 
 #include "proxy/agents/read/lexer.h"
+#include "proxy/telemetry/trace_context.h"
 
 enum protocol {
     PROTOCOL_MCP, /* MCP, and any other JSON-RPC request whose method is unknown. */
@@ -53,6 +54,7 @@ struct protocol_request { /* initially all zero */
     /* The name of the tool. It is empty if the name is missing, too long, or has unusual
      * characters. */
     char tool[STAT_MODEL_BYTES];
+    struct trace_context trace; /* from MCP's params._meta */
 };
 
 enum task_state {
