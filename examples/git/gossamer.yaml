@@ -1,4 +1,4 @@
-# One node with four versions of the agent, for the section "Three releases".
+# One node with four versions of the agent, for run.sh.
 node: a1
 namespace: ai-agents
 state_dir: /tmp/gossamer-git          # delete it to start afresh

@@ -47,11 +47,9 @@ def running(*args):
 def copy(tmp_path):
     """Copies an example, with an IP address and a folder of its own in the place of the real ones."""
 
-    def make(name, page=None):
+    def make(name):
         host, folder = new_address(), tmp_path / name
         shutil.copytree(EXAMPLES / name, folder)
-        if page:
-            shutil.copy(DOCS / page, folder / "page")
         write_key(tmp_path / "gossip.key", None)
         for path in folder.iterdir():
             text = re.sub(r"127\.0\.0\.1|10\.0\.0\.1", host, path.read_text())
@@ -159,31 +157,25 @@ def test_the_git_example(mesh, tmp_path):
 
 
 def test_three_releases_from_git(tmp_path):
-    """The commands of that section in one shell. Each comment there has the shares that `count` must show."""
+    """Each comment after a `count` in run.sh has the shares that it must show."""
     if not shutil.which("curl"):
         pytest.skip("curl is not installed: the releases of examples/git were not tested")
     host = new_address()
-    for name in "git/gossamer.yaml", "kubernetes/article.yaml":
+    for name in "git/gossamer.yaml", "git/run.sh", "kubernetes/article.yaml":
         (tmp_path / name).parent.mkdir(exist_ok=True)
-        text = (EXAMPLES / name).read_text().replace("127.0.0.1", host)
-        (tmp_path / name).write_text(text.replace("/tmp/", f"{tmp_path}/"))
-    section = (DOCS / "operate/gitops.md").read_text().split("## Three releases")[1]
-    section = section.replace("127.0.0.1", host).replace("/tmp/", f"{tmp_path}/")
-    script = re.sub(r"&& count +#.*", "&& echo ==== && count", "\n".join(re.findall(r"^    (.*)", section, re.M)))
+        (tmp_path / name).write_text((EXAMPLES / name).read_text().replace("127.0.0.1", host))
+    script = tmp_path / "git/run.sh"
     p = subprocess.run(
-        ["timeout", str(DEADLINE_S), "bash", "-ec", "trap 'kill $(jobs -p) 2>/dev/null || :' EXIT\n" + script],
-        cwd=tmp_path / "git",
+        ["timeout", str(DEADLINE_S), "sh", script],
         capture_output=True,
         text=True,
-        env=environment(
-            PATH=f"{os.path.dirname(BIN)}:{os.environ['PATH']}",
-            GOSSAMER_SOCKET=str(tmp_path / "admin.sock"),
-            RUNTIME_DIRECTORY=str(tmp_path),
-        ),
+        env=environment(PATH=f"{os.path.dirname(BIN)}:{os.environ['PATH']}"),
     )
     assert p.returncode == 0 and "requests again" not in p.stderr, p.stdout + p.stderr
     assert "stable (version=v1.1.0) gets 90 % and canary (version=v1.2.0) 10 %" in " ".join(p.stdout.split())
-    promised = [dict(re.findall(r"(v[\d.]+): (\d+)", line)) for line in re.findall(r"&& count +#.*", section)]
+    promised = [
+        dict(re.findall(r"(v[\d.]+): (\d+)", line)) for line in re.findall(r"(?m)^count #.*", script.read_text())
+    ]
     counted = [{v: n for n, v in re.findall(r'(\d+) "version":"(.*)"', out)} for out in p.stdout.split("====")[1:]]
     assert len(promised) == 6 and [c.keys() for c in counted] == [c.keys() for c in promised], p.stdout
     assert all(abs(int(c[v]) - int(want[v])) <= 5 for c, want in zip(counted, promised) for v in want), p.stdout
@@ -256,20 +248,18 @@ def test_the_grpc_example(copy, tmp_path):
 
 
 def test_the_experiment_example(copy, tmp_path):
-    """The commands of its page, in one shell. GOSSAMER_PYVENV: a Python that has openai."""
+    """GOSSAMER_PYVENV: a Python that has openai."""
     python = os.environ.get("GOSSAMER_PYVENV") or sys.executable
     if subprocess.run(
         [python, "-c", "import importlib.util as u; assert u.find_spec('openai')"], capture_output=True
     ).returncode:
         pytest.skip("openai is not installed: examples/experiment was not tested")
-    folder, _ = copy("experiment", page="traffic/experiment.md")
+    folder, _ = copy("experiment")
     for path in folder.iterdir():
         path.write_text(path.read_text().replace("/tmp/gossamer-experiment", str(tmp_path / "s")))
-    script = "\n".join(re.findall(r"^    (\S.*)", (folder / "page").read_text(), re.M))
     path = ":".join([os.path.dirname(BIN), os.path.dirname(python), os.environ["PATH"]])
     p = subprocess.run(
-        ["timeout", str(2 * DEADLINE_S), "sh", "-c", script],
-        cwd=folder,
+        ["timeout", str(2 * DEADLINE_S), "sh", folder / "run.sh"],
         capture_output=True,
         text=True,
         env=environment(PATH=path, no_proxy=""),
@@ -417,11 +407,13 @@ PAGES_WITH_YAML = [
     "security/invites.md",
     "security/jwt.md",
     "security/mtls.md",
+    "traffic/connect.md",
     "traffic/grpc-tcp.md",
     "traffic/ingress-egress.md",
     "traffic/multi-cluster.md",
     "traffic/rate-limits.md",
     "traffic/routing.md",
+    "traffic/services.md",
 ]
 
 

@@ -1,4 +1,4 @@
-"""The recipes of docs/traffic/guests.md. ../sim/node/holders.c has a guest that is really on another machine."""
+"""The recipes of docs/traffic/connect.md. ../sim/node/holders.c has a guest that is really on another machine."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""What a developer does with kubectl and the rights of one namespace, as in docs/operate/kubectl.md."""
+"""What a developer does with kubectl and the rights of one namespace, as in docs/operate/gitops.md."""
 
 import json
 import os
@@ -48,7 +48,7 @@ def in_lua(value):
 
 def expect_health(wanted):
     """Runs the manual's script for Argo CD on the Rollout, with the version of Lua that Argo CD implements."""
-    script = re.search(r"(?s)health\.lua: \|\n(.*?)```", (lab.ROOT / "docs/operate/kubectl.md").read_text())[1]
+    script = re.search(r"(?s)health\.lua: \|\n(.*?)```", (lab.ROOT / "docs/operate/gitops.md").read_text())[1]
     obj = in_lua(json.loads(kubectl("-n", NS, "get", ROLLOUT, "-o", "json")))
     program = f"obj = {obj}\nlocal function health() {script} end\nprint(health().status)"
     expect(f"Argo CD would show {wanted}", lambda: lab.run("lua5.1", "-", data=program), f"^{wanted}$", 0)

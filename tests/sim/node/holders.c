@@ -85,7 +85,7 @@ the_holder_authorizes_the_real_caller(struct mesh *m)
 }
 
 /* The key and the token of the user "i/ann" are those of tokens.c. */
-/* The first recipe of docs/traffic/guests.md. The client is on 10.0.0.2, and uses the port
+/* The guest port of docs/traffic/connect.md. The client is on 10.0.0.2, and uses the port
  * that n2 has for coder. */
 static void
 a_client_without_a_node_has_a_name_and_a_budget(struct mesh *m)
