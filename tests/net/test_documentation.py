@@ -399,11 +399,15 @@ def test_each_example_has_a_short_readme_that_leads_to_the_manual():
 
 
 PAGES_WITH_YAML = [
+    "agents/mcp.md",
+    "agents/providers.md",
     "agents/self-hosted.md",
+    "agents/shared-keys.md",
     "install/docker.md",
     "migrate/consul.md",
     "migrate/linkerd.md",
     "migrate/litellm.md",
+    "quickstart.md",
     "security/invites.md",
     "security/jwt.md",
     "security/mtls.md",

@@ -211,8 +211,8 @@ def check(mesh, node, name, call, limit):
 
 
 def check_tutorial(node):
-    """The settings of the tutorial's table work under `gossamer exec`, which sends each client through the proxy port."""
-    table = (counterparts.HERE.parents[1] / "docs" / "quickstart.md").read_text().partition("| placeholder key |")[2]
+    """The SDK settings of the manual work under `gossamer exec`, which sends each client through the proxy port."""
+    table = (counterparts.HERE.parents[1] / "docs/reference/model-apis.md").read_text().split("## ")[1]
     settings = dict(reversed(re.findall(r"`([A-Z_]+)=(\S+)`", table)))  # the first rows are for these clients
     done = subprocess.run(
         [BIN, "exec", "--socket", node.socket, "--as", "agent", "--", sys.executable, "-B", __file__, "call-all"],

@@ -30,9 +30,9 @@ INSTALLS = r"\./run build|python3 -m venv|\S*pip install"
 OCCUPIES_TERMINAL = "./run.sh"  # the reader goes on in a second terminal
 BEGINS_WITH = {
     "agents/a2a": ("quickstart", "## 3."),
-    "agents/sample-system": ("quickstart", "## 3."),  # another page, up to this heading
-    "agents/budgets": ("agents/providers", "## 3."),
-    "agents/cost": ("agents/providers", "## 3."),
+    "traffic/experiment": ("quickstart", "## 3."),  # another page, up to this heading
+    "agents/budgets": ("agents/providers", "Call the model,"),
+    "agents/cost": ("agents/providers", "Call the model,"),
 }
 # Other pages run in the example of their name.
 FOLDERS = {"quickstart": ".", "traffic/rate-limits": "examples/limits", "traffic/routing": "examples/canary"}
