@@ -70,7 +70,7 @@ def test_the_security_policy_has_at_most_900_words():
 
 def test_each_promise_of_security_names_a_test_that_exists():
     promises = re.findall(r"^(\d+)\. ", (ROOT / ".github/SECURITY.md").read_text(), re.M)
-    rows = re.findall(r"^\| (\d+) \| `(.*?)` \|(.*?)\|", (DOCS / "security/tests.md").read_text(), re.M)
+    rows = re.findall(r"^\| (\d+) \| `(.*?)` \|(.*?)\|", (ROOT / "tests/promises.md").read_text(), re.M)
     assert promises == [str(number + 1) for number in range(len(promises))]
     assert {promise for promise, _, test in rows if test.strip()} == set(promises)
     for _, path, test in rows:
@@ -268,6 +268,28 @@ def test_the_experiment_example(copy, tmp_path):
         assert re.search(row, p.stdout), p.stdout + p.stderr
 
 
+def test_the_least_privilege_example(copy):
+    if not shutil.which("curl"):
+        pytest.skip("curl is not installed: examples/least-privilege was not tested")
+    copy("authorization")
+    folder, _ = copy("least-privilege")
+    p = subprocess.run(
+        ["timeout", str(DEADLINE_S), "sh", folder / "run.sh"],
+        capture_output=True,
+        text=True,
+        env=environment(PATH=f"{os.path.dirname(BIN)}:{os.environ['PATH']}", no_proxy=""),
+    )
+    assert p.returncode == 0, p.stdout + p.stderr
+    results = [
+        r"tested against 2 calls .* none would be denied",
+        r'sa/reports"\s+to:\s+- operation:\s+ports: \["80"\]\s+methods: \[GET\]',
+        r"would_deny +1 +default/audit",
+        r"GS0240: this change would have denied 1 call of default/audit to default/billing:80",
+        r"denied: no rule of AuthorizationPolicy default/allow-billing allows it; caller \S+/sa/audit ",
+    ]
+    assert re.search("(?s:.*)".join(results), p.stdout), p.stdout
+
+
 def test_the_systemd_example(copy, tmp_path):
     """On the first of its machines. Alone, it cannot find the others, so the operator opens it."""
     folder, host = copy("systemd")
@@ -408,6 +430,7 @@ PAGES_WITH_YAML = [
     "migrate/linkerd.md",
     "migrate/litellm.md",
     "quickstart.md",
+    "security/authorization.md",
     "security/invites.md",
     "security/jwt.md",
     "security/mtls.md",

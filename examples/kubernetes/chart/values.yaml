@@ -39,7 +39,7 @@ trustedNamespaces: []
 apiPolicyOnly: false
 
 # With true, each pod's certificate comes from the SPIRE agent of its Node. So a stolen Node can call only as its own pods.
-# The agent needs `admin_socket_path` and `authorized_delegates`; see docs/security/stolen-node.md.
+# The agent needs `admin_socket_path` and `authorized_delegates`; see docs/security/threat-model.md.
 spire:
   enabled: false
   # The agent's sockets on the nodes. Their folders are mounted.

@@ -43,7 +43,6 @@ PAGES = {
         "traffic/rate-limits",
         "traffic/routing",
         "security/authorization",
-        "security/least-privilege",
     ],
 }
 
