@@ -731,7 +731,7 @@ def metrics():
     )
     return (
         "Each node serves its own metrics on its admin port, by default at `http://127.0.0.1:4191/metrics`.\n"
-        "[Monitor a mesh](../docs/operate/monitoring.md) explains which of them to watch.\n\n"
+        "[Monitoring](../docs/operate/monitoring.md) explains which of them to watch.\n\n"
         "If a label has few values, they are in brackets behind it. A histogram also has the label `le`. The values of `reason` and `flag` for requests\n"
         "are on the page of [errors](errors.md#why-a-request-ended). The metrics of a service appear with its first request, and rare ones with their first event.\n"
         + "".join(

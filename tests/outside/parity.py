@@ -2,7 +2,7 @@
 """Runs each scenario directly and through two nodes, in a private network namespace. Needs root.
 The scenarios pod_* run on a real dual-stack cluster instead, outside and inside the mesh.
 
-The results must be equal, unless docs/reference/joining.md lists the scenario with its result in the mesh.
+The results must be equal, unless parity.md lists the scenario with its result in the mesh.
 """
 
 import argparse
@@ -21,7 +21,7 @@ from kube import lab
 from kube import parity as pods
 from lib import gossamer
 
-PAGE = counterparts.HERE.parent.parent / "docs/reference/joining.md"
+PAGE = counterparts.HERE / "parity.md"
 
 
 # A way takes servers, and returns the address at which clients reach each of them.
