@@ -29,6 +29,7 @@ struct rollout_spec {
     POLICY_LIST(struct policy_int) steps; /* percent for the new version; default: 5, 25, 50 */
     struct policy_time step_time;         /* the length of each step; default: 3 minutes */
     struct policy_time max_latency;       /* a limit for the 95th percentile; default: none */
+    struct policy_number max_cost;        /* a multiple of the old version's; default: none */
 };
 
 /* The state of one run of a Rollout. It normally goes from PENDING through the steps of RUNNING to

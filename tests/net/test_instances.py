@@ -225,6 +225,9 @@ class Agent(http.server.BaseHTTPRequestHandler):
             urllib.request.urlopen("http://tools" + path).read()
         self.send_response(204)
         self.end_headers()
+    def do_HEAD(self):
+        self.send_response_only(204)
+        self.end_headers()
 if sys.argv[1:]:
     server = http.server.ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Agent)
     threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -9,7 +9,9 @@ from lib import http1, metrics
 from lib.gossamer import manifest, note, routes, service, subsets
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
 from test_cost import in_currency, pricing
-from test_providers import USAGE, response
+from test_instances import command
+from test_providers import JSON, USAGE, response
+from test_usage import external, provider
 
 
 def two_versions(mesh):
@@ -206,6 +208,45 @@ def test_commands_and_refusals(mesh):
     wait_for("the start", lambda: state() == "running")
     caller.cli("split", "tools", "v1=100")
     assert state() == "ended" and responders(caller) == {b"old"}
+
+
+def test_a_version_that_costs_too_much_is_rolled_back(mesh):
+    """Both versions of an agent call a model once for each request, but v2 calls a dearer one."""
+
+    def status():
+        for version in (v1, v2):
+            with http1.Client(version.proxy) as c:
+                for _ in range(20):
+                    body = json.dumps({"model": "dear" if version is v2 else "m"}).encode()
+                    assert c.ask("POST", "/v1/chat/completions", host="llm", fields=JSON, body=body).status == 200
+        for _ in range(40):
+            n.ask("HEAD", host="tools")
+        return n.json("rollout", "status", "tools")["rollouts"][0]
+
+    def free_port():
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            return free.getsockname()[1]
+
+    usage = {"prompt_tokens": 1000, "completion_tokens": 0}
+    n = external(mesh, provider(mesh, lambda call: response({"model": call["model"], "usage": usage})))
+    mesh.apply(n, pricing({"names": ["m"], "input": 1, "output": 1}, {"names": ["dear"], "input": 5, "output": 1}))
+    with (
+        command(n, "tools", "--label", "version=v1", port=free_port()) as v1,
+        command(n, "tools", "--label", "version=v2", port=free_port()) as v2,
+    ):
+        start = ["rollout", "start", "tools", "--to", "v2", "--from", "v1", "--steps", "50", "--no-wait"]
+        wait_for("both", lambda: [e["state"] for e in n.json("endpoints", "tools")["endpoints"]] == ["healthy"] * 2)
+        assert "at least 1" in n.cli(*start, "--max-cost", "0.5", code=2)[1]
+        n.cli(*start, "--max-cost", "100")
+        wait_for("the cost", lambda: (s := status()).get("canary_cost", 0) > s.get("stable_cost", 1) > 0)
+        assert re.search(r"cost +v2: 0.00\d+ for a call.*; v1: 0.00\d+", n.cli("rollout", "status", "tools")[0])
+        rollout = n.json("get", "rollout", "tools")
+        assert rollout["spec"]["maxCost"] == 100
+        mesh.apply(n, rollout | {"spec": rollout["spec"] | {"maxCost": 1.5}})
+        assert (
+            "more than 1.5 times"
+            in wait_for("the end", lambda: (s := status())["state"] == "rolled-back" and s)["reason"]
+        )
 
 
 def test_compare_marks_estimated_tokens(mesh):

@@ -124,6 +124,7 @@ unit_tests = {
     'invite_table': mesh_dep,
     'journal': mesh_dep,
     'judge': mesh_dep,
+    'rollout_costs': mesh_dep,
     'json': config_dep,
     'json_out': base_dep,
     'keys': mesh_dep,

@@ -316,6 +316,14 @@ each_kind_of_harm_rolls_back(void **state)
     EXPECT((canary[slow] = 20, stable[slow] = 380), JUDGE_PASS, "");
     EXPECT(canary[slow] = 5, JUDGE_PASS, "");
     EXPECT(in.down_ms = 10000, JUDGE_ROLL_BACK, "for 10s");
+#define COSTS(canary_mean)                                                                         \
+    (in.costs.of[0] = (struct version_cost){ 1900, 1900, .mean = 1 },                              \
+     in.costs.of[1] = (struct version_cost){ 80, 80, .mean = canary_mean, .variance = 0.04 })
+    EXPECT(COSTS(3), JUDGE_PASS, "");
+    EXPECT((in.max_cost = 1.5, COSTS(3)), JUDGE_ROLL_BACK, "v2 costs 3, more than 1.5 times the 1");
+    EXPECT((in.max_cost = 1.5, COSTS(2)), JUDGE_WAIT, "needs more data");
+    EXPECT((in.max_cost = 1.5, COSTS(1.4)), JUDGE_PASS, "");
+    EXPECT(in.max_cost = 1.5, JUDGE_WAIT, "there are none");
 }
 
 static void

@@ -833,6 +833,10 @@ spec:
                   description: "Also roll back if more than 5 % of the new version's requests take longer than this, and that happens more often than with the stable version. Default: no limit."
                   type: string
                   nullable: true
+                maxCost:
+                  description: "Also roll back if a request to the new version clearly costs more than this many times as much as one to the stable version, such as 1.5. It needs a Pricing object. A change applies to the running rollout. Values: 1 to 1000. Default: no limit."
+                  type: number
+                  nullable: true
             status:
               description: "What the nodes report about the Rollout. No node acts on it."
               type: object

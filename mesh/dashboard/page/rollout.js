@@ -1,7 +1,7 @@
 // The rollout of a service: its steps, its counts, and each decision with its reason.
 
 import { h } from './dom.js';
-import { clock, command, count, duration, percent } from './format.js';
+import { clock, command, count, duration, money, percent } from './format.js';
 import { panel, status, table } from './widgets.js';
 
 const LEVELS = { 'rolled-back': 'failing', refused: 'degraded', paused: 'degraded', promoted: 'ok', running: 'ok' };
@@ -19,11 +19,16 @@ function scoreText(version, mean, scores) {
   return `${version}: ${scores ? `mean score ${mean.toFixed(3)} in ${count(scores, 'response')}` : 'no score'}`;
 }
 
+function costText(version, cost, currency) {
+  return `${version}: ${cost === undefined ? 'cost unknown' : `${money(cost, currency)} for a call`}`;
+}
+
 export function rolloutPanel(r) {
   const step = (share, i) => h('li', { 'aria-current': isRunning(r) && i + 1 === r.step && 'step' }, `${share}%`);
   const note = [
     `Each step lasts at least ${duration(r.step_time_ms)}`,
     r.max_latency_ms && `p95 latency at most ${duration(r.max_latency_ms)}`,
+    r.max_cost && `at most ${r.max_cost} times the cost`,
     r.decider && `${r.decider} decides`,
   ].filter(Boolean).join(' · ');
   return panel('Rollout', { class: 'rollout', note },
@@ -34,6 +39,8 @@ export function rolloutPanel(r) {
         ' · ', failedText(r.stable, r.stable_failed, r.stable_requests)),
       Boolean(r.canary_scores || r.stable_scores) && h('p.counts', scoreText(r.canary, r.canary_score, r.canary_scores),
         ' · ', scoreText(r.stable, r.stable_score, r.stable_scores)),
+      r.cold_cache !== undefined && h('p.counts', costText(r.canary, r.canary_cost, r.currency),
+        r.cold_cache ? ', with a cold cache' : '', ' · ', costText(r.stable, r.stable_cost, r.currency)),
       r.waiting && h('p', h('strong', 'Waiting: '), r.waiting),
       h('code.muted', command('rollout', 'status', `${r.service}.${r.namespace}`))),
     table([

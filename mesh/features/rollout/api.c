@@ -6,9 +6,11 @@
  *                                                   apply. COMMAND: pause, resume, promote or abort
  *     POST /api/v1/rollout-counts[?by=NODE]         for other nodes: runs.h */
 #include <inttypes.h>
+#include <math.h>
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/prices.h>
 
 #include "mesh/api/edit.h"
 #include "mesh/api/gather.h"
@@ -114,6 +116,22 @@ write_decisions(struct status *s, const struct rollout *r, struct json_out *j)
 }
 
 static void
+write_costs(const struct status *s, const struct cost_figures *f, struct json_out *j)
+{
+    static const char *const keys[ROLLOUT_ROLES] = { "stable_cost", "canary_cost" };
+
+    if (f->of[ROLLOUT_STABLE].mean + f->of[ROLLOUT_CANARY].mean == 0)
+        return;
+    for (enum rollout_role k = 0; k < ROLLOUT_ROLES; k++) {
+        if (f->of[k].requests > 0 && f->of[k].unpriced == 0)
+            prices_put_json(j, keys[k],
+                            (uint64_t)fmin(round(f->of[k].mean * NANOS_PER_UNIT), 1e18));
+    }
+    json_kbool(j, "cold_cache", f->is_cold);
+    prices_put_currency(j, snapshot_current(s->node->hub)->prices);
+}
+
+static void
 write_judged(const struct status *s, const struct rollout *r, struct json_out *j)
 {
     static const char *const keys[ROLLOUT_ROLES][5] = {
@@ -144,6 +162,7 @@ write_judged(const struct status *s, const struct rollout *r, struct json_out *j
         json_ku64(j, keys[k][3], judge_total(&in, k, JUDGE_SCORES));
         json_kdouble(j, keys[k][4], judge_mean_score(&in, k));
     }
+    write_costs(s, &in.costs, j);
     json_ku64(j, "step_age_ms", in.age_ms);
     json_kdouble(j, "unnoticed_percent", 100 * judge_unnoticed(&in));
 }
@@ -190,6 +209,8 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
     json_ku64(j, "step_time_ms", r->step_ms);
     if (spec->max_latency.ms > 0)
         json_ku64(j, "max_latency_ms", spec->max_latency.ms);
+    if (spec->max_cost.place.given)
+        prices_put_json(j, "max_cost", spec->max_cost.millionths * NANOS_PER_MILLIONTH);
     json_kslice(j, "reason", r->last->reason.text);
     if (progress_has_other_canary(s->node->model, r))
         json_kbool(j, "outdated", true);

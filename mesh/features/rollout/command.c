@@ -147,6 +147,25 @@ print_outdated(const struct tree *r)
                                         "not judged the version that the subset selects now");
 }
 
+static const char *
+cost_text(struct ask *a, const struct tree *r, const char *key)
+{
+    return tree_text(r, key) ? list_money_text(&a->arena, tree_number(r, key)) : "unknown";
+}
+
+static void
+print_cost(struct ask *a, const struct tree *r)
+{
+    list_use_currency(r);
+    if (tree_text(r, "cold_cache"))
+        (void)printf("cost      %s: %s for a call%s; %s: %s\n", tree_text_or(r, "canary", "?"),
+                     cost_text(a, r, "canary_cost"),
+                     tree_is(r, "cold_cache", "true") ? ", with a cold cache" : "",
+                     tree_text_or(r, "stable", "?"), cost_text(a, r, "stable_cost"));
+    if (tree_text(r, "max_cost"))
+        (void)printf("max cost  %s times that of the stable version\n", tree_text(r, "max_cost"));
+}
+
 static void
 print_status(struct ask *a, const struct tree *r)
 {
@@ -179,6 +198,7 @@ print_status(struct ask *a, const struct tree *r)
         (void)printf("score     %s: %s; %s: %s\n", canary,
                      score_text(a, r, "canary_scores", "canary_score"), stable,
                      score_text(a, r, "stable_scores", "stable_score"));
+    print_cost(a, r);
     print_outdated(r);
     if (traffic_has_other_callers(a, tree_text(r, "service"), tree_text(r, "namespace")))
         cli_print_wrapped("note      ",
@@ -320,7 +340,7 @@ watch_to_the_end(const struct ask *like, const char *service, const char *ns)
 
 struct start {
     struct change change;
-    const char *to, *from, *steps;
+    const char *to, *from, *steps, *max_cost;
     uint64_t step_ms, latency_ms;
     bool detach;
 };
@@ -386,11 +406,26 @@ write_manifest(struct start *s, const char *service, struct json_out *j)
         json_kstr(j, "stepTime", gs_arena_printf(a, "%llums", (unsigned long long)s->step_ms));
     if (s->latency_ms > 0)
         json_kstr(j, "maxLatency", gs_arena_printf(a, "%llums", (unsigned long long)s->latency_ms));
+    if (s->max_cost) {
+        json_key(j, "maxCost");
+        json_raw(j, gs_slice_str(s->max_cost));
+    }
     if (s->steps && !write_steps(s->steps, j))
         return false;
     json_obj_end(j);
     json_obj_end(j);
     return true;
+}
+
+/* Is the text a number such as 2 or 1.5? */
+static bool
+is_multiple(const char *text)
+{
+    struct gs_slice fraction = gs_slice_str(text), whole;
+    uint64_t n;
+
+    return gs_slice_cut(&fraction, '.', &whole) && gs_slice_to_u64(whole, &n) && text[0] != '0' &&
+           (!strchr(text, '.') || gs_slice_to_u64(fraction, &n));
 }
 
 /* Applies the Rollout. Unlike in `apply`, it is no error if some node does not confirm it, because
@@ -404,6 +439,9 @@ send_manifest(struct start *s, const char *service)
     struct json_out j = { &body };
     int code;
 
+    if (s->max_cost && !is_multiple(s->max_cost))
+        return cli_fail(CLI_USAGE, "--max-cost 1.5",
+                        "rollout start: --max-cost needs a number of at least 1");
     if (!write_manifest(s, service, &j))
         return cli_fail(CLI_USAGE, "--steps 5,25,50", "rollout start: --steps needs percentages");
     path = ask_param(a, path, "dry_run", s->change.dry_run ? "true" : NULL);
@@ -449,6 +487,8 @@ static const struct cli_option start_options[] = {
       CLI_DURATION(1000, 43200000) },
     { 0, "max-latency", CLI_VALUE, &start.latency_ms, "TIME",
       "roll back if only the new version's p95 is above this", CLI_DURATION(1, 3600000) },
+    { 0, "max-cost", CLI_TEXT, &start.max_cost, "FACTOR",
+      "roll back if a call costs over this many times as much" },
     { 0, "no-wait", CLI_SWITCH, &start.detach, NULL, "return at once" },
     { 0, "dry-run", CLI_SWITCH, &start.change.dry_run, NULL, "check it, but start nothing" },
     { 'n', "namespace", CLI_TEXT, &start.change.ns, "NS", "namespace (default: that of the node)" },

@@ -13,6 +13,7 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/config/config.h"
+#include "mesh/features/rollout/spenders.h"
 #include "mesh/history/recorder.h"
 #include "mesh/model/admin/reapply.h"
 #include "mesh/model/catalog/catalog.h"
@@ -291,6 +292,9 @@ decider_count(struct decider *d, struct runs *out)
         if (w)
             watch_templates(d, w, &present);
         runs_add_run(out, &r, w && w->step == r.step ? lasted_ms(d, w->step_ms) : 0, present);
+        if (r.state == ROLLOUT_RUNNING)
+            spenders_count(d->node->model, &r, recorder_history(d->node->recorder),
+                           runs_find(out, r.run)->costs);
         is_running = is_running || r.state == ROLLOUT_RUNNING;
     }
     if (is_running)
@@ -314,6 +318,8 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
                                  .age_ms = of->age_ms,
                                  .step_ms = r->step_ms,
                                  .max_latency_ms = r->object->rollout.max_latency.ms,
+                                 .max_cost = (double)r->object->rollout.max_cost.millionths / 1e6,
+                                 .costs = costs_figures(of->costs),
                                  .answers = of->answers,
                                  .members = members_for(d, r),
                                  .is_paused = progress_is_paused(r),

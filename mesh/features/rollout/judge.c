@@ -1,6 +1,7 @@
 /* judge.c - first looks for harm: more failures, 4xx responses, slow requests or hanging requests
- * than the canary's share explains, or lower scores. Without harm, it checks whether the step has
- * lasted long enough, and has had enough requests, to pass. Start reading at judge(). */
+ * than the canary's share explains, lower scores or a higher cost. Without harm, it checks whether
+ * the step has lasted long enough, and has had enough requests, to pass. Start reading at
+ * judge(). */
 #include "mesh/features/rollout/judge.h"
 
 #include <inttypes.h>
@@ -360,6 +361,50 @@ lacks_scores(const struct judge_input *in, struct verdict *v)
     return false;
 }
 
+/* ---- cost ---- */
+
+static enum cost_verdict
+judge_cost(const struct judge_input *in)
+{
+    return in->max_cost > 0 ? costs_judge(&in->costs, in->max_cost,
+                                          (double)judge_total(in, ROLLOUT_CANARY, JUDGE_OPEN))
+                            : COSTS_WITHIN;
+}
+
+static void
+describe_cost(const struct judge_input *in, struct verdict *v)
+{
+    const struct version_cost *of = in->costs.of;
+
+    (void)snprintf(v->reason, sizeof(v->reason),
+                   "a call to %.*s costs %.3g, more than %g times the %.3g of %.*s",
+                   GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]), of[ROLLOUT_CANARY].mean,
+                   in->max_cost, of[ROLLOUT_STABLE].mean,
+                   GS_SLICE_FMT(in->versions[ROLLOUT_STABLE]));
+}
+
+/* A limit that cannot be checked is not met. */
+static bool
+is_cost_in_doubt(const struct judge_input *in, struct verdict *v)
+{
+    static const char *const reasons[] = {
+        [COSTS_UNSEEN] = "maxCost needs calls to models that carry the label of a version, and "
+                         "there are none; if that is intended, use gossamer rollout promote",
+        [COSTS_UNPRICED] = "maxCost cannot be checked, because some calls were to a model without "
+                           "a price; add it and start again, or use gossamer rollout promote",
+        [COSTS_TOO_FEW] = "maxCost needs more requests, because the first ones meet a cold cache",
+    };
+    enum cost_verdict verdict = judge_cost(in);
+
+    if (verdict < COSTS_WITHIN) {
+        (void)snprintf(v->reason, sizeof(v->reason), "%s", reasons[verdict]);
+    } else if (verdict > COSTS_WITHIN) {
+        describe_cost(in, v);
+        add_reason(v, "that needs more data, or an operator's decision", GS_SLICE(""));
+    }
+    return verdict != COSTS_WITHIN;
+}
+
 /* ---- verdicts ---- */
 
 static bool
@@ -373,6 +418,10 @@ find_harm(const struct judge_input *in, struct verdict *v)
     }
     if (find_lower_scores(in, v))
         return true;
+    if (judge_cost(in) == COSTS_DEARER) {
+        describe_cost(in, v);
+        return true;
+    }
     if (in->down_ms < JUDGE_DOWN_MS)
         return false;
     (void)snprintf(v->reason, sizeof(v->reason), "%.*s has had no healthy instance for %s",
@@ -446,7 +495,7 @@ must_wait(const struct judge_input *in, struct verdict *v)
                        scalar_duration_text((in->step_ms - in->age_ms + 999) / 1000 * 1000, time));
     else if (is_in_doubt(in, JUDGE_FAILED, "failed", v) ||
              is_in_doubt(in, JUDGE_OPEN, "are still open", v) || lacks_scores(in, v) ||
-             are_scores_in_doubt(in, v))
+             are_scores_in_doubt(in, v) || is_cost_in_doubt(in, v))
         return true;
     else if (in->counts[in->step][ROLLOUT_CANARY][JUDGE_FAILED] * 2 > finished)
         (void)snprintf(v->reason, sizeof(v->reason),

@@ -21,6 +21,7 @@
 
 #include <gossamer/stats.h>
 
+#include "mesh/features/rollout/costs.h"
 #include "mesh/model/admin/rollout.h"
 
 /* Each step needs at least this many finished requests to the canary. */
@@ -60,6 +61,8 @@ struct judge_input {
     uint32_t percents[ROLLOUT_STEPS_MAX], step;
     uint64_t age_ms, step_ms; /* the age of this step, and its minimum length */
     uint64_t max_latency_ms;  /* 0: no limit */
+    double max_cost;          /* a multiple of the stable version's cost; 0: no limit */
+    struct cost_figures costs;
     /* `answers` is how many nodes the counts come from, and `members` is how many nodes there
      * are. */
     uint32_t answers, members;

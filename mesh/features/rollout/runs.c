@@ -13,6 +13,7 @@ runs_fini(struct runs *c)
 {
     for (size_t i = 0; i < c->count; i++) {
         gs_free(c->items[i].steps);
+        gs_free(c->items[i].costs);
         gs_free(c->items[i].present.items);
     }
     gs_free(c->items);
@@ -60,8 +61,10 @@ runs_add_run(struct runs *c, const struct rollout *r, uint64_t age_ms, struct re
                                .present = present };
     memcpy(to->run, r->run, sizeof(to->run));
     (void)progress_series(r, to->series);
-    if (r->state == ROLLOUT_RUNNING)
-        to->steps = gs_calloc(r->step + 2, sizeof(*to->steps));
+    if (r->state != ROLLOUT_RUNNING)
+        return;
+    to->steps = gs_calloc(r->step + 2, sizeof(*to->steps));
+    to->costs = gs_zalloc(sizeof(*to->costs));
 }
 
 struct reading {
@@ -211,6 +214,8 @@ runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
     for (size_t i = is_same_step ? 0 : ROLLOUT_ROLES * JUDGE_COUNTS;
          i < steps->count && number_at(to, i); i++)
         *number_at(to, i) += number_of(steps->items[i]);
+    if (to->costs)
+        costs_merge(to->costs, tree_list(item, "costs"));
     if (!is_same_step)
         return;
     for (size_t i = 0; i < braked->count && i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
@@ -259,6 +264,7 @@ runs_write(const struct runs *c, struct json_out *j)
             for (size_t i = 0; i < JUDGE_COUNTS; i++)
                 json_u64(j, r->gone[i]);
             json_arr_end(j);
+            costs_write(r->costs, j);
         }
         json_obj_end(j);
     }

@@ -1,5 +1,5 @@
-/* rollout_rules.h - finds a rollout's service and its compiled rules, for rollout.c,
- * rollout_ends.c and rollout_revisions.c. */
+/* rollout_rules.h - finds a rollout's service and its compiled rules, for the files that
+ * follow a rollout. */
 #pragma once
 
 #include "mesh/model/catalog/progress.h"

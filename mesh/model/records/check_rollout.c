@@ -79,6 +79,9 @@ check_rollout(struct reader *r, const struct policy_object *o)
     if (spec->step_time.place.given)
         reader_require(r, spec->step_time.ms >= STEP_MS_MIN && spec->step_time.ms <= STEP_MS_MAX,
                        "stepTime", spec->step_time.place, "must be from 1s to 12h");
+    reader_require(r, !spec->max_cost.place.given || spec->max_cost.millionths >= 1000000,
+                   "maxCost", spec->max_cost.place,
+                   "must be at least 1, because it is a multiple of the stable version's cost");
 }
 
 void
