@@ -29,26 +29,45 @@ enum total {
     TOTAL_ESTIMATED_OUTPUT,
     TOTAL_ESTIMATED_COST,
     TOTAL_UNPRICED, /* tokens without a price, which the cost does not include */
+    /* Stored numbers only grow. So when the usage of a call arrives after its estimate, these count
+     * the correction, and the four numbers above that it replaces. See totals_net(). */
+    TOTAL_CORRECTIONS,
+    TOTAL_REPLACED_INPUT,
+    TOTAL_REPLACED_OUTPUT,
+    TOTAL_REPLACED_COST,
+    TOTAL_REPLACED_UNPRICED,
     TOTALS,
 };
+#define TOTALS_SHOWN TOTAL_CORRECTIONS /* users see only the numbers before this one */
 
 struct totals_row {
     struct gs_slice names[TOTALS_NAMES]; /* may be empty. In a table, they are printable */
     uint64_t n[TOTALS];
 };
 
+/* One of the TOTALS_SHOWN numbers, without what corrections have replaced. */
+static inline uint64_t
+totals_net(const uint64_t n[static TOTALS], enum total which)
+{
+    uint64_t replaced = which >= TOTAL_ESTIMATED_INPUT && which < TOTALS_SHOWN
+                            ? n[TOTAL_REPLACED_INPUT + (which - TOTAL_ESTIMATED_INPUT)]
+                            : 0;
+
+    return n[which] > replaced ? n[which] - replaced : 0;
+}
+
 /* The money of these numbers, with the estimates. */
 static inline uint64_t
 totals_cost(const uint64_t n[static TOTALS])
 {
-    return n[TOTAL_COST] + n[TOTAL_ESTIMATED_COST];
+    return n[TOTAL_COST] + totals_net(n, TOTAL_ESTIMATED_COST);
 }
 
 /* How many changes these numbers stand for. Of two copies of a sum, the newer one has more. */
 static inline uint64_t
 totals_changes(const uint64_t n[static TOTALS])
 {
-    return n[TOTAL_CALLS];
+    return n[TOTAL_CALLS] + n[TOTAL_CORRECTIONS];
 }
 
 static inline bool

@@ -98,15 +98,15 @@ read_grouping(struct admin_call *c, const struct admin_request *r, struct days_q
 static void
 put_numbers(struct json_out *j, const uint64_t n[static TOTALS])
 {
-    static const char *const keys[TOTALS] = {
+    static const char *const keys[TOTALS_SHOWN] = {
         "calls",          "input_tokens",           "cached_tokens",           "output_tokens",
         "cost",           "estimated_input_tokens", "estimated_output_tokens", "estimated_cost",
         "unpriced_tokens"
     };
 
-    for (enum total i = 0; i < TOTALS; i++)
-        (i == TOTAL_COST || i == TOTAL_ESTIMATED_COST ? prices_put_json : json_ku64)(j, keys[i],
-                                                                                     n[i]);
+    for (enum total i = 0; i < TOTALS_SHOWN; i++)
+        (i == TOTAL_COST || i == TOTAL_ESTIMATED_COST ? prices_put_json
+                                                      : json_ku64)(j, keys[i], totals_net(n, i));
 }
 
 /* Answers the cost query of an API request, and writes the resulting rows as JSON. It runs on a

@@ -68,7 +68,7 @@ put_row(const struct totals_row *row, struct gs_buf *out)
 
     for (enum totals_name i = 0; i < BY_PROVIDER; i++)
         tally_put_bytes(out, row->names[i]);
-    for (enum total i = 0; i < TOTALS; i++) {
+    for (enum total i = 0; i < (row->n[TOTAL_CORRECTIONS] > 0 ? TOTALS : TOTALS_SHOWN); i++) {
         tally_put_number(&numbers, row->n[i]);
         if (i == BEFORE_PROVIDER)
             tally_put_bytes(&numbers, row->names[BY_PROVIDER]);

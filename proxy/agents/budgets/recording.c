@@ -136,7 +136,7 @@ recording_add(struct proxy *p, const struct call_row *row)
     struct call_row *copy = call_row_copy(row);
     bool fits;
 
-    if (row->n[TOTAL_CALLS] > 0)
+    if (totals_changes(row->n) > 0)
         recording_add_to_totals(p, row, GS_SLICE_NONE);
     (void)pthread_mutex_lock(&p->spent_lock);
     if ((fits = p->calls.count < JOURNAL_QUEUED_MAX))

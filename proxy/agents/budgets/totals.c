@@ -131,8 +131,8 @@ compare_rows(const void *left, const void *right)
 {
     const struct totals_row *a = *(struct totals_row *const *)left;
     const struct totals_row *b = *(struct totals_row *const *)right;
-    uint64_t cost_a = plus(a->n[TOTAL_COST], a->n[TOTAL_ESTIMATED_COST]);
-    uint64_t cost_b = plus(b->n[TOTAL_COST], b->n[TOTAL_ESTIMATED_COST]);
+    uint64_t cost_a = plus(a->n[TOTAL_COST], totals_net(a->n, TOTAL_ESTIMATED_COST));
+    uint64_t cost_b = plus(b->n[TOTAL_COST], totals_net(b->n, TOTAL_ESTIMATED_COST));
     int order = gs_slice_cmp(a->names[BY_DATE], b->names[BY_DATE]);
 
     order = order ?: (cost_a < cost_b) - (cost_a > cost_b);
