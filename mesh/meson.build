@@ -63,6 +63,7 @@ mesh_sources = files(
     'api/versions.c',
     'api/why.c',
     'features/budgets/api.c',
+    'features/budgets/asks.c',
     'features/budgets/budgets.c',
     'features/budgets/events.c',
     'features/budgets/command.c',

@@ -39,6 +39,7 @@
 #include "proxy/exchange/pace.h"
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/inference/placement.h"
+#include "proxy/agents/models/prompt.h"
 #include "proxy/pods/pod_ports.h"
 #include "proxy/state/directory.h"
 #include "proxy/state/secure.h"
@@ -535,6 +536,7 @@ on_wake(void *arg)
     adopt_newer(w);
     pace_on_wake(w);
     wait_on_wake(w);
+    prompt_on_wake(w);
     pool_on_wake(w->upstream.pool);
     open_answer(w);
     overload_update(w);
@@ -655,6 +657,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
     gs_list_init(&w->exchanges.admitted);
     gs_list_init(&w->exchanges.keyless);
     gs_list_init(&w->exchanges.queued);
+    gs_list_init(&w->exchanges.unreserved);
     pace_init(w);
     w->upstream.pool = pool_new(w);
     w->upstream.dial_cache = dial_cache_new(w);

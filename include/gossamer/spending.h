@@ -41,7 +41,8 @@ uint64_t spending_source(const struct terms *own, uint64_t random);
 /* `source` is the number under which this process's usage is recorded in each account
  * (spending_source()). It must not be 0. */
 struct spending *spending_new(uint64_t source);
-void spending_free(struct spending *s); /* accepts NULL */
+uint64_t spending_own_source(const struct spending *s); /* takes no lock */
+void spending_free(struct spending *s);                 /* accepts NULL */
 /* Makes spending_merge() trust the records of other nodes less (for kubernetes.api_policy_only). A
  * merge then ignores resets of accounts, and does not let a process's share of an account release
  * more than that share has reserved. In this mode the node does not use the clocks of other nodes,
@@ -87,9 +88,6 @@ struct spending_request {
     const struct rate_limit *const *budgets; /* the budgets that apply to the request */
     uint32_t count;
     const char *caller;
-    /* The request has a prompt for a language model, so SPENDING_OUTPUT_TOKENS tokens are reserved
-     * for the model's response. */
-    bool has_prompt;
     uint64_t now_ms; /* monotonic */
     /* A WebSocket to a model carries many responses, and each is charged separately. This is the
      * number of its responses in flight, including this one, or 0 for an ordinary request. The
@@ -128,16 +126,16 @@ struct spending_cost {
 };
 
 /* Charges a request to all its budgets, and returns NULL. The caller must later pass *charge to
- * spending_settle(). If one of the budgets has nothing left, this charges none of them, and returns
- * that budget. */
+ * spending_settle(). If one of the budgets is used up, this charges none of them, and returns that
+ * budget. Only a WebSocket reserves tokens here; others use spending_reserve_or_wait(). */
 const struct rate_limit *spending_take(struct spending *s, const struct spending_request *r,
                                        struct spending_charge **charge);
 enum spending_state {
     SPENDING_LEFT,
-    /* Nothing is left now, but only because requests in flight have reserved it. More than a fifth
-     * of the allowance has not been charged yet, and may become free when they end. */
-    SPENDING_RESERVED,
-    SPENDING_USED_UP, /* this and the next state refuse calls until a window ends */
+    SPENDING_RESERVED, /* requests in flight have reserved all that is left */
+    SPENDING_USED_UP,  /* this and the next states refuse calls until a window ends */
+    /* There is no room for an account of the caller or value, and the common one is used up. */
+    SPENDING_POOL_USED_UP,
     SPENDING_NO_ROOM, /* the caller gets no account: see SPENDING_TENANT_BYTES */
 };
 enum spending_state spending_state(struct spending *s, const struct rate_limit *l,
@@ -146,7 +144,7 @@ enum spending_state spending_state(struct spending *s, const struct rate_limit *
 
 /* Does one of the budgets in c count tokens? Takes no lock. */
 bool spending_counts_tokens(const struct spending_charge *c);
-/* This function and the next two each look for one of the budgets in c. They return that budget's
+/* This function and the next each look for one of the budgets in c. They return that budget's
  * description, or NULL if they find none. The text lasts as long as c.
  *
  * This one finds a budget that counts money. It takes no lock. */
@@ -154,16 +152,73 @@ const char *spending_find_money(const struct spending_charge *c);
 /* Finds a budget that does not allow this kind of call, whose tokens the node cannot count. Takes
  * no lock. */
 const char *spending_forbids(const struct spending_charge *c, enum uncounted kind);
-/* Raises the amount that is reserved for the request to cover a prompt of this size, but at most to
- * a tenth of each budget's allowance. prompt.nanos must include the price of
- * SPENDING_OUTPUT_TOKENS. Money is reserved here instead of in spending_take(), because the price
- * depends on the model. If other requests have used up one of the budgets since spending_take(),
- * returns that budget's description, and otherwise NULL. */
-const char *spending_reserve(struct spending_charge *c, struct spending_amount prompt);
+/* Raises the reservation to the cost of the whole call, whatever is left. If other requests have
+ * taken all of a budget, returns that budget's description, and otherwise NULL. */
+const char *spending_reserve(struct spending_charge *c, struct spending_amount call);
 /* Charges a part of the cost, such as one attempt, and keeps the reservation. */
 void spending_add(struct spending_charge *c, struct spending_cost cost);
 /* Charges the rest of the cost, ends the reservation, and frees the charge. */
 void spending_settle(struct spending_charge *c, struct spending_cost cost);
+
+/* ---- waiting for room ---- */
+
+enum spending_verdict { SPENDING_UNASKED, SPENDING_WAITS, SPENDING_ADMITTED, SPENDING_REFUSED };
+
+/* Reserves the cost of the whole call in all budgets of tokens, as soon as the calls in flight
+ * leave anything of each. So calls that stay within their reservations exceed a budget by at most
+ * one. The calls of an account are admitted in order. If the result is SPENDING_WAITS, wake() is
+ * called when the verdict has changed, from any thread and with the lock. */
+enum spending_verdict spending_reserve_or_wait(struct spending_charge *c,
+                                               struct spending_amount call, void (*wake)(void *arg),
+                                               void *arg);
+enum spending_verdict spending_verdict(const struct spending_charge *c); /* takes no lock */
+
+struct spending_refusal {
+    enum spending_state state;  /* SPENDING_LEFT: the call is admitted after all */
+    const char *budget, *value; /* they last as long as the charge; `value` may be empty */
+    bool has_values;            /* the budget has an account for each value */
+    uint64_t end_ms;            /* of its window */
+};
+/* Ends the wait, if there is one, and returns why the call is not admitted. */
+struct spending_refusal spending_stop_waiting(struct spending_charge *c);
+
+/* Call it every SPENDING_RENEW_MS, until it returns false, after any news or merge. It renews this
+ * process's reservations, and ends those that other processes have not renewed. */
+bool spending_renew(struct spending *s);
+/* Ends the reservations of a process that has ended, also in copies of its shares that come later.
+ * Those of all other processes end until their renewal. */
+void spending_end_reservations(struct spending *s, uint64_t source);
+uint64_t spending_source_of(struct gs_slice record); /* of its first share; 0 if it has none */
+
+/* ---- asking the keepers ----
+ *
+ * Gossip is too slow for a burst. So each of n nodes may take only 1/(2n) of what is left of an
+ * account on its own. At half of that it *asks*: it tells the keepers its share, and hears what all
+ * others have taken. Beyond it, calls wait for the response. */
+
+/* With 1, which is the default, nothing is ever asked. */
+void spending_set_nodes(struct spending *s, uint32_t nodes);
+/* A newer process admits calls too now, without asking. So this one asks about all its
+ * reservations, and admits a call only if it still fits once the answer to its reservation has
+ * come. */
+void spending_set_replaced(struct spending *s);
+
+struct spending_asks {
+    uint64_t last;  /* the position of the newest question */
+    bool is_open;   /* some question is not confirmed yet */
+    bool is_urgent; /* since the last call, a request has begun to wait only for a response */
+};
+/* A new question wakes the control thread. */
+struct spending_asks spending_take_asks(struct spending *s);
+/* Like spending_write_report(), for the open questions. */
+bool spending_write_asks(struct spending *s, uint64_t *position, struct gs_buf *out);
+struct spending_reporter;
+/* Merges that on a keeper, and writes the response. The result is as for spending_take_report(). */
+bool spending_answer(struct spending *s, struct gs_slice asks, const struct spending_reporter *from,
+                     struct gs_buf *out);
+void spending_hear_answer(struct spending *s, struct gs_slice answer);
+/* All keepers that respond have answered the questions up to this position. */
+void spending_confirm(struct spending *s, uint64_t position);
 
 /* ---- records ---- */
 
@@ -220,6 +275,7 @@ enum spending_cover {
      * share if this node keeps it too. */
     SPENDING_COVERED_FOR_NOW,
     SPENDING_COVERED,
+    SPENDING_COVERED_BY_OWNER, /* the record is that of spending_write_own() */
 };
 void spending_uncover(struct spending *s);
 void spending_cover(struct spending *s, struct gs_slice record, enum spending_cover how);
@@ -319,8 +375,9 @@ bool spending_next(struct spending *s, uint64_t id, struct spending_window w, bo
  * window. */
 bool spending_next_changed(struct spending *s, uint64_t *position, uint64_t *id, uint64_t *start_ms,
                            struct spending_row *row);
-/* Clears a caller's account. The reset is stored in the account like the usage of a process (a
- * share), so it reaches other nodes in the records of spending_write_kept(), or in reports. */
+/* Clears what a caller's account was charged. The reset is stored in the account like the usage of
+ * a process (a share), so it reaches other nodes in the records of spending_write_kept(), or in
+ * reports. */
 void spending_reset(struct spending *s, uint64_t id, struct spending_window w, const char *caller);
 
 struct spending_counters {

@@ -672,6 +672,7 @@ running_new(struct config *c, const struct node_run_options *o)
     r->node.on_takeover = takeover_serve;
     r->node.on_close_instance = takeover_close_instance;
     r->node.pass_record = takeover_pass_record;
+    r->node.pass_to_older = takeover_pass_to_older;
     r->node.notify = o->notify;
     r->node.buffer_mb = o->buffer_mb;
     r->node.has_parent = o->has_parent;

@@ -136,6 +136,8 @@ struct node {
     void (*on_close_instance)(struct node *n, const struct instance_key *k);
     /* In a retired process, passes a feature's record on to the process that has taken over. */
     void (*pass_record)(struct node *n, const struct gossip_event *e);
+    /* The other way: gives a record to the processes that this one has replaced. */
+    void (*pass_to_older)(struct node *n, const struct gossip_event *e);
     /* The buffer size to use if proxy.buffer_mb is not set, from struct node_run_options. */
     uint32_t buffer_mb;
     /* A privileged process has started the node, and restarts it (from struct node_run_options). */

@@ -241,7 +241,7 @@ roster_meta(const struct config *c, struct gs_slice zone, const char *cluster, s
                             .site = gs_slice_str(c->site),
                             .services = (uint32_t)services,
                             .features = META_KEEPS | META_KEEPS_CALLS | META_USES_HOLDERS |
-                                        META_REQUIRED | features };
+                                        META_ANSWERS | META_REQUIRED | features };
 
     memcpy(a.identity, identity, sizeof(a.identity));
     if (gs_addr_is_any(&mesh)) { /* a wildcard: use an address that others can reach */

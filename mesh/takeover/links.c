@@ -281,6 +281,12 @@ takeover_pass_record(struct node *n, const struct gossip_event *e)
 }
 
 void
+takeover_pass_to_older(struct node *n, const struct gossip_event *e)
+{
+    takeover_on_event(running_of(n)->takeover, e);
+}
+
+void
 takeover_reload(void *takeover, int signum)
 {
     struct takeover *t = takeover;

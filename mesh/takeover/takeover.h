@@ -50,6 +50,7 @@ void takeover_pass(struct takeover *t, int fd, const char *tunnel);
 /* Passes a gossip record to the features of the newest process, which may be this one: see
  * feature.on_event. */
 void takeover_pass_record(struct node *n, const struct gossip_event *e);
+void takeover_pass_to_older(struct node *n, const struct gossip_event *e);
 /* Handles SIGHUP. If the signal comes during or after a take-over, it is also passed on to the new
  * process, which may have read the configuration before the operator changed it. */
 void takeover_reload(void *takeover, int signum);

@@ -44,9 +44,6 @@ limit_rate(struct worker *w, const struct route_query *q, struct route_decision 
                                     .now_ns = w->loop->now_ns,
                                     .spending = w->proxy->opts.spending,
                                     .charge = forwards ? &route->charge : NULL,
-                                    .has_prompt = forwards && head_has_body(q->head) &&
-                                                  (rewrites_path(d->rule) ||
-                                                   !billing_is_free(q->head, route->service)),
                                     .value = &w->last_value };
     const struct rate_limit *l;
 

@@ -21,8 +21,9 @@
 #include "proxy/route/per_value.h"
 #include "proxy/state/local.h"
 
-#define WAYS 16         /* buckets that one key may use */
-#define OWNER_UNKNOWN 2 /* of a tenant's bucket from a take-over, until it is used */
+#define WAYS 16           /* buckets that one key may use */
+#define OWNER_UNKNOWN 2   /* of a tenant's bucket from a take-over, until it is used */
+#define RESERVED_WAIT_S 5 /* Retry-After, if requests in flight have reserved a budget */
 #define NS_PER_S UINT64_C(1000000000)
 
 struct bucket {
@@ -342,7 +343,6 @@ rate_take_budgets(const struct virtual_host *host, const struct rate_request *q,
 {
     const struct virtual_host *second = q->destination.vhost;
     struct spending_request r = { .caller = q->from->name,
-                                  .has_prompt = q->has_prompt,
                                   .in_flight = q->in_flight,
                                   .output_nanos = q->output_nanos,
                                   .now_ms = q->now_ns / 1000000 };
@@ -401,41 +401,57 @@ rate_take(struct rates *r, const struct virtual_host *host, const struct rate_re
 }
 
 enum reason
+rate_explain_budget(struct spending_refusal why, uint64_t wall_ms,
+                    char details[static ROUTE_DETAILS_BYTES], uint32_t *wait_s)
+{
+    const char *before_value = why.has_values ? ", for all calls without one" : "";
+    char time[GS_TIME_TEXT];
+
+    *wait_s = why.end_ms > wall_ms ? (uint32_t)((why.end_ms - wall_ms + 999) / 1000) : 1;
+    switch (why.state) {
+    case SPENDING_NO_ROOM:
+        (void)snprintf(details, ROUTE_DETAILS_BYTES,
+                       "the budgets of its namespace have too many accounts on this node: %s",
+                       why.budget);
+        return REASON_BUDGET;
+    case SPENDING_POOL_USED_UP:
+        (void)snprintf(details, ROUTE_DETAILS_BYTES,
+                       "this node has too many accounts, so further callers and users share one "
+                       "allowance, of which nothing is left: %s",
+                       why.budget);
+        return REASON_RATE_LIMITED;
+    case SPENDING_USED_UP:
+        (void)snprintf(details, ROUTE_DETAILS_BYTES, "%s: %s%s%s; it is reset at %s",
+                       reason_info(REASON_BUDGET)->text, why.budget,
+                       why.value[0] ? " " : before_value, why.value,
+                       gs_time_text(why.end_ms, time));
+        return REASON_BUDGET;
+    default: /* with SPENDING_LEFT, a reservation has just ended, or is on the same socket */
+        (void)snprintf(details, ROUTE_DETAILS_BYTES,
+                       "%s; requests in flight have reserved the rest", why.budget);
+        *wait_s = RESERVED_WAIT_S;
+        return REASON_RATE_LIMITED;
+    }
+}
+
+enum reason
 rate_explain(const struct rate_limit *l, const struct rate_request *q,
              char details[static ROUTE_DETAILS_BYTES], uint32_t *wait_s)
 {
-    uint64_t now_ms = q->now_ns / 1000000;
-    char time[GS_TIME_TEXT], text[SPENDING_VALUE_MAX + 1];
+    uint64_t now_ms = q->now_ns / 1000000, wall_ms;
+    char text[SPENDING_VALUE_MAX + 1];
     const char *value = rate_value(l, q->head, text);
-    const char *before_value = "";
-    enum spending_state state;
 
     if (l->allowance == 0) {
         (void)snprintf(details, ROUTE_DETAILS_BYTES, "%.*s", GS_SLICE_FMT(l->text));
         return REASON_RATE_LIMITED;
     }
-    state = spending_state(q->spending, l, q->from->name, value, now_ms);
-    if (state == SPENDING_NO_ROOM) {
-        (void)snprintf(details, ROUTE_DETAILS_BYTES,
-                       "the budgets of its namespace have too many accounts on this node: %s",
-                       l->text.ptr);
-        return REASON_BUDGET;
-    }
-    if (state == SPENDING_RESERVED) {
-        (void)snprintf(details, ROUTE_DETAILS_BYTES, RATE_RESERVED_FORMAT, l->text.ptr);
-        *wait_s = RATE_RESERVED_WAIT_S;
-        return REASON_RATE_LIMITED;
-    }
-    if (value)
-        before_value = " ";
-    else if (l->per_header.len > 0)
-        before_value = ", for all calls without one";
-    (void)snprintf(
-        details, ROUTE_DETAILS_BYTES, "%s: %s%s%s; it is reset at %s",
-        reason_info(REASON_BUDGET)->text, l->text.ptr, before_value, value ?: "",
-        gs_time_text(spending_window(l->reset, spending_wall_ms(q->spending, now_ms)).end_ms,
-                     time));
-    return REASON_BUDGET;
+    wall_ms = spending_wall_ms(q->spending, now_ms);
+    return rate_explain_budget(
+        (struct spending_refusal){ spending_state(q->spending, l, q->from->name, value, now_ms),
+                                   l->text.ptr, value ?: "", l->per_header.len > 0,
+                                   spending_window(l->reset, wall_ms).end_ms },
+        wall_ms, details, wait_s);
 }
 
 uint64_t

@@ -24,9 +24,7 @@ struct rate_request {
      * otherwise zeroed. The budgets of that service apply too, because it adds the provider's API
      * key. If they did not, a caller could avoid them by using a second host name. */
     struct host_target destination;
-    /* The request has a prompt, so budgets reserve output tokens for it. For in_flight and
-     * output_nanos, see struct spending_request. */
-    bool has_prompt;
+    /* For in_flight and output_nanos, see struct spending_request. */
     uint32_t in_flight;
     uint64_t output_nanos;
     bool is_exempt; /* budgets of tokens do not apply; see billing_is_exempt() */
@@ -63,10 +61,9 @@ const struct rate_limit *rate_take(struct rates *r, const struct virtual_host *h
 const struct rate_limit *rate_take_budgets(const struct virtual_host *host,
                                            const struct rate_request *q, uint32_t *wait_s);
 
-/* The error text for a budget that is full only because of reservations. %s is the budget's
- * description. */
-#define RATE_RESERVED_FORMAT "%s; requests in flight have reserved the rest"
-#define RATE_RESERVED_WAIT_S 5
+/* Like rate_explain(), for a budget that has refused a call at this time since 1970. */
+enum reason rate_explain_budget(struct spending_refusal why, uint64_t wall_ms,
+                                char details[static ROUTE_DETAILS_BYTES], uint32_t *wait_s);
 /* Writes the error text for a request that the limit `l` has refused, and returns the reason. If a
  * budget is full only because of what requests in flight have reserved, it sets *wait_s to a few
  * seconds. */

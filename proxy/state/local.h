@@ -252,6 +252,7 @@ struct worker_exchanges {
     struct gs_list mirrors; /* copies of requests, in flight */
     /* Requests that wait for the keys of a token's issuer, linked by hold.link. */
     struct gs_list keyless;
+    struct gs_list unreserved; /* requests that wait for room in a budget, linked by hold.link */
     struct gs_list queued;   /* requests that wait for a slot of an instance, linked by hold.link */
     bool has_paused_uploads; /* some of those have stopped reading, because memory was scarce */
     /* A cache of the JWTs that requests have presented. NULL until it is first needed. */

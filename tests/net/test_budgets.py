@@ -168,7 +168,20 @@ def test_a_chunked_prompt_is_reserved_at_its_end(mesh):
             http1.head("POST /silent HTTP/1.1", [("Host", "llm"), ("Transfer-Encoding", "chunked")])
             + http1.chunked(b" " * 400)
         )
-        wait_for("the reservation", lambda: [r["used"] for r in n.api("GET", "limits")["limits"]] == [100 + 1000])
+        wait_for("the reservation", lambda: [r["used"] for r in n.api("GET", "limits")["limits"]] == [100 + 16384])
+
+
+def test_an_unstreamed_call_that_its_caller_leaves_is_charged_for_its_time(mesh):
+    n = mesh.node([service("llm", v1=mesh.app("a"))])
+    mesh.apply(n, budget(tokens=10**6))
+    body = b'{"model":"m","max_tokens":3,"messages":[]}'.ljust(400)
+    with n.client() as c:
+        c.send(http1.request("POST", "/silent/v1/chat/completions", host="llm", fields=JSON, body=body))
+        wait_for("the reservation", lambda: n.api("GET", "limits")["limits"][0]["used"] == 103)
+        wait_for(
+            "time for 3 tokens", lambda: any(r.get("waited_ms", 0) > 100 for r in n.api("GET", "open-requests")["why"])
+        )
+    wait_for("the estimate", lambda: n.api("GET", "limits")["limits"][0]["estimated"] == 103)
 
 
 def test_a_denied_call_is_free(mesh):

@@ -29,6 +29,7 @@ NOTES = {
     "POST /api/v1/cost-copy": "The response is 200, without a body.",
     "POST /api/v1/cost-report": "The request and the response are binary.",
     "POST /api/v1/departure-report": "The request and the response are binary.",
+    "POST /api/v1/reservations": "The request and the response are binary.",
     "POST /api/v1/user-report": "The request and the response are binary.",
     "GET /api/v1/user-sums": "The response is binary.",
 }

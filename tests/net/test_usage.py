@@ -432,12 +432,16 @@ def test_a_budget_outlives_its_service_while_a_request_waits_for_its_body(mesh, 
     wait_for("the tokens", lambda: used(n) == [(120, 0)])
 
 
+def waits(node):
+    return [r["wait"] for r in node.api("GET", "open-requests")["why"] if "wait" in r]
+
+
 def test_a_reservation_follows_the_body(mesh):
     """A picture reserves nothing. And heads that were admitted together cannot bring their prompts after the budget is gone."""
     app = mesh.app("a")
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}/silent"]}])
-    mesh.apply(n, budget(tokens=100_000))
-    picture, text = (json.dumps({"messages": text * 100_000}).encode() for text in ("QUJD", "abc "))
+    mesh.apply(n, budget(tokens=900_000))
+    picture, text = (json.dumps({"max_tokens": 1000, "messages": text * 100_000}).encode() for text in ("QUJD", "abc "))
     with contextlib.ExitStack() as stack:
         first, *clients = [stack.enter_context(n.client()) for _ in range(12)]
         for c in first, *clients:
@@ -447,20 +451,21 @@ def test_a_reservation_follows_the_body(mesh):
                     [("Host", "llm"), ("Content-Type", "multipart/x"), ("Content-Length", len(text))],
                 )
             )
-        wait_for("the heads", lambda: used(n) == [(12_000, 0)])
+        wait_for("the heads", lambda: waits(n).count("prompt_body") == 12)
         for i, (c, body) in enumerate([(first, picture), *((c, text) for c in clients[:9])], 1):
             c.send(body)
             wait_for("the prompt", lambda: len(app.requests) == i)
-            assert used(n)[0][0] // 1000 == 2 + 10 * i
-        refused = clients[9].send(text).response()
-        assert (refused.status, refused.get("retry-after")) == (429, "5") and b"reserved the rest" in refused.body
+            assert used(n)[0][0] // 100_000 == i - 1
+        clients[9].send(text)
+        wait_for("the wait", lambda: "budget" in waits(n))
+        assert len(app.requests) == 10
 
 
 def test_a_prompt_that_the_node_cannot_read_must_fit_too(mesh):
     """Python's servers accept a byte order mark. The node sends such a body at once, before it knows its size."""
     app = mesh.app("a")
     n = mesh.node([service("llm", v1=app)])
-    mesh.apply(n, budget(tokens=100_000))
+    mesh.apply(n, budget(tokens=1_000_000))
     text = codecs.BOM_UTF8 + json.dumps({"messages": "abc " * 100_000}).encode()
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(n.client()) for _ in range(11)]
@@ -472,7 +477,7 @@ def test_a_prompt_that_the_node_cannot_read_must_fit_too(mesh):
         wait_for("the heads", lambda: len(app.requests) == 11)
         for i, c in enumerate(clients[:9], 1):
             c.send(text[4:])
-            wait_for("the reservation", lambda: used(n)[0][0] // 10_000 == 1 + i)
+            wait_for("the reservation", lambda: used(n)[0][0] // 100_000 == 1 + i)
         refused = clients[9].send(text[4:]).response()
         assert (refused.status, refused.get("retry-after")) == (429, "5") and b"reserved the rest" in refused.body
 
@@ -707,7 +712,7 @@ def test_a_socket_that_is_never_idle_is_stopped(mesh):
 def test_messages_in_flight_count_for_a_socket(mesh):
     """Until the model reacts, although nothing is spent. Audio and history ask for no response."""
     n = external(mesh, app := echoing_model(mesh))
-    mesh.apply(n, budget(tokens=5000))
+    mesh.apply(n, budget(tokens=5 * 16384))
     with model_socket(n, "/v1/realtime") as c:
         for _ in range(9):
             turn(c, {"type": "input_audio_buffer.committed"})

@@ -15,6 +15,8 @@
 
 #include <cmocka.h>
 
+#define OUTPUT 1000 /* what take() reserves beside the prompt */
+
 static const struct rate_limit tokens = {
     .id = 1, .allowance = 100000, .reset = BUDGET_DAILY, .counts_tokens = true, .per_caller = true
 };
@@ -26,10 +28,10 @@ take(struct spending *s, const char *caller, uint64_t body_bytes)
 {
     struct spending_charge *c;
 
-    (void)spending_take(s, &(struct spending_request){ budgets, 1, caller, true }, &c);
+    (void)spending_take(s, &(struct spending_request){ budgets, 1, caller }, &c);
     if (c)
-        (void)spending_reserve(c,
-                               (struct spending_amount){ body_bytes / SPENDING_BYTES_PER_TOKEN });
+        (void)spending_reserve(
+            c, (struct spending_amount){ body_bytes / SPENDING_BYTES_PER_TOKEN + OUTPUT });
     return c;
 }
 

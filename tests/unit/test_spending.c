@@ -50,7 +50,7 @@ a_reservation_is_replaced(void **state)
     struct spending_charge *small = take(s, "a", 400), *large = take(s, "a", 1 << 20);
 
     (void)state;
-    assert_int_equal(row_of(s, "a").used, 100 + 1000 + 10000 + 1000);
+    assert_int_equal(row_of(s, "a").used, 100 + OUTPUT + tokens.allowance);
     settle(small, 0);
     assert_false(spending_sweep(s, UINT64_C(3) * 86400000)); /* a call is in flight */
     spending_settle(large, (struct spending_cost){ .counted = { 99992 }, .estimated = { 7 } });
@@ -73,11 +73,11 @@ a_reset_gives_no_credit(void **state)
     struct spending_charge *open = take(other, "a", 0);
 
     (void)state;
-    assert_null(spending_reserve(open, (struct spending_amount){ 5000 }));
+    assert_null(spending_reserve(open, (struct spending_amount){ 6000 }));
     pass_on(other, s);
-    assert_int_equal(row_of(s, "a").used, 5000 + 1000);
+    assert_int_equal(row_of(s, "a").used, 6000);
     spending_reset(s, 1, spending_window(BUDGET_DAILY, 0), "a");
-    assert_int_equal(row_of(s, "a").used, 0); /* its process may have been killed */
+    assert_int_equal(row_of(s, "a").used, 6000); /* the call is still in flight */
     settle(open, 0);
     pass_on(other, s);
     spending_free(other);
@@ -94,14 +94,14 @@ money_is_counted_to_the_millionth(void **state)
     static const struct rate_limit money = {
         .id = 1, .allowance = 1000, .reset = BUDGET_DAILY, .counts_tokens = true, .is_money = true
     };
-    struct spending_request r = { (const struct rate_limit *[]){ &money }, 1, "a", true };
+    struct spending_request r = { (const struct rate_limit *[]){ &money }, 1, "a" };
     struct spending *s = spending_new(1);
     struct spending_charge *c;
 
     (void)state;
     for (unsigned i = 0; i < 5000; i++) { /* each costs a fifth of a millionth */
         assert_null(spending_take(s, &r, &c));
-        assert_null(spending_reserve(c, (struct spending_amount){ 10, NANOS_PER_UNIT }));
+        assert_null(spending_reserve(c, (struct spending_amount){ 10, 100000 }));
         assert_int_equal(row_of(s, "").used, i / 5 + 100);
         spending_settle(c, (struct spending_cost){ 1, { 10, 200 } });
     }
@@ -307,9 +307,9 @@ a_distrusted_record_lowers_no_usage(void **state)
         open = take(other, "a", 0);
         pass_on(other, s);
         assert_true(merge_share(s, 24, 0)); /* a reset */
-        assert_int_equal(row_of(s, "a").used, SPENDING_OUTPUT_TOKENS + (distrusts ? 9 : 0));
+        assert_int_equal(row_of(s, "a").used, OUTPUT + (distrusts ? 9 : 0));
         assert_true(spending_merge(s, gs_slice(release, sizeof(release))));
-        assert_int_equal(row_of(s, "a").used, distrusts ? SPENDING_OUTPUT_TOKENS + 9 : 0);
+        assert_int_equal(row_of(s, "a").used, distrusts ? OUTPUT + 9 : 0);
         settle(open, 0);
         spending_free(other);
         spending_free(s);
@@ -653,13 +653,14 @@ resets_hold_before_and_after_a_huge_claim(void **state)
     spending_reset(keeper, 1, today, "a=000001");
     assert_true(ban(keeper, spending_source(&terms, 0)) && report(s, NULL, keeper));
     open = take(keeper, "a", 0);
-    assert_int_equal(row_of(keeper, "a").used, SPENDING_OUTPUT_TOKENS);
+    assert_int_equal(row_of(keeper, "a").used, OUTPUT);
     settle(open, 7);
     assert_true(spend_for(s, 1, 20) && report(s, NULL, keeper) && report(other, NULL, keeper));
     assert_int_equal(row_of(keeper, "a").used + row_of(other, "a=000001").used, 27);
     settle(take(honest, "a", 0), 50);
     pass_on(honest, keeper);
     merge_claim(keeper, "a", 9, 30); /* a full node has crashed with an open reservation */
+    spending_end_reservations(keeper, 9);
     spending_reset(keeper, 1, today, "a");
     spending_reset(other, 1, today, "a=000001"); /* it has only the keeper's sums */
     assert_true(report(other, NULL, keeper) && report(s, NULL, keeper));
@@ -715,7 +716,7 @@ a_release_after_a_reset_hides_no_call_in_flight(void **state)
     settle(open, 7);
     pass_on(other, s);
     open = take(s, "a", 0);
-    assert_int_equal(row_of(s, "a").used, 7 + SPENDING_OUTPUT_TOKENS);
+    assert_int_equal(row_of(s, "a").used, 7 + OUTPUT);
     settle(open, 7);
     spending_free(s);
     spending_free(other);
@@ -762,8 +763,7 @@ a_tenant_leaves_room_for_other_budgets(void **state)
     (void)state;
     for (l.per_caller = true; !spending_take(s, &r, &c); settle(c, 0))
         (void)snprintf(caller, sizeof(caller), "%u", ++admitted);
-    assert_int_equal(spending_state(s, &l, "further", NULL, 0),
-                     SPENDING_USED_UP); /* it is pooled */
+    assert_int_equal(spending_state(s, &l, "further", NULL, 0), SPENDING_POOL_USED_UP);
     l.per_caller = false;
     for (l.id = 2; l.id < 2000; l.id++) {
         r.in_flight = l.id % 2;

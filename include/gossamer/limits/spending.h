@@ -23,7 +23,16 @@
 #define POLICY_COUNT_MAX 10000000000000
 /* The largest budget in money, in units of the currency. Budgets count in millionths of a unit. */
 #define POLICY_COST_MAX 10000000
-#define SPENDING_OUTPUT_TOKENS 1000 /* reserved for the response of a model, until it ends */
+/* Tokens that a call reserves for its output if it states no limit, such as `max_tokens`. */
+#define SPENDING_OUTPUT_TOKENS 16384
+#define SPENDING_OUTPUT_TOKENS_MAX 1000000 /* the most that a call reserves for its output */
+/* How long a call waits while calls in flight have reserved the rest of its budget. */
+#define SPENDING_WAIT_MS 60000
+/* A process renews its reservations at this interval. Those of a process that has missed three
+ * turns no longer count. */
+#define SPENDING_RENEW_MS 10000
+/* The output that is charged for each second of an unstreamed call whose caller has left. */
+#define SPENDING_TOKENS_PER_SECOND 50
 /* If a model's response has neither a token count nor stream events, its output tokens are
  * estimated from its size. This is the highest such estimate. */
 #define SPENDING_UNREAD_TOKENS 4000

@@ -61,7 +61,7 @@ export function openCalls(requests) {
 
 // The members of `spent_ms`, as in include/gossamer/phases.def.
 const PARTS = [
-  ['delay', 'in a delay that a rule has injected'],
+  ['delay', 'in a delay that a rule has injected'], ['budget', 'waiting for room in a budget'],
   ['lists', 'waiting for the lists of models'], ['paused', 'waiting between attempts'],
   ['bids', 'waiting for the bids of instances'], ['keys', "waiting for the keys of the token's issuer"],
   ['queued', 'waiting for a slot of the instance'], ['network_policy', 'testing whether NetworkPolicy allows the connection'],

@@ -8,6 +8,7 @@
  *     GET  /api/v1/usage                                       clocks, for peers
  *     POST /api/v1/cleared?budget=&reset=                      "cleared", for peers
  *     POST /api/v1/user-report                                 see keepers.h
+ *     POST /api/v1/reservations                                see asks.h
  *     GET  /api/v1/user-sums?source=&reset=[&value=&caller=]   the sums of users, for peers */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -241,6 +242,12 @@ void
 api_user_report(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     keepers_serve(&((struct budgets *)feature_state(n, GROUP))->keepers, c, r);
+}
+
+void
+api_reservations(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    keepers_serve(&((struct budgets *)feature_state(n, GROUP))->asks.keepers, c, r);
 }
 
 void

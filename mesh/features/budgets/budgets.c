@@ -45,6 +45,7 @@
 #define KEEP_SPREAD_MAX_MS 10000
 #define SAVE_MS 10000
 #define SWEEP_MS 60000
+#define COUNT_MS 10       /* so that the nodes are counted once for many events */
 #define FAST_FOR_MS 60000 /* how long a node reports at the fast pace after it has charged a user */
 /* When a node leaves the mesh, its gossip record with its usage of the budgets is withdrawn. If the
  * node has just updated that record, it first waits this long, so that the update can reach the
@@ -225,7 +226,9 @@ backlog_of(struct budgets *b, const struct terms *terms)
 static bool
 take_report(struct keepers *k, struct keepers_report *r)
 {
-    struct budgets *b = GS_CONTAINER(k, struct budgets, keepers);
+    bool is_question = k->topic->needs == META_ANSWERS;
+    struct budgets *b = is_question ? GS_CONTAINER(k, struct budgets, asks.keepers)
+                                    : GS_CONTAINER(k, struct budgets, keepers);
     struct claimant c = { b, r->limited ? &r->limited->terms : NULL,
                           r->limited ? &r->limited->id : NULL };
     struct spending_reporter from = { c.terms, c.id, may_charge, allowance_of, &c };
@@ -233,11 +236,16 @@ take_report(struct keepers *k, struct keepers_report *r)
     uint64_t before = spending_counters(k->node->spending).value_changes;
 
     if (backlog->count > KEEPERS_INVITE_BACKLOG_MAX) {
-        keepers_hurry(k);
+        keepers_hurry(&b->keepers);
         return false;
     }
-    b->malformed +=
-        !spending_take_report(k->node->spending, r->bytes, &from, &r->heard, &r->response);
+    if (is_question) {
+        b->malformed += !spending_answer(k->node->spending, r->bytes, &from, &r->response);
+        arm_once(b, &b->renew, SPENDING_RENEW_MS);
+    } else {
+        b->malformed +=
+            !spending_take_report(k->node->spending, r->bytes, &from, &r->heard, &r->response);
+    }
     backlog->count += spending_counters(k->node->spending).value_changes - before;
     if (spending_counters(k->node->spending).value_changes > before)
         budget_events_look_soon(b);
@@ -315,6 +323,8 @@ on_news(void *arg)
         b->published_ms + (news == SPENDING_LARGE_NEWS || b->is_stopping ? SOON_MS : LATER_MS);
 
     publish_restored(b);
+    asks_on_news(&b->asks);
+    arm_once(b, &b->renew, SPENDING_RENEW_MS);
     if (b->has_users)
         keepers_hurry(&b->keepers);
     if (news == SPENDING_NO_NEWS || !b->wake)
@@ -379,10 +389,10 @@ write_kept(struct budgets *b)
     spending_uncover(s);
     GS_VEC_EACH_POINTER(const struct writer, w, &b->writers) {
         bool is_lower = memcmp(&w->id, &b->node->id, sizeof(w->id)) < 0;
+        enum spending_cover kept = is_lower ? SPENDING_COVERED : SPENDING_COVERED_FOR_NOW;
 
         for (unsigned k = 0; k < RECORDS && !w->has_unfit && may_be_live(b, &w->id); k++)
-            spending_cover(s, w->records[k].value,
-                           k == 0 || is_lower ? SPENDING_COVERED : SPENDING_COVERED_FOR_NOW);
+            spending_cover(s, w->records[k].value, k == 0 ? SPENDING_COVERED_BY_OWNER : kept);
     }
     for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
         gs_buf_init(&values[i], 2 * RECORD_VALUE_MAX);
@@ -430,6 +440,34 @@ static void
 on_save(struct gs_timer *t)
 {
     persist_soon(GS_CONTAINER(t, struct budgets, save)->node->persist);
+}
+
+static void
+on_renew(struct gs_timer *t)
+{
+    struct budgets *b = GS_CONTAINER(t, struct budgets, renew);
+
+    if (spending_renew(b->node->spending))
+        arm_once(b, t, SPENDING_RENEW_MS);
+}
+
+static void
+on_count(struct gs_timer *t)
+{
+    struct budgets *b = GS_CONTAINER(t, struct budgets, count);
+    const struct roster_node *r;
+    uint32_t nodes = 1;
+
+    for (size_t at = 0; roster_next(b->node->peers.members, &at, &r);)
+        nodes += !r->is_in_other_site && (r->state == GOSSIP_UNKNOWN || gossip_is_live(r->state));
+    spending_set_nodes(b->node->spending, nodes);
+}
+
+static void
+count_nodes_soon(struct budgets *b)
+{
+    if (b->in_effect.count > 0)
+        arm_once(b, &b->count, COUNT_MS);
 }
 
 static void
@@ -566,6 +604,8 @@ on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
         return;
     }
     budget_events_look_soon(b);
+    if (is_own && index == 0 && !b->wake)
+        b->saved_source = spending_source_of(r->value);
     if (is_own && is_limited(b))
         spending_inherit(b->node->spending, r->value, terms, &b->node->id);
     /* If a record's `source` is NULL, it was written by another process of this node, and is not in
@@ -579,6 +619,7 @@ on_record(struct budgets *b, unsigned index, const struct gossip_record *r)
     if (b->wake && r->value.len > 0)
         mesh_clock_check(&b->clock);
     arm_once(b, &b->sweep, SWEEP_MS);
+    arm_once(b, &b->renew, SPENDING_RENEW_MS);
 }
 
 bool
@@ -594,6 +635,7 @@ budgets_on_event(void *self, const struct gossip_event *e)
         bool loses_keeper = is_limited(b) && b->writers.count > 0 &&
                             !terms_are_limited(&e->node.terms) && !gossip_is_live(e->node.state);
 
+        count_nodes_soon(b);
         if (w && w->has_unfit && e->type == GOSSIP_EVENT_NODE)
             merge_writer(b, w, announced_terms(b, &e->node));
         if (gs_timer_armed(&b->sweep)) /* the sweep timer runs while there are accounts */
@@ -606,6 +648,10 @@ budgets_on_event(void *self, const struct gossip_event *e)
     if (e->type != GOSSIP_EVENT_RECORD || r->class != GOSSIP_OWNER ||
         r->kind != BUDGETS_RECORD_KIND)
         return false;
+    if (asks_on_record(&b->asks, r)) {
+        arm_once(b, &b->renew, SPENDING_RENEW_MS);
+        return true;
+    }
     for (unsigned i = 0; i < RECORDS; i++) {
         if (gs_slice_eq(r->key, key_of(i, key))) {
             on_record(b, i, r);
@@ -645,6 +691,7 @@ budgets_on_flush(void *self, const struct model_flush_result *f)
     gs_arena_reset(&b->arena);
     model_budgets(b->node->model, &b->arena, &b->in_effect);
     budget_events_look_soon(b); /* an allowance may have been lowered */
+    count_nodes_soon(b);
     b->has_users = false;
     for (size_t i = 0; i < b->in_effect.count; i++)
         b->has_users |= b->in_effect.items[i].per_header.len > 0;
@@ -665,7 +712,7 @@ budgets_new(struct node *n)
 {
     struct budgets *b = gs_zalloc(sizeof(*b));
 
-    b->node = n;
+    b->node = b->asks.node = n;
     b->identity.changed = on_identity;
     gs_list_init(&b->identity.link);
     gs_arena_init(&b->arena, NULL, 0, 4096);
@@ -679,6 +726,8 @@ budgets_new(struct node *n)
     gs_timer_init(&b->keep, on_keep);
     gs_timer_init(&b->save, on_save);
     gs_timer_init(&b->sweep, on_sweep);
+    gs_timer_init(&b->renew, on_renew);
+    gs_timer_init(&b->count, on_count);
     return b;
 }
 
@@ -710,9 +759,14 @@ budgets_start(void *self)
     b->wake = gs_wake_new(b->node->loop, on_news, b);
     spending_set_wake(b->node->spending, b->wake);
     keepers_open(&b->keepers, b->node, &users);
+    asks_open(&b->asks, take_report);
+    on_count(&b->count);
     gs_list_push_back(&b->node->identity->watches, &b->identity.link);
     if (spending_counters(b->node->spending).accounts == 0)
         return;
+    if (b->node->old_processes == 0)
+        spending_end_reservations(b->node->spending, b->saved_source);
+    arm_once(b, &b->renew, SPENDING_RENEW_MS);
     publish_restored(b);
     budgets_keep(b);
     persist_save(b->node->persist, NULL);
@@ -737,6 +791,10 @@ budgets_stop(void *self)
     gs_loop_disarm(b->node->loop, &b->save);
     if (b->wake)
         publish(b);
+    if (b->wake && b->node->duty == NODE_RETIRED) {
+        spending_set_replaced(b->node->spending);
+        asks_on_news(&b->asks);
+    }
     if (b->wake && b->node->duty == NODE_RETIRED &&
         spending_counters(b->node->spending).accounts > 0)
         write_kept(b);
@@ -759,12 +817,16 @@ budgets_on_drained(void *self)
     publish(b);
     if (gs_timer_armed(&b->keep))
         budgets_keep(b);
+    asks_on_news(&b->asks);
+    asks_close(&b->asks);
     keepers_close(&b->keepers);
     spending_set_wake(b->node->spending, NULL);
     gs_wake_close(b->wake);
     b->wake = NULL;
     gs_loop_disarm(loop, &b->save);
     gs_loop_disarm(loop, &b->sweep);
+    gs_loop_disarm(loop, &b->renew);
+    gs_loop_disarm(loop, &b->count);
     gs_loop_disarm(loop, &b->events.timer);
     return is_recent && (b->written & 1) ? SPREAD_MS : 0;
 }

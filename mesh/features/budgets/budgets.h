@@ -10,6 +10,7 @@
 #include <gossamer/prices.h>
 #include <gossamer/spending.h>
 
+#include "mesh/features/budgets/asks.h"
 #include "mesh/features/budgets/events.h"
 #include "mesh/features/budgets/keepers.h"
 #include "mesh/features/budgets/mesh_clock.h"
@@ -22,9 +23,11 @@ struct budgets {
     struct node *node;
     struct mesh_clock clock;
     uint64_t source;        /* of this process's shares */
+    uint64_t saved_source;  /* of the process that has written the state file */
     struct keepers keepers; /* for the accounts of header values, which are called users here */
-    bool has_users;         /* a budget that is in effect has such accounts */
-    uint64_t fast_until_ms; /* this node has recently charged a user */
+    struct asks asks;
+    bool has_users;                  /* a budget that is in effect has such accounts */
+    uint64_t fast_until_ms;          /* this node has recently charged a user */
     GS_VEC(struct backlog) backlogs; /* see backlog_of() */
     GS_VEC(struct writer *) writers; /* the nodes that have records, by id */
     struct model_budgets in_effect;
@@ -32,7 +35,7 @@ struct budgets {
     struct budget_events events;
     struct identity_watch identity;
     struct gs_wake *wake; /* NULL before budgets_start(), and again once the process has stopped */
-    struct gs_timer publish, keep, save, sweep;
+    struct gs_timer publish, keep, save, sweep, renew, count;
     /* When this process last wrote the gossip record "usage", which has its own spending. */
     uint64_t published_ms;
     /* A bit for each record index under which this process has a record in the gossip store. */

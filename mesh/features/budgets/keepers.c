@@ -212,6 +212,8 @@ on_response(struct peer_query *q)
         send_report(p);
     }
     close_if_handed_over(k, c.failed);
+    if (k->topic->on_response)
+        k->topic->on_response(k);
 }
 
 static uint64_t
@@ -260,6 +262,13 @@ keepers_hurry(struct keepers *k)
 
         gs_loop_arm(k->node->loop, &k->timer, past_ms < fast_ms(k) ? fast_ms(k) - past_ms : 0);
     }
+}
+
+void
+keepers_report_now(struct keepers *k)
+{
+    if (k->state == KEEPERS_OPEN)
+        start_round(k);
 }
 
 void

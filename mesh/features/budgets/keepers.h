@@ -52,6 +52,7 @@ struct keepers_topic {
      * machine leaves, those of other sites get the last reports. */
     bool spans_sites;
     uint64_t needs; /* the bits of enum meta_feature that a keeper needs beside META_KEEPS */
+    void (*on_response)(struct keepers *k); /* a report has succeeded or failed; may be NULL */
 };
 
 struct keeper {         /* another node, to which this one reports */
@@ -86,6 +87,7 @@ struct keepers {
 void keepers_open(struct keepers *k, struct node *n, const struct keepers_topic *topic);
 /* Starts the next round as early as the fast pace allows. Accepts a zeroed k. */
 void keepers_hurry(struct keepers *k);
+void keepers_report_now(struct keepers *k); /* starts a round, whatever the pace */
 void keepers_on_event(struct keepers *k, const struct gossip_event *e);
 /* Updates k->items and k->is_keeper from the list of members. */
 void keepers_choose(struct keepers *k);

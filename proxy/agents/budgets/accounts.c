@@ -45,6 +45,8 @@ accounts_number(const struct share *share, unsigned which)
 {
     if (!share || (which == TRUSTED && accounts_tag_of(share->source) != 0))
         return 0;
+    if (which == RELEASED && share->silence >= LAPSED)
+        return GS_MAX(share->n[RESERVED], share->n[RELEASED]);
     return share->n[which == TRUSTED ? CHARGED : which];
 }
 
@@ -249,7 +251,6 @@ static void
 sum_share(struct account *a, const struct share *share, int sign)
 {
     if (accounts_is_void(share)) {
-        a->voided_reserved += (uint64_t)sign * share->n[RESERVED];
         a->voided += (uint64_t)sign * share->n[CHARGED];
         return;
     }
@@ -268,6 +269,10 @@ accounts_raise(struct spending *s, struct account *a, struct share *share, unsig
         return;
     sum_share(a, share, -1);
     share->n[which] = n;
+    if (which == RESERVED && share->source != RESET) {
+        share->silence = 0;
+        (void)accounts_activity(s, a);
+    }
     if (which == REFUSED && accounts_is_void(share)) {
         count_share(s, a, share->source, -1);
         count_share(s, a, accounts_room_of(share), 1);
@@ -282,6 +287,82 @@ accounts_raise(struct spending *s, struct account *a, struct share *share, unsig
     /* Reservations are not reported. */
     if (a->has_value && (share->source == RESET || (which != RESERVED && which != RELEASED)))
         accounts_log(&s->changes, &share->position, a, share->source);
+}
+
+void
+accounts_charge(struct spending *s, struct account *a, unsigned which, uint64_t amount)
+{
+    struct share *own = accounts_get_share(s, a, s->source);
+
+    accounts_raise(s, a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
+}
+
+/* Records that the account's usage has risen or fallen by `change`. The control thread publishes
+ * such changes ("news") to other nodes, so it is woken if they have become more urgent. A change is
+ * urgent (SPENDING_LARGE_NEWS) if a noticeable part of the allowance is still unpublished, or if
+ * the account is in the last fifth of its allowance. */
+void
+accounts_note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allowance)
+{
+    enum spending_news news = SPENDING_SMALL_NEWS;
+
+    if (a->has_value) {
+        if (!s->has_value_news && s->wake)
+            gs_wake_send(s->wake);
+        s->has_value_news = true;
+        return;
+    }
+    a->unpublished += change;
+    if (change > 0 &&
+        (a->unpublished >= allowance / 1000 || accounts_used(a) >= allowance - allowance / 5))
+        news = SPENDING_LARGE_NEWS;
+    if (news > s->news && s->wake)
+        gs_wake_send(s->wake);
+    s->news = news > s->news ? news : s->news;
+}
+
+void
+accounts_set_silence(struct account *a, struct share *share, uint8_t silence)
+{
+    sum_share(a, share, -1);
+    share->silence = silence;
+    sum_share(a, share, 1);
+}
+
+uint64_t
+accounts_open(const struct share *share)
+{
+    return minus(accounts_number(share, RESERVED), accounts_number(share, RELEASED));
+}
+
+struct activity *
+accounts_activity(struct spending *s, struct account *a)
+{
+    if (!a->activity) {
+        a->activity = gs_zalloc(sizeof(*a->activity));
+        a->activity->account = a;
+        gs_list_init(&a->activity->waiters);
+        gs_list_push_back(&s->active, &a->activity->link);
+    }
+    return a->activity;
+}
+
+void
+accounts_end_activity(struct spending *s, struct account *a)
+{
+    if (!a->activity)
+        return;
+    GS_ASSERT(gs_list_empty(&a->activity->waiters));
+    accounts_log(&s->asks, &a->activity->position, NULL, 0);
+    gs_list_remove(&a->activity->link);
+    gs_free(a->activity);
+    a->activity = NULL;
+}
+
+uint64_t
+accounts_end_ms(struct gs_slice key)
+{
+    return (gs_get_be(key.ptr + 8, 4) + gs_get_be(key.ptr + 12, 2)) * HOUR_MS;
 }
 
 uint64_t
@@ -312,8 +393,6 @@ accounts_since_reset(const struct account *a, unsigned which)
     const struct share *reset = accounts_find_share(a, RESET);
     uint64_t sum = accounts_sum(a, which), trusted, cleared;
 
-    if (reset && which == RESERVED)
-        return minus(sum, minus(reset->n[which], GS_MIN(a->voided_reserved, NUMBER_MAX / 2)));
     if (!reset || which != CHARGED)
         return minus(sum, accounts_number(reset, which));
     trusted = reset->n[RESET_TRUSTED] > 0 ? accounts_sum(a, TRUSTED) : 0;
@@ -322,15 +401,13 @@ accounts_since_reset(const struct account *a, unsigned which)
            minus(sum, trusted + minus(reset->n[CHARGED], cleared + accounts_voided(a)));
 }
 
-/* A reset clears the open reservations, because those of a crashed process are never released. If
- * one is released after all, it is subtracted twice, and a limited node can make that any amount.
- * So the calls that this process has in flight count in any case. */
+/* The calls that this process has in flight count in any case, whatever others claim to have
+ * released. */
 uint64_t
 accounts_used(const struct account *a)
 {
-    const struct share *own = accounts_find_share(a, a->own_source);
-    uint64_t open_here = minus(accounts_number(own, RESERVED), accounts_number(own, RELEASED));
-    uint64_t open = minus(accounts_since_reset(a, RESERVED), a->sums[RELEASED]);
+    uint64_t open_here = accounts_open(accounts_find_share(a, a->own_source));
+    uint64_t open = minus(a->sums[RESERVED], a->sums[RELEASED]);
 
     return accounts_since_reset(a, CHARGED) + GS_MAX(open, open_here);
 }
@@ -341,7 +418,7 @@ accounts_is_current(const struct spending *s, struct gs_slice key, uint64_t now_
 {
     uint64_t wall_ms = spending_wall_ms(s, now_ms);
     uint64_t start_ms = gs_get_be(key.ptr + 8, 4) * HOUR_MS;
-    uint64_t end_ms = start_ms + gs_get_be(key.ptr + 12, 2) * HOUR_MS;
+    uint64_t end_ms = accounts_end_ms(key);
     /* How far in the future a window may start. After spending_distrust(), we do not check our
      * clock against those of other nodes, so it might be far behind, and we allow much more. */
     uint64_t ahead_ms = s->distrusts ? WINDOW_HOURS_MAX * HOUR_MS : MARGIN_MS;
@@ -369,6 +446,7 @@ free_account(struct spending *s, struct account *a)
         (void)accounts_count_owned(s, a->owner, -(int)accounts_entry_bytes(a->key));
     accounts_log(&s->announced, &a->position, NULL, 0);
     accounts_log(&s->own_changes, &a->own_position, NULL, 0);
+    accounts_end_activity(s, a);
     gs_free(a->shares.items);
     gs_free(a);
 }
@@ -380,7 +458,7 @@ static bool
 is_unused(const struct account *a)
 {
     return a->has_value && accounts_sum(a, CHARGED) + a->sums[REFUSED] + a->voided == 0 &&
-           !accounts_find_share(a, RESET);
+           !accounts_find_share(a, RESET) && a->sums[RESERVED] <= a->sums[RELEASED];
 }
 
 bool
@@ -410,7 +488,15 @@ spending_new(uint64_t source)
     GS_ASSERT(source != RESET);
     GS_ASSERT(pthread_mutex_init(&s->lock, NULL) == 0);
     s->source = source;
+    s->nodes = 1;
+    gs_list_init(&s->active);
     return s;
+}
+
+uint64_t
+spending_own_source(const struct spending *s)
+{
+    return s->source;
 }
 
 void
@@ -444,5 +530,6 @@ spending_free(struct spending *s)
     gs_free(s->changes.items);
     gs_free(s->announced.items);
     gs_free(s->own_changes.items);
+    gs_free(s->asks.items);
     gs_free(s);
 }

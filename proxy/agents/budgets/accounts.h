@@ -1,5 +1,5 @@
-/* accounts.h - the table of accounts that implements spending.h. Both spending.c and
- * spending_records.c use it. It has an account for each budget, time window and caller. An account
+/* accounts.h - the table of accounts that implements spending.h. Only its files in this
+ * folder use it. It has an account for each budget, time window and caller. An account
  * has one *share* for each process that has charged it, which holds that process's counts. The
  * number that identifies the process is the share's *source*.
  *
@@ -13,6 +13,7 @@
 #include <stdatomic.h>
 
 #include <gossamer/base/vec.h>
+#include <gossamer/prices.h>
 #include <gossamer/spending.h>
 
 #define HOUR_MS UINT64_C(3600000)
@@ -45,6 +46,8 @@
 enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 #define TRUSTED NUMBERS /* one more sum of an account: what full nodes have CHARGED */
 
+#define LAPSED 4
+
 struct share {
     uint64_t source;
     uint64_t n[NUMBERS];
@@ -57,16 +60,38 @@ struct share {
     /* Another process with this node's invite wrote the share, and this one carries it on in its
      * own record; see spending_inherit(). */
     bool is_inherited;
+    bool is_ahead;    /* a question has brought numbers that the process has yet to publish */
     bool is_restored; /* by spending_restore() */
+    /* How often spending_renew() has run since RESERVED has last risen. From LAPSED on, all of the
+     * share's reservations count as released. */
+    uint8_t silence;
+};
+
+/* What an account needs only while it has reservations, and for a short time afterwards. */
+struct activity {
+    struct gs_list link; /* in spending.active */
+    struct account *account;
+    struct gs_list waiters; /* struct spending_charge, oldest first */
+    /* What this process has taken that the keepers may not have, and the part of it that has
+     * followed the open question. */
+    uint64_t untold, since_ask;
+    uint64_t position; /* of that question in spending.asks; 0: there is none */
+    /* By the answers to the question `answered`, the account's usage is this much more than what
+     * this process has taken. A reset can make it negative. With 0 in `answered`, it is unknown. */
+    int64_t elsewhere;
+    uint64_t answered;
+    bool asks_again; /* once the open question is confirmed */
+    bool is_told;    /* the keepers have a reservation of this process, and must learn of its end */
+    bool is_recent;  /* this process has reserved since the last spending_renew() */
 };
 
 struct account {
+    struct activity *activity;   /* may be NULL */
     GS_VEC(struct share) shares; /* sorted by source */
     /* The sums over all shares, except void ones and the share RESET, which records a reset of the
      * account. */
     uint64_t sums[TRUSTED + 1];
-    uint64_t voided;          /* the sum of CHARGED over the void shares */
-    uint64_t voided_reserved; /* the same for RESERVED */
+    uint64_t voided; /* the sum of CHARGED over the void shares */
     uint64_t unpublished;
     uint64_t own_position; /* in spending.own_changes; 0: it is not there */
     uint64_t owner;        /* rate_limit.owner, once this process has used the account */
@@ -142,6 +167,11 @@ struct spending {
     void (*changed)(void *arg);
     void *changed_arg;
     bool has_told, has_restored;
+    struct gs_list active; /* struct activity */
+    uint32_t nodes;
+    struct change_log asks; /* the accounts with an open question */
+    bool is_urgent, is_replaced;
+    uint64_t ended_source; /* see spending_end_reservations() */
     /* The hour in which make_room() last dropped the accounts whose time window had ended. */
     uint64_t cleared_hour;
     enum spending_news news;
@@ -149,10 +179,40 @@ struct spending {
     uint64_t dropped, pooled, pooled_values;
 };
 
+struct spending_charge {
+    struct spending *of;
+    _Atomic enum spending_verdict verdict;
+    /* While it waits: its place among the waiters of `blocker`, and what it wants to reserve. */
+    struct gs_list link;
+    const struct reservation *blocker;
+    struct spending_amount wanted;
+    bool is_tentative; /* it has reserved that already: see spending_set_replaced() */
+    void (*wake)(void *arg);
+    void *arg;
+    uint32_t count;
+    struct reservation {
+        struct account *account;
+        uint64_t amount, allowance;
+        bool counts_tokens, is_money, per_caller, has_values;
+        bool is_pooled; /* the account is a common one, because there was no room for another */
+        uint8_t allowed;
+        /* The budget's description, and the request's value. They are copied to the memory behind
+         * the items, because a charge outlives its snapshot. */
+        const char *text, *value;
+    } items[];
+};
+
 static inline uint64_t
 minus(uint64_t a, uint64_t b)
 {
     return a > b ? a - b : 0;
+}
+
+/* Converts the amount to the unit of the budget: tokens, or millionths of money. */
+static inline uint64_t
+amount_for(const struct reservation *r, struct spending_amount a)
+{
+    return r->is_money ? (a.nanos + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH : a.tokens;
 }
 
 /* For a limited node, the number `source` contains a hash of the invite with which the node joined.
@@ -182,6 +242,17 @@ struct share *accounts_find_share(const struct account *a, uint64_t source);
 struct share *accounts_get_share(struct spending *s, struct account *a, uint64_t source);
 void accounts_raise(struct spending *s, struct account *a, struct share *share, unsigned which,
                     uint64_t n);
+/* Adds to a number of this process's share. */
+void accounts_charge(struct spending *s, struct account *a, unsigned which, uint64_t amount);
+/* Call it when the usage has risen or fallen by `change`, so that the control thread publishes
+ * it. */
+void accounts_note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allowance);
+void accounts_set_silence(struct account *a, struct share *share, uint8_t silence);
+/* What the share has reserved and not released. It may be NULL. */
+uint64_t accounts_open(const struct share *share);
+struct activity *accounts_activity(struct spending *s, struct account *a); /* adds it if missing */
+void accounts_end_activity(struct spending *s, struct account *a);
+uint64_t accounts_end_ms(struct gs_slice key); /* of the key's window */
 /* The sum of one number over all processes, as far as this node or its keepers have them. */
 uint64_t accounts_sum(const struct account *a, unsigned which);
 uint64_t accounts_voided(const struct account *a); /* the same for account.voided */
@@ -202,3 +273,13 @@ bool accounts_drop(struct spending *s, struct account_list *list, uint64_t now_m
 void accounts_log(struct change_log *log, uint64_t *position, struct account *a, uint64_t source);
 /* Returns the first item after *position, and advances that. Returns NULL at the end. */
 const struct change *accounts_next_change(const struct change_log *log, uint64_t *position);
+
+/* ---- waiting.c ---- */
+
+/* Raises one reservation. */
+void waiting_reserve(struct spending *s, struct reservation *r, uint64_t amount);
+/* Call it when a call has been charged so much, and has released so much. */
+void waiting_on_charge(struct spending *s, const struct reservation *r, uint64_t charged,
+                       uint64_t released);
+/* Admits or refuses the calls that wait for the account, as far as its usage decides that now. */
+void waiting_serve(struct spending *s, struct account *a);

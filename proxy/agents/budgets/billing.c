@@ -1,9 +1,8 @@
-/* billing.c - admits or refuses calls under a budget of tokens or money, and reserves their
- * estimated cost. It also charges the budgets for what an exchange starts later: the responses on a
- * WebSocket, and the copies for mirrors. Start reading at billing_admit(). */
+/* billing.c - admits or refuses calls under a budget of tokens or money. It also charges the
+ * budgets for what an exchange starts later: the responses on a WebSocket, and the copies for
+ * mirrors. Start reading at billing_admit(). */
 #include "proxy/agents/budgets/billing.h"
 
-#include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/calls/mcp_hold.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/read/prompt_read.h"
@@ -174,7 +173,7 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
         if (billing_check_rates(x, NULL, x->body.rates, details) != REASON_NONE)
             return REASON_DENIED;
     }
-    return reservation_admit(x, details);
+    return REASON_NONE;
 }
 
 /* ---- later charges ---- */
@@ -265,7 +264,6 @@ billing_take(struct exchange *x, struct billing_parties p, struct spending_charg
                               .spending = w->proxy->opts.spending,
                               .charge = charge,
                               .destination = rate_destination(w->root, p.is_held ? NULL : p.to),
-                              .has_prompt = true,
                               .in_flight = p.in_flight,
                               .output_nanos = p.output_nanos,
                               .is_exempt = p.is_exempt };

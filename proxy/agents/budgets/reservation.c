@@ -8,55 +8,103 @@
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/route/rate.h"
 
+static uint64_t
+output_limit(const struct exchange *x)
+{
+    const struct api_path *path = api_path_of(x->head.path);
+
+    if ((path->traits & API_NO_OUTPUT) || path->kind == LLM_PATH_NO_PROMPT)
+        return 0;
+    return x->body.facts && x->body.facts->output_limit > 0 ? x->body.facts->output_limit
+                                                            : SPENDING_OUTPUT_TOKENS;
+}
+
+struct billed_tokens
+reservation_tokens(const struct exchange *x)
+{
+    bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
+    uint64_t prompt = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
+    struct billed_tokens call = { .n = {
+                                      [PRICE_INPUT] = prompt, [PRICE_OUTPUT] = output_limit(x) } };
+    unsigned extras = x->body.rates ? x->body.rates->extras : 0;
+
+    if (extras >> EXTRA_AUDIO_OUTPUT & 1)
+        call.extras[EXTRA_AUDIO_OUTPUT] = (uint32_t)call.n[PRICE_OUTPUT];
+    return call;
+}
+
+/* The time counts from when the provider had the whole request. */
+uint64_t
+reservation_unseen_output(const struct exchange *x)
+{
+    uint64_t since_ns =
+        GS_MAX(GS_MAX(x->attempt.started_ns, x->attempt.connected_ns), attempt_uploaded_ns(x));
+    uint64_t ms = (x->worker->loop->now_ns - since_ns) / 1000000;
+
+    if (!x->request_ended || x->attempt.connected_ns < x->attempt.started_ns ||
+        x->attempt.held_for != WAIT_NONE || (x->body.facts && x->body.facts->is_streamed))
+        return 0;
+    return GS_MIN(ms * SPENDING_TOKENS_PER_SECOND / 1000, output_limit(x));
+}
+
+static struct spending_amount
+cost_of(struct exchange *x, const char *model, struct billed_tokens call)
+{
+    const struct price_table *t = x->worker->root->prices;
+    const struct price *p = t ? cost_likely_price(x, model) ?: &t->highest : NULL;
+
+    return (struct spending_amount){ billed_sum(call), p ? prices_nanos(p, call) : 0 };
+}
+
 struct spending_amount
 cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens)
 {
-    const struct price_table *t = x->worker->root->prices;
-    const struct price *p = NULL;
-    struct billed_tokens call = {
-        .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS }
-    };
-
-    if (t)
-        p = cost_likely_price(x, model) ?: &t->highest;
-    return (struct spending_amount){ tokens, p ? prices_nanos(p, call) : 0 };
+    return cost_of(x, model,
+                   (struct billed_tokens){
+                       .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS } });
 }
 
-/* Raises the amount that the request has reserved in its budgets to the estimated cost of the
- * prompt. If other requests have used up one of the budgets meanwhile, returns that budget's
- * description. Otherwise returns NULL. */
-static const char *
-reserve(struct exchange *x)
+static void
+wake(void *worker)
 {
-    bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
-    uint64_t tokens = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
-
-    if (x->root && billing_is_free(&x->head, x->route.service))
-        return NULL;
-    return spending_reserve(x->route.charge, cost_of_prompt(x, NULL, tokens));
+    worker_wake(worker);
 }
 
-/* `budget` is the description of a used-up budget, as reserve() returns it. Returns the details for
- * the 429 response, or NULL if `budget` is NULL. */
-static const char *
-refusal_for(struct exchange *x, const char *budget)
-{
-    if (!budget)
-        return NULL;
-    x->route.retry_after_s = RATE_RESERVED_WAIT_S;
-    return gs_arena_printf(&x->arena, RATE_RESERVED_FORMAT, budget);
-}
-
-enum reason
-reservation_admit(struct exchange *x, const char **details)
+enum spending_verdict
+reservation_ask(struct exchange *x)
 {
     bool leaves = x->route.service->kind != SERVICE_MESH && !x->head.is_connect;
 
-    if (!head_has_body(&x->head))
-        return REASON_NONE;
+    if (!head_has_body(&x->head) || billing_is_free(&x->head, x->route.service))
+        return SPENDING_ADMITTED;
     x->route.is_unreserved = !x->request_ended && !leaves && !billing_is_upload(&x->head);
-    *details = x->request_ended ? refusal_for(x, reserve(x)) : NULL;
-    return *details ? REASON_RATE_LIMITED : REASON_NONE;
+    return spending_reserve_or_wait(x->route.charge, cost_of(x, NULL, reservation_tokens(x)), wake,
+                                    x->worker);
+}
+
+static struct step_result
+refuse(struct exchange *x, struct spending_refusal why)
+{
+    uint64_t wall_ms = spending_wall_ms(x->worker->proxy->opts.spending, x->worker->loop->now_ms);
+    char details[ROUTE_DETAILS_BYTES];
+    enum reason r = rate_explain_budget(why, wall_ms, details, &x->route.retry_after_s);
+
+    return step_refuse(r, gs_arena_strdup(&x->arena, gs_slice_str(details)));
+}
+
+/* A refused call costs nothing, also in a budget of requests. */
+struct step_result
+reservation_finish(struct exchange *x)
+{
+    struct spending_refusal why = spending_stop_waiting(x->route.charge);
+    struct step_result result;
+
+    if (why.state == SPENDING_LEFT)
+        return step_then(THEN_NEXT);
+    result = refuse(x, why);
+    spending_settle(x->route.charge, (struct spending_cost){ .requests = 0 });
+    x->route.charge = NULL;
+    return result;
 }
 
 /* Inside the mesh, the node does not wait for a body that it cannot read, such as JSON in UTF-16.
@@ -67,9 +115,14 @@ reservation_admit(struct exchange *x, const char **details)
 const char *
 billing_on_body_end(struct exchange *x)
 {
-    const char *budget = reserve(x);
     bool awaits_response =
         gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_SENT) || gs_fsm_is(&x->fsm, X_PAUSED);
+    const char *budget;
 
-    return x->route.is_unreserved && awaits_response ? refusal_for(x, budget) : NULL;
+    if (spending_verdict(x->route.charge) != SPENDING_ADMITTED)
+        return NULL;
+    budget = spending_reserve(x->route.charge, cost_of(x, NULL, reservation_tokens(x)));
+    if (!budget || !x->route.is_unreserved || !awaits_response)
+        return NULL;
+    return refuse(x, (struct spending_refusal){ SPENDING_RESERVED, budget }).details;
 }

@@ -1,6 +1,6 @@
-/* spending.c - charges requests to the accounts of budgets. A request reserves an amount when it
- * begins, so that requests in flight count against the budget too. When it ends, it releases the
- * reservation, and is charged its real cost. Start reading at spending_take(). */
+/* spending.c - charges requests to the accounts of budgets. A request reserves an amount before it
+ * is sent (waiting.c), so that requests in flight count against the budget too. When it ends, it
+ * releases the reservation, and is charged its real cost. Start reading at spending_take(). */
 #include <gossamer/spending.h>
 
 #include <stdlib.h>
@@ -12,20 +12,6 @@
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/budgets/accounts.h"
-
-struct spending_charge {
-    struct spending *of;
-    uint32_t count;
-    struct reservation {
-        struct account *account;
-        uint64_t amount, allowance;
-        bool counts_tokens, is_money, per_caller;
-        uint8_t allowed;
-        /* The budget's description. It is copied to the memory behind the items, because a charge
-         * outlives its snapshot. */
-        const char *text;
-    } items[];
-};
 
 /* ---- windows ---- */
 
@@ -82,38 +68,6 @@ spending_wall_ms(const struct spending *s, uint64_t now_ms)
 }
 
 /* ---- requests ---- */
-
-static void
-add(struct spending *s, struct account *a, unsigned which, uint64_t amount)
-{
-    struct share *own = accounts_get_share(s, a, s->source);
-
-    accounts_raise(s, a, own, which, own->n[which] + (amount < NUMBER_MAX ? amount : NUMBER_MAX));
-}
-
-/* Records that the account's usage has risen or fallen by `change`. The control thread publishes
- * such changes ("news") to other nodes, so it is woken if they have become more urgent. A change is
- * urgent (SPENDING_LARGE_NEWS) if a noticeable part of the allowance is still unpublished, or if
- * the account is in the last fifth of its allowance. */
-static void
-note_news(struct spending *s, struct account *a, uint64_t change, uint64_t allowance)
-{
-    enum spending_news news = SPENDING_SMALL_NEWS;
-
-    if (a->has_value) {
-        if (!s->has_value_news && s->wake)
-            gs_wake_send(s->wake);
-        s->has_value_news = true;
-        return;
-    }
-    a->unpublished += change;
-    if (change > 0 &&
-        (a->unpublished >= allowance / 1000 || accounts_used(a) >= allowance - allowance / 5))
-        news = SPENDING_LARGE_NEWS;
-    if (news > s->news && s->wake)
-        gs_wake_send(s->wake);
-    s->news = news > s->news ? news : s->news;
-}
 
 static bool
 is_nearly_full(const struct spending *s, size_t accounts)
@@ -198,12 +152,18 @@ must_pool(struct spending *s, const struct account *a, struct gs_slice key,
     return !a || accounts_used(a) < l->allowance;
 }
 
+static const char *
+value_in(const struct spending_request *r, uint32_t index)
+{
+    return r->values ? r->values[index].text : "";
+}
+
 /* Returns NULL if the tenant that owns the budget has no room for another account. */
 static struct account *
 account_for(struct spending *s, const struct spending_request *r, uint32_t index)
 {
     const struct rate_limit *l = r->budgets[index];
-    const char *value = r->values ? r->values[index].text : "";
+    const char *value = value_in(r, index);
     struct spending_window w = spending_window(l->reset, spending_wall_ms(s, r->now_ms));
     char bytes[KEY_BYTES_MAX];
     struct account *a =
@@ -237,32 +197,13 @@ at_most_a_tenth(uint64_t amount, uint64_t allowance)
     return amount < allowance / 10 ? amount : allowance / 10;
 }
 
-/* Converts the amount to the unit of the budget: tokens, or millionths of money. */
-static uint64_t
-amount_for(const struct reservation *r, struct spending_amount a)
-{
-    return r->is_money ? (a.nanos + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH : a.tokens;
-}
-
-/* What one response is assumed to cost, until its prompt is known. */
+/* What one response on a WebSocket is assumed to cost, until its prompt is known. */
 static uint64_t
 one_response(const struct reservation *item, const struct spending_request *r)
 {
     if (!item->is_money)
         return item->counts_tokens ? SPENDING_OUTPUT_TOKENS : 1;
-    return at_most_a_tenth(r->output_nanos / NANOS_PER_MILLIONTH, item->allowance);
-}
-
-/* Raises a reservation. */
-static void
-reserve(struct spending *s, struct reservation *r, uint64_t amount)
-{
-    GS_ASSERT(r->account->charges > 0); /* this keeps the account from being freed */
-    if (amount <= r->amount)
-        return;
-    add(s, r->account, RESERVED, amount - r->amount);
-    note_news(s, r->account, amount - r->amount, r->allowance);
-    r->amount = amount;
+    return r->output_nanos / NANOS_PER_MILLIONTH;
 }
 
 static struct spending_charge *
@@ -273,9 +214,10 @@ new_charge(struct spending *s, const struct spending_request *r)
     char *text;
 
     for (uint32_t i = 0; i < r->count; i++)
-        bytes += r->budgets[i]->text.len + 1;
+        bytes += r->budgets[i]->text.len + strlen(value_in(r, i)) + 2;
     c = gs_alloc(bytes);
     *c = (struct spending_charge){ s };
+    gs_list_init(&c->link);
     text = (char *)(c->items + r->count);
     for (uint32_t i = 0; i < r->count; i++) {
         const struct rate_limit *l = r->budgets[i];
@@ -284,13 +226,33 @@ new_charge(struct spending *s, const struct spending_request *r)
                                             .counts_tokens = l->counts_tokens,
                                             .is_money = l->is_money,
                                             .per_caller = l->per_caller,
+                                            .has_values = l->per_header.len > 0,
                                             .allowed = l->allowed,
                                             .text = text };
         text = gs_slice_copy(text, l->text);
         *text++ = '\0';
+        c->items[i].value = text;
+        text = stpcpy(text, value_in(r, i)) + 1;
     }
     GS_ASSERT(text <= (char *)c + bytes);
     return c;
+}
+
+/* A request that can wait for reservations of tokens to end is refused only by what was charged. */
+static bool
+is_full(const struct reservation *item, const struct spending_request *r)
+{
+    if (item->counts_tokens && r->in_flight == 0)
+        return accounts_since_reset(item->account, CHARGED) >= item->allowance;
+    return accounts_used(item->account) + minus(r->in_flight, 1) * one_response(item, r) >=
+           item->allowance;
+}
+
+static bool
+is_pooled(const struct account *a, const char *value)
+{
+    return (value && value[0] && !a->has_value) ||
+           gs_slice_eq(gs_slice_from(a->key, PREFIX_BYTES), GS_SLICE(SPENDING_OTHERS));
 }
 
 const struct rate_limit *
@@ -310,18 +272,19 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
             empty = empty ?: l;
             continue;
         }
+        c->items[i].is_pooled = is_pooled(a, c->items[i].value);
         c->items[c->count++] = c->items[i];
-        if (!empty && accounts_used(a) + others * one_response(&c->items[i], r) >= l->allowance) {
+        if (!empty && is_full(&c->items[i], r)) {
             empty = l;
-            add(s, a, REFUSED, 1);
-            note_news(s, a, 0, l->allowance);
+            accounts_charge(s, a, REFUSED, 1);
+            accounts_note_news(s, a, 0, l->allowance);
         }
     }
     *charge = !empty || r->in_flight > 0 ? c : NULL;
     for (struct reservation *item = c->items; item < c->items + c->count && *charge; item++) {
         item->account->charges++;
-        if (!item->counts_tokens || r->has_prompt)
-            reserve(s, item, (others + 1) * one_response(item, r));
+        if (!item->counts_tokens || r->in_flight > 0)
+            waiting_reserve(s, item, (others + 1) * one_response(item, r));
     }
     pthread_mutex_unlock(&s->lock);
     if (!*charge)
@@ -348,11 +311,11 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
         key = accounts_key(l->id, w, SPENDING_OTHERS, bytes);
         a = accounts_find(s, key);
     }
-    if (a && accounts_used(a) >= l->allowance)
-        state =
-            l->counts_tokens && accounts_since_reset(a, CHARGED) < l->allowance - l->allowance / 5
-                ? SPENDING_RESERVED
-                : SPENDING_USED_UP;
+    if (a && accounts_used(a) >= l->allowance && l->counts_tokens &&
+        accounts_since_reset(a, CHARGED) < l->allowance)
+        state = SPENDING_RESERVED;
+    else if (a && accounts_used(a) >= l->allowance)
+        state = is_pooled(a, value) ? SPENDING_POOL_USED_UP : SPENDING_USED_UP;
     else if (!accounts_key_has_value(key) && lacks_room(s, l, a, SPENDING_TENANT_BYTES))
         state = SPENDING_NO_ROOM;
     pthread_mutex_unlock(&s->lock);
@@ -386,25 +349,6 @@ spending_forbids(const struct spending_charge *c, enum uncounted kind)
     return NULL;
 }
 
-const char *
-spending_reserve(struct spending_charge *c, struct spending_amount prompt)
-{
-    const char *empty = NULL;
-
-    pthread_mutex_lock(&c->of->lock);
-    for (struct reservation *r = c->items; r < c->items + c->count; r++) {
-        if (!r->counts_tokens)
-            continue;
-        if (minus(accounts_used(r->account), r->amount) >= r->allowance)
-            empty = r->text;
-        reserve(c->of, r,
-                at_most_a_tenth(amount_for(r, prompt), r->allowance) +
-                    (r->is_money ? 0 : SPENDING_OUTPUT_TOKENS));
-    }
-    pthread_mutex_unlock(&c->of->lock);
-    return empty;
-}
-
 /* Converts an exact cost to the unit of the budget. Money is counted in millionths, and the
  * remainder is carried over to the next call, so that many small calls add up to the provider's
  * bill. */
@@ -434,11 +378,13 @@ charge_cost(struct spending *s, const struct reservation *r, struct spending_cos
                               at_most_a_tenth(amount_for(r, cost.guessed), r->allowance);
         amount = r->counts_tokens ? take_counted(r, cost.counted) + estimated : cost.requests;
     }
-    add(s, r->account, CHARGED, amount);
-    add(s, r->account, RELEASED, released);
-    add(s, r->account, ESTIMATED, estimated);
+    accounts_charge(s, r->account, CHARGED, amount);
+    accounts_charge(s, r->account, RELEASED, released);
+    accounts_charge(s, r->account, ESTIMATED, estimated);
     if (amount + released > 0)
-        note_news(s, r->account, minus(amount, released) + minus(released, amount), r->allowance);
+        accounts_note_news(s, r->account, minus(amount, released) + minus(released, amount),
+                           r->allowance);
+    waiting_on_charge(s, r, amount, released);
 }
 
 void
@@ -447,6 +393,8 @@ spending_add(struct spending_charge *c, struct spending_cost cost)
     pthread_mutex_lock(&c->of->lock);
     for (const struct reservation *r = c->items; r < c->items + c->count; r++)
         charge_cost(c->of, r, cost, 0);
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++)
+        waiting_serve(c->of, r->account);
     pthread_mutex_unlock(&c->of->lock);
 }
 
@@ -456,8 +404,11 @@ spending_settle(struct spending_charge *c, struct spending_cost cost)
     struct spending *s = c->of;
 
     pthread_mutex_lock(&s->lock);
-    for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
+    gs_list_remove(&c->link);
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++)
         charge_cost(s, r, cost, r->amount);
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++) {
+        waiting_serve(s, r->account);
         r->account->charges--;
     }
     pthread_mutex_unlock(&s->lock);
@@ -534,16 +485,13 @@ spending_reset(struct spending *s, uint64_t id, struct spending_window w, const 
     a = accounts_find(s, accounts_key(id, w, caller, bytes));
     if (a) {
         struct share *reset = accounts_get_share(s, a, RESET);
-        uint64_t open = minus(a->sums[RESERVED], a->sums[RELEASED]);
 
         if (accounts_sum(a, CHARGED) < NUMBER_MAX / 2) /* more is a lie, which only a ban removes */
             accounts_raise(s, a, reset, CHARGED, accounts_sum(a, CHARGED) + accounts_voided(a));
         accounts_raise(s, a, reset, RESET_TRUSTED, accounts_sum(a, TRUSTED) + 1);
-        if (!a->has_value && open < NUMBER_MAX / 2)
-            accounts_raise(s, a, reset, RESERVED,
-                           open + GS_MIN(a->voided_reserved, NUMBER_MAX / 2));
         accounts_raise(s, a, reset, ESTIMATED, accounts_sum(a, ESTIMATED));
         accounts_raise(s, a, reset, REFUSED, accounts_sum(a, REFUSED));
+        waiting_serve(s, a);
     }
     pthread_mutex_unlock(&s->lock);
 }

@@ -13,9 +13,7 @@
  * which begin with the sender's source:u64, in the keepers' responses, and on disk.
  *
  * A reset of an account is stored as a share with the source 0, whose counters are subtracted from
- * the sums of the other shares. Its counter RESERVED holds the reservations that were open at the
- * time of the reset. That cancels the reservations of a process that was killed, which would never
- * be released otherwise.
+ * the sums of the other shares.
  *
  * The source is an odd number for a full node, and an even one for a limited node. For a limited
  * node, its upper 32 bits are a hash of the invite with which the node joined. */
@@ -71,6 +69,14 @@ next_entry(struct cursor *c, struct entry *out)
     return !c->failed;
 }
 
+uint64_t
+spending_source_of(struct gs_slice record)
+{
+    struct entry e;
+
+    return next_entry(&(struct cursor){ record }, &e) ? e.share.source : 0;
+}
+
 enum spending_news
 spending_news(struct spending *s)
 {
@@ -115,6 +121,8 @@ merge_entry(struct spending *s, struct entry *e)
     /* This is our own share, of which another node has kept a copy. */
     if (e->share.source == s->source)
         return;
+    if (e->share.source == s->ended_source && e->share.source != RESET)
+        e->share.n[RELEASED] = e->share.n[RESERVED];
     if (s->distrusts && e->share.source == RESET)
         return;
     if (s->distrusts && e->share.n[RELEASED] > e->share.n[RESERVED])
@@ -130,6 +138,8 @@ merge_entry(struct spending *s, struct entry *e)
     share = accounts_get_share(s, a, e->share.source);
     for (unsigned i = 0; i < NUMBERS; i++)
         accounts_raise(s, a, share, i, e->share.n[i]);
+    share->is_ahead &= memcmp(share->n, e->share.n, sizeof(share->n)) != 0;
+    waiting_serve(s, a);
 }
 
 bool
@@ -208,6 +218,7 @@ spending_void(struct spending *s, bool with_values, const struct invite_bans *ba
             a->heard[CHARGED] = 0; /* it has included this share */
             has_changed = true;
         }
+        waiting_serve(s, a);
     }
     pthread_mutex_unlock(&s->lock);
     return has_changed;
@@ -253,8 +264,10 @@ spending_cover(struct spending *s, struct gs_slice record, enum spending_cover h
         share = accounts_find_share(accounts_find(s, e.key), e.share.source);
         /* The record was merged earlier, so our numbers for this share are at least as high as the
          * record's. The record covers the share, which means that it has all of its counts, only if
-         * the numbers are equal. */
-        if (share && how > share->cover && memcmp(share->n, e.share.n, sizeof(share->n)) == 0)
+         * the numbers are equal, or if its process is about to publish the rest. */
+        if (share && how > share->cover &&
+            (memcmp(share->n, e.share.n, sizeof(share->n)) == 0 ||
+             (how == SPENDING_COVERED_BY_OWNER && share->is_ahead && !s->distrusts)))
             share->cover = (uint8_t)how;
         pthread_mutex_unlock(&s->lock);
     }
@@ -489,6 +502,7 @@ merge_sums(struct spending *s, const struct entry *e)
         if (has_ban || (i != VOIDED && accounts_voided(a) == 0 && e->share.n[i] > *heard))
             *heard = e->share.n[i];
     }
+    waiting_serve(s, a);
 }
 
 size_t
@@ -507,6 +521,83 @@ spending_merge_sums(struct spending *s, struct gs_slice sums)
         len = sums.len - c.rest.len;
     }
     return len;
+}
+
+/* ---- asking the keepers ----
+ *
+ * Questions are the sender's source:u64 and its shares, with their reservations. The answer has an
+ * entry SUMS for each. Its CHARGED is the account's usage, and its RESERVED the sender's part. */
+
+bool
+spending_write_asks(struct spending *s, uint64_t *position, struct gs_buf *out)
+{
+    const struct change *c = NULL;
+    bool has_more;
+
+    cursor_put_be(out, s->source, 8);
+    pthread_mutex_lock(&s->lock);
+    while (out->len + SUMS_BYTES <= KEEPERS_REPORT_BYTES / 3 &&
+           (c = accounts_next_change(&s->asks, position)))
+        (void)put_entry(out, out->max, c->account,
+                        accounts_find_share(c->account, s->source) ?: &(struct share){ s->source });
+    has_more = *position < s->asks.last;
+    pthread_mutex_unlock(&s->lock);
+    return has_more;
+}
+
+static void
+put_answer(const struct account *a, uint64_t source, struct gs_buf *out)
+{
+    struct share *asker = accounts_find_share(a, source), sums = { SUMS };
+
+    if (!asker)
+        return;
+    asker->is_ahead = true;
+    sums.n[CHARGED] = GS_MIN(accounts_used(a), NUMBER_MAX);
+    sums.n[RESERVED] = GS_MIN(asker->n[CHARGED] + accounts_open(asker), NUMBER_MAX);
+    (void)put_entry(out, KEEPERS_REPORT_BYTES, a, &sums);
+}
+
+bool
+spending_answer(struct spending *s, struct gs_slice asks, const struct spending_reporter *from,
+                struct gs_buf *out)
+{
+    struct cursor c = { asks };
+    uint64_t source = cursor_be(&c, 8);
+    struct entry e;
+
+    while (next_entry(&c, &e)) {
+        if (e.share.source != source || source == RESET || source == SUMS ||
+            (from->terms && (accounts_is_void(&e.share) || !entry_fits(&e, from->terms, from->id))))
+            return false;
+        if (from->terms && !from->may_charge(from->arg, gs_get_be(e.key.ptr, 8)))
+            continue;
+        pthread_mutex_lock(&s->lock);
+        merge_entry(s, &e);
+        put_answer(accounts_find(s, e.key), source, out);
+        pthread_mutex_unlock(&s->lock);
+    }
+    return !c.failed;
+}
+
+/* Of two nodes that ask at once, each keeper has seen one first. So the highest answer counts. */
+void
+spending_hear_answer(struct spending *s, struct gs_slice answer)
+{
+    struct entry e;
+
+    for (struct cursor c = { answer }; next_entry(&c, &e);) {
+        int64_t elsewhere = (int64_t)e.share.n[CHARGED] - (int64_t)e.share.n[RESERVED];
+        const struct account *a;
+        struct activity *t;
+
+        pthread_mutex_lock(&s->lock);
+        if ((a = accounts_find(s, e.key)) && (t = a->activity) && t->position != 0) {
+            t->elsewhere = t->answered == t->position ? GS_MAX(t->elsewhere, elsewhere) : elsewhere;
+            t->answered = t->position;
+        }
+        pthread_mutex_unlock(&s->lock);
+    }
 }
 
 /* ---- the accounts of values: on disk ----
@@ -560,7 +651,7 @@ spending_each_change(struct spending *s, uint64_t *position,
     while (*position < last && (c = accounts_next_change(&s->own_changes, position))) {
         struct share copy = *accounts_find_share(c->account, c->source);
         struct gs_slice key = c->account->key;
-        uint64_t end_ms = (gs_get_be(key.ptr + 8, 4) + gs_get_be(key.ptr + 12, 2)) * HOUR_MS;
+        uint64_t end_ms = accounts_end_ms(key);
 
         copy.n[RESERVED] = copy.n[RELEASED] = 0;
         gs_buf_clear(&entry);

@@ -6,6 +6,7 @@
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/models/hide.h"
 #include "proxy/agents/models/watch.h"
 #include "proxy/agents/providers/failover.h"
@@ -690,6 +691,8 @@ estimate_of(const struct exchange *x, enum stat_tokens kind)
         return 0;
     if (kind == TOKENS_INPUT)
         return counted == 0 ? estimate_tokens(&x->body.prompt, x->result.received) : 0;
+    if (x->result.status != 200 && is_abandoned(x))
+        return reservation_unseen_output(x);
     return l->text_events > counted ? l->text_events - counted : 0;
 }
 
@@ -845,7 +848,8 @@ cost_of_exchange(struct exchange *x, bool is_free)
     if (l && l->tokens.has_usage)
         return cost_for_budgets(x, &u);
     if (l && (l->is_model || x->body.has_prompt) && expects_usage(x)) {
-        u.estimated.n[PRICE_OUTPUT] = l->text_events ?: output_by_size(x);
+        u.estimated.n[PRICE_OUTPUT] =
+            GS_MAX(u.estimated.n[PRICE_OUTPUT], l->text_events ?: output_by_size(x));
         return cost_for_budgets(x, &u);
     }
     if (!may_be_billed(x, l) || is_free)

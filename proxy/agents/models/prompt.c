@@ -4,8 +4,10 @@
 #include "proxy/agents/models/prompt.h"
 
 #include <gossamer/limits/agents.h>
+#include <gossamer/limits/spending.h>
 
 #include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/read/model_read.h"
@@ -117,6 +119,42 @@ prompt_admit(struct exchange *x)
 {
     return hold_for_body(x, &(struct body_wait){ WAIT_PROMPT_BODY, bytes_to_hold(x), MCP_HOLD_MS,
                                                  hold_has_other_body, on_body });
+}
+
+static struct step_result
+on_verdict(struct exchange *x, enum hold_result result GS_UNUSED, void *arg GS_UNUSED)
+{
+    return reservation_finish(x);
+}
+
+struct step_result
+prompt_reserve(struct exchange *x)
+{
+    enum spending_verdict verdict = reservation_ask(x);
+
+    if (verdict != SPENDING_WAITS)
+        return verdict == SPENDING_ADMITTED ? step_then(THEN_NEXT) : reservation_finish(x);
+    (void)hold_start(x, WAIT_BUDGET, SPENDING_WAIT_MS, on_verdict, NULL);
+    gs_list_push_back(&x->worker->exchanges.unreserved, &x->hold->link);
+    hold_read_ahead(x, PROMPT_BYTES_MAX);
+    return step_then(THEN_WAIT);
+}
+
+/* An exchange that goes on may end others, so the decided ones are collected first. */
+void
+prompt_on_wake(struct worker *w)
+{
+    struct gs_list decided;
+
+    gs_list_init(&decided);
+    GS_LIST_EACH_ENTRY_SAFE(struct hold, h, &w->exchanges.unreserved, link) {
+        if (spending_verdict(h->exchange->route.charge) != SPENDING_WAITS) {
+            gs_list_remove(&h->link);
+            gs_list_push_back(&decided, &h->link);
+        }
+    }
+    while (!gs_list_empty(&decided))
+        hold_end(GS_LIST_ENTRY(decided.next, struct hold, link)->exchange, HOLD_RELEASED);
 }
 
 /* ---- endpoints that reject the field ---- */

@@ -76,6 +76,9 @@ enum api_role {
     /* A key of a request, in any spelling: the service tier that it asks for. */
     API_TIER_KEY,
     API_MODALITIES_KEY, /* likewise "key" or "object.key": the kinds of output that it asks for */
+    API_OUTPUT_KEY,     /* a key of a request: its limit of output tokens */
+    API_ANSWERS_KEY,    /* likewise: how many answers it asks for, each with that limit */
+    API_SETTINGS_KEY,   /* an object in a request that may have those two keys */
     API_END_TYPE,       /* the "type" of the last event of a response */
 
     /* Paths. */

@@ -3,6 +3,8 @@
  * mcp_read.c. Start reading at prompt_read(). */
 #include "proxy/agents/read/prompt_read.h"
 
+#include <gossamer/limits/spending.h>
+
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/mcp_read.h"
 
@@ -53,6 +55,51 @@ find_user(const struct mcp_part *member, struct user *u)
     }
 }
 
+struct output { /* the highest values so far */
+    uint64_t tokens, answers;
+    uint32_t members; /* how many inner members were searched */
+};
+
+/* Servers disagree about which of two limits wins, so the higher one counts. A value that is no
+ * plain number, such as Ollama's -1, may mean that there is no limit. */
+static void
+read_output(const struct mcp_part *p, struct output *o)
+{
+    struct gs_slice key = gs_slice(p->key.ptr + 1, p->key.len - 2);
+    uint64_t n;
+
+    if (gs_slice_eq(p->value, GS_SLICE("null")))
+        return;
+    if (api_has_word(API_OUTPUT_KEY, key))
+        o->tokens = GS_MAX(o->tokens, gs_slice_to_u64(p->value, &n) ? n : SPENDING_OUTPUT_TOKENS);
+    else if (api_has_word(API_ANSWERS_KEY, key) && gs_slice_to_u64(p->value, &n))
+        o->answers = GS_MAX(o->answers, n);
+}
+
+static void
+find_output(const struct mcp_part *member, struct output *o)
+{
+    struct mcp_part p = { member->value, .count = o->members, .count_max = PROMPT_MEMBERS_MAX,
+                          .outline = member->outline };
+
+    read_output(member, o);
+    if (!api_has_word(API_SETTINGS_KEY, gs_slice(member->key.ptr + 1, member->key.len - 2)))
+        return;
+    while (mcp_read_next(&p) && p.closer == '}' && !p.is_broken)
+        read_output(&p, o);
+    o->members = p.count;
+}
+
+static uint32_t
+limit_of(struct output o)
+{
+    const uint64_t most = SPENDING_OUTPUT_TOKENS_MAX;
+
+    if (o.answers > 1)
+        o.tokens = GS_MIN(o.tokens ?: SPENDING_OUTPUT_TOKENS, most) * GS_MIN(o.answers, most);
+    return (uint32_t)GS_MIN(o.tokens, most);
+}
+
 struct gs_slice
 prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena)
 {
@@ -69,7 +116,7 @@ prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena)
  * example because a key occurs twice. The top of mcp_read.c explains how servers differ. */
 static bool
 find_members(struct gs_slice object, const struct mcp_outline *outline, const char *const *names,
-             struct gs_slice *values, size_t count, struct user *user)
+             struct gs_slice *values, size_t count, struct user *user, struct output *output)
 {
     struct mcp_part p = { .rest = object, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
 
@@ -82,6 +129,8 @@ find_members(struct gs_slice object, const struct mcp_outline *outline, const ch
         }
         if (user && !p.is_broken)
             find_user(&p, user);
+        if (output && !p.is_broken)
+            find_output(&p, output);
         for (size_t i = 0; i < count; i++) {
             if (!is_alike(key, names[i]))
                 continue;
@@ -161,17 +210,20 @@ prompt_read(struct gs_slice body, const struct mcp_outline *outline)
     struct gs_slice v[MEMBERS] = { 0 }, usage = GS_SLICE_NONE;
     struct prompt_facts f = { .is_readable = false, .unasked = GS_SLICE("") };
     struct user user = { .rank = api_words(API_USER_KEY)->count };
+    struct output output = { 0 };
     const char *at;
     bool has_options;
 
-    if (body.len == 0 || !find_members(body, outline, names, v, MEMBERS, &user))
+    if (body.len == 0 || !find_members(body, outline, names, v, MEMBERS, &user, &output))
         return f;
     has_options = v[OPTIONS].len > 0 && !gs_slice_eq(v[OPTIONS], GS_SLICE("null"));
-    if (has_options &&
-        !find_members(v[OPTIONS], outline, &(const char *){ "include_usage" }, &usage, 1, NULL))
+    if (has_options && !find_members(v[OPTIONS], outline, &(const char *){ "include_usage" },
+                                     &usage, 1, NULL, NULL))
         return f;
     f.is_readable = is_boolean(v[STREAM]) && is_boolean(v[BACKGROUND]) && is_boolean(usage);
     f.is_background = is_true(v[BACKGROUND]);
+    f.is_streamed = is_true(v[STREAM]);
+    f.output_limit = limit_of(output);
     f.has_fallbacks = names_other_models(v);
     f.user_json = v[MODEL].len > 0 ? user.json : GS_SLICE_NONE;
     f.model_json = v[MODEL];

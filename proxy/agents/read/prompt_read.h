@@ -10,13 +10,15 @@ struct mcp_outline;
 struct prompt_facts {
     /* If false, servers might read the body differently, and the other members mean nothing. */
     bool is_readable;
-    bool is_background;
+    bool is_background, is_streamed;
     bool has_fallbacks; /* The request names further models, which the server may use instead. */
     struct gs_slice model_json;         /* the value of "model", with its quotes; may be empty */
     struct gs_slice model_or_name_json; /* the same, or else the value of "name": see API_NAME */
     uint64_t model;                     /* a hash of model_json */
     struct gs_slice user;               /* from prompt_read_user(); only body_facts() sets it */
     struct gs_slice user_json;          /* the end user, with its quotes; may be empty */
+    /* The most tokens that the request lets the model write, in all its answers; 0: not stated. */
+    uint32_t output_limit;
     /* To make the request ask for the usage, replace the text `unasked` at this offset of the body
      * with `asked`. Both texts are constants. `asked` is empty if the call is not streamed, or
      * already asks for the usage. */

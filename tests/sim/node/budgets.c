@@ -154,7 +154,7 @@ the_overshoot_is_bounded(struct mesh *m)
     m->nodes[m->node_count - 1].machine->clock_ns = (gs_rng_below(&m->rng, 3) - INT64_C(1)) * DAY;
     offer_load(m, row);
     run_for(m, 11 * SECOND); /* a killed node returns */
-    over = (double)world.used / ALLOWANCE - 1;
+    over = (double)(world.used - world.cut) / ALLOWANCE - 1;
     if (m->setup.trace)
         (void)fprintf(m->setup.trace, "%s: overshoot %.1f %%, first refusal at %.1f %%\n",
                       row->name, 100 * over, 100.0 * (double)world.least_refused / ALLOWANCE);
@@ -188,7 +188,7 @@ usage_outlives_processes(struct mesh *m)
     run_for(m, SECOND);
     (void)whole_take_over(&m->nodes[2]);
     run_for(m, 5 * SECOND);
-    expect(m, all_show(m, 2000 + 400 + 1000));
+    expect(m, all_show(m, 2000 + 1000 + 600));
     run_for(m, 25 * SECOND);
     expect(m, all_show(m, 3000));
     expect(m, apply(&m->nodes[0], BUDGET("tokens: 3500, reset: daily")) == 200);
@@ -219,16 +219,95 @@ a_single_node_keeps_its_usage(struct mesh *m)
 }
 
 static void
-reservations_refuse_only_for_now(struct mesh *m)
+a_call_waits_for_reservations(struct mesh *m)
 {
-    begin(m, PROVIDER, BUDGET("tokens: 2000, reset: daily"));
+    begin(m, PROVIDER, BUDGET("tokens: 10000, reset: daily"));
+    world.states_limit = false;
+    for (unsigned i = 0; i < 5; i++)
+        start_call(&m->nodes[0], 10, 40, 90, false); /* each takes 4 s */
+    run_for(m, 10 * SECOND);
+    expect(m, world.admitted == 2 && world.used == 300);
+    run_for(m, 11 * SECOND);
+    expect(m, world.admitted == 5 && world.refused == 0);
+    start_call(&m->nodes[0], 10, 40, 3000, false);
+    run_for(m, SECOND);
     start_call(&m->nodes[0], 10, 40, 90, false);
-    start_call(&m->nodes[0], 10, 40, 90, false);
-    run_for(m, 100 * MS);
-    expect(m, !is_admitted(m, 0) && strstr(world.refusal, "requests in flight have reserved"));
-    run_for(m, 3 * SECOND);
-    expect(m, is_admitted(m, 0));
+    run_for(m, 59 * SECOND);
+    expect(m, world.refused == 0);
+    run_for(m, 2 * SECOND);
+    expect(m, world.refused == 1 && strstr(world.refusal, "requests in flight have reserved"));
     end(m);
+}
+
+static void
+reservations_end_with_their_process(struct mesh *m)
+{
+    struct node *last = &m->nodes[m->node_count - 1];
+
+    begin(m, PROVIDER, BUDGET("tokens: 10000, reset: daily"));
+    start_call(last, 10, 40, 30000, false);
+    run_for(m, 100 * SECOND);
+    expect(m, all_show(m, 10000));
+    node_kill(last);
+    node_start(last);
+    run_for(m, 2 * SECOND);
+    expect(m, number_on(m, m->node_count - 1, "\"used\":") == 0);
+    start_call(&m->nodes[0], 10, 40, 90, false);
+    run_for(m, 50 * SECOND);
+    expect(m, world.admitted == 2 && world.refused == 0 && all_show(m, 100));
+    end(m);
+}
+
+/* Calls that stay within their reservations come in bursts, until they are refused. A process that
+ * is killed has no calls, because nobody learns what those have cost. */
+static void
+bursts_stay_within_the_bound(struct mesh *m)
+{
+    const uint64_t allowance = 50000, largest = (uint64_t)300 << gs_rng_below(&m->rng, 5);
+    uint64_t bound = allowance + m->node_count * largest + (m->node_count > 1) * allowance / 2;
+    bool per_user = m->setup.seed % 2;
+
+    begin(m, PROVIDER,
+          per_user ? BUDGET("tokens: 50000, reset: daily, per: { header: x-user }")
+                   : BUDGET("tokens: 50000, reset: daily"));
+    world.user = per_user;
+    run_for(m, SECOND);
+    while (!strstr(world.refusal, "budget used up")) {
+        struct node *n = &m->nodes[gs_rng_below(&m->rng, m->node_count)];
+        uint32_t calls = 1 + gs_rng_below(&m->rng, (uint32_t)(2 * allowance / largest));
+        uint32_t fault = gs_rng_below(&m->rng, 3);
+
+        for (uint32_t i = 0; i < calls; i++) {
+            uint64_t prompt = largest / 2 + gs_rng_below(&m->rng, (uint32_t)largest / 4);
+
+            start_call(&m->nodes[i % m->node_count], prompt, 4 * prompt + 40,
+                       1 + gs_rng_below(&m->rng, 60), false);
+        }
+        run_for(m, gs_rng_below(&m->rng, 2000) * MS);
+        if (fault == 0 && process_count(n->machine) == 1)
+            (void)whole_take_over(n);
+        while (fault == 1 && world.open > 0)
+            run_for(m, SECOND);
+        if (fault == 1) {
+            run_for(m, 25 * SECOND);
+            node_kill(n);
+            node_start(n);
+            converge_within(m, 20 * SECOND);
+        }
+        run_for(m, gs_rng_below(&m->rng, 1000) * MS);
+    }
+    while (world.open > 0)
+        run_for(m, SECOND);
+    if (m->setup.trace)
+        (void)fprintf(m->setup.trace, "used %llu, bound %llu\n", (unsigned long long)world.used,
+                      (unsigned long long)bound);
+    if (world.used > bound || world.least_refused < allowance)
+        mesh_fail(m, PATH_EXPECTED, "%llu tokens instead of %llu; the first refusal at %llu",
+                  (unsigned long long)world.used, (unsigned long long)bound,
+                  (unsigned long long)world.least_refused);
+    end(m);
+    mesh_until(m, m->dying == 0);
+    converge_within(m, 60 * SECOND);
 }
 
 /* No other node has a copy of what an old process reports last. */
@@ -622,7 +701,10 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.bounds_of_3", the_overshoot_is_bounded, ON(3) },
     { "spending.usage_outlives_processes", usage_outlives_processes, ON(3) },
     { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
-    { "spending.reservations_refuse_only_for_now", reservations_refuse_only_for_now, ON(1) },
+    { "spending.a_call_waits_for_reservations", a_call_waits_for_reservations, ON(1) },
+    { "spending.reservations_end_with_their_process", reservations_end_with_their_process, ON(3) },
+    { "spending.bursts_on_1", bursts_stay_within_the_bound, ON(1) },
+    { "spending.bursts_on_3", bursts_stay_within_the_bound, ON(3) },
     { "spending.old_processes_are_counted", old_processes_are_counted, ON(1) },
     { "spending.each_event_comes_once_in_a_window", each_event_comes_once_in_a_window, ON(3) },
     { "spending.the_events_of_users_have_a_cap", the_events_of_users_have_a_cap, ON(2) },
@@ -640,6 +722,7 @@ const struct scenario_of_path budget_scenarios[] = {
 };
 
 const struct scenario_of_path long_budget_scenarios[] = {
+    { "spending.bursts_on_10", bursts_stay_within_the_bound, ON(10) },
     { "spending.bounds_of_10", the_overshoot_is_bounded, ON(10) },
     { "spending.bounds_of_100", the_overshoot_is_bounded, ON(100) },
     { "spending.only_those_who_loop_are_stopped", only_those_who_loop_are_stopped, ON(10) },

@@ -375,11 +375,12 @@ peer_routes(struct mesh *m)
 
     for (size_t i = 0; i < 2 * GS_COUNT(routes); i++) {
         const char *path = routes[i / 2].path, *access = routes[i / 2].access;
-        bool is_open = role == FULL
-                           ? !strcmp(access, "FULL") || !strcmp(access, "PEER")
-                           : strlen(path) > strlen("/api/v1/") &&
-                                 is_among(path, " confirm ports digest usage issuer-keys "
-                                                "user-report cost-report departure-report ");
+        bool is_open =
+            role == FULL
+                ? !strcmp(access, "FULL") || !strcmp(access, "PEER")
+                : strlen(path) > strlen("/api/v1/") &&
+                      is_among(path, " confirm ports digest usage issuer-keys "
+                                     "reservations user-report cost-report departure-report ");
         bool is_post = strcmp(routes[i / 2].method, "POST") == 0;
         struct gs_id id = process_id(at(m, 2)); /* a report begins with it */
         unsigned status;

@@ -1,6 +1,7 @@
 /* spenders.h - agents that call a model, and a provider that counts what they really use. */
 #pragma once
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
@@ -26,15 +27,19 @@ struct agent_call { /* what the provider does is in the headers */
     struct message response;
     struct gs_defer deferred_free;
     uint32_t user;
+    uint64_t tokens;
+    bool hangs_up;
 };
 
 static struct {
     struct server server;
     uint64_t used; /* by the provider's count */
+    uint64_t cut;  /* the part of that whose stream a kill has cut, so that no node has its count */
     uint32_t open, admitted, refused;
     uint64_t least_refused; /* what was used at the first refusal */
     char refusal[320];
     uint32_t user;             /* of the next calls; 0: none */
+    bool states_limit;         /* the next calls have their output as max_tokens */
     uint32_t used_by[USERS];   /* by the provider's count */
     uint32_t refused_users[2]; /* calls of those who loop, and of the others */
 } world;
@@ -128,6 +133,8 @@ free_call(struct gs_defer *d)
     struct agent_call *a = GS_CONTAINER(d, struct agent_call, deferred_free);
 
     world.open--;
+    if (a->response.status == 200 && a->response.state != MESSAGE_WHOLE && !a->hangs_up)
+        world.cut += a->tokens;
     world.admitted += a->response.status == 200;
     world.refused_users[a->user > LOOPING] += a->response.status != 200;
     if (a->response.status == 429 && world.refused++ == 0)
@@ -154,18 +161,24 @@ start_call(struct node *n, uint64_t prompt, uint64_t bytes, uint64_t output, boo
                                                 stream_sink_ignore,    on_connected, on_closed };
     struct gs_loop *loop = n->mesh->outside[n->machine->index];
     struct agent_call *a = gs_zalloc(sizeof(*a));
+    char limit[40] = "";
 
+    a->tokens = prompt + output;
+    a->hangs_up = hangs_up;
     message_init(&a->response, true, false);
     gs_buf_init(&a->request, 64u << 20);
     (void)gs_buf_put_str(&a->request, "POST /v1/chat/completions HTTP/1.1\r\n");
     if ((a->user = world.user) != 0)
         (void)gs_buf_printf(&a->request, "x-user: %u\r\nbaggage: a=b, user.id=u%u;c\r\n", a->user,
                             a->user);
+    if (world.states_limit)
+        (void)snprintf(limit, sizeof(limit), "\"max_tokens\":%llu", (unsigned long long)output);
+    bytes = GS_MAX(bytes, (uint64_t)strlen(limit) + 2);
     (void)gs_buf_printf(&a->request,
                         "host: llm\r\nx-prompt: %llu\r\n"
-                        "x-output: %llu\r\nx-hangs-up: %d\r\ncontent-length: %llu\r\n\r\n{%*s",
+                        "x-output: %llu\r\nx-hangs-up: %d\r\ncontent-length: %llu\r\n\r\n{%s%*s",
                         (unsigned long long)prompt, (unsigned long long)output, hangs_up,
-                        (unsigned long long)bytes, (int)bytes - 1, "}");
+                        (unsigned long long)bytes, limit, (int)(bytes - 1 - strlen(limit)), "}");
     world.open++;
     n->raw_requests++;
     loop_touch(loop);
@@ -188,6 +201,7 @@ static inline void
 begin(struct mesh *m, const char *more_config, const char *budget)
 {
     memset(&world, 0, sizeof(world));
+    world.states_limit = true;
     server_start(&world.server, m, 0, PORT, on_request);
     converge_within(m, 30 * SECOND);
     m->more_config = more_config;

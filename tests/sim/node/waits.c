@@ -128,6 +128,13 @@ hold_for_policies(struct mesh *m)
 {
     struct server issuer;
 
+    expect(m, apply(&m->nodes[0],
+                    "{ apiVersion: gossamer.dev/v1, kind: RateLimit, metadata: { name: a }, spec: "
+                    "{ host: tools, scope: mesh, limits: [{ name: a, tokens: 9999, reset: daily, "
+                    "match: [{ uri: { exact: /paid } }] }] } }") == 200);
+    ask_start(m, &(struct ask){ POST, .path = "/paid", .how = "hang", .leaves_ms = 900 });
+    mesh_run(m, 100 * MS);
+    expect_wait(m, WAIT_BUDGET, (struct ask){ POST, .path = "/paid" });
     expect(m, apply(&m->nodes[0], POLICY("action: DENY, rules: [{ when: [{ key: "
                                          "'request.headers[mcp-name]', values: [b] }] }]")) == 200);
     expect_wait(m, WAIT_AUTHORIZE_BODY, (struct ask){ TOOL_CALL });
@@ -161,7 +168,7 @@ hold_for_instances(struct mesh *m)
     for (uint32_t i = 0; i < m->instance_count; i++)
         m->instances[i].models = "[m]";
     use_slots(m, 1);
-    expect_wait(m, WAIT_MODEL_BODY, (struct ask){ PROMPT, .path = "/v1/rerank" });
+    expect_wait(m, WAIT_MODEL_BODY, (struct ask){ PROMPT, .path = "/v1/moderations" });
     for (uint32_t i = 0; i < m->instance_count; i++)
         ask_start(m, &(struct ask){ POST, .how = "hang", .leaves_ms = 2000 });
     mesh_run(m, 200 * MS);
