@@ -91,6 +91,7 @@ proxy_sources = files(
     'agents/providers/model_names.c',
     'agents/providers/preview.c',
     'agents/providers/targets.c',
+    'agents/providers/unknown_error.c',
     'agents/read/api_paths.c',
     'agents/read/blame.c',
     'agents/read/estimate.c',

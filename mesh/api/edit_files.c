@@ -10,6 +10,27 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 
+size_t
+edit_object_of(const struct policy_object *const *objects, size_t count, const struct gs_problem *p)
+{
+    size_t found = SIZE_MAX;
+
+    for (size_t i = 0; i < count; i++) {
+        const struct policy_object *o = objects[i];
+        bool same_file = o->file && p->file ? strcmp(o->file, p->file) == 0 : o->file == p->file;
+
+        if (!same_file || o->place.line > p->line ||
+            (o->place.line == p->line && o->place.column > p->column))
+            continue;
+        /* The objects are in the order of the file, so the last one that gets here is the nearest
+         * before the problem. If the problem has no line number, we can attribute it to an object
+         * only if there is just one. */
+        if (p->line > 0 || count == 1)
+            found = i;
+    }
+    return found;
+}
+
 /* Once a response has this size, further objects get no manifests. */
 #define DIFFERENCE_BYTES_MAX (4u << 20)
 

@@ -29,6 +29,7 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/agents/providers/targets.h"
+#include "proxy/agents/providers/unknown_error.h"
 #include "proxy/agents/read/model_read.h"
 
 /* ---- the request ---- */
@@ -403,7 +404,7 @@ agents_on_status(struct exchange *x, unsigned status)
 static inline bool
 agents_share_unknown_error(const struct exchange *x, struct tracker_evidence *evidence)
 {
-    return failover_shares_unknown_error(x, evidence);
+    return unknown_error_is_shared(x, evidence);
 }
 
 /* A target has responded with 401 to the key that the node has added. */

@@ -77,7 +77,8 @@ struct attempt {
     bool is_full;      /* the upload waits for room in the connection */
     /* The node has added the headers that are configured for the target, such as its API key. */
     bool has_key;
-    bool needs_name; /* the caller gets that key only if an ALLOW names it */
+    bool has_callers_key; /* the caller may have chosen the target's key or account */
+    bool needs_name;      /* the caller gets that key only if an ALLOW names it */
     /* The provider's error was too long to hold, and preview.c has already counted it in
      * llm_long_errors. */
     bool is_error_cut;

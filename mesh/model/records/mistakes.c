@@ -149,38 +149,40 @@ in_call(enum mcp_key key, const struct authz_value *v)
 }
 
 const char *
-mistakes_in_value(const struct security_field *f, struct gs_slice text, bool blocks)
+mistakes_in_value(const struct security_field *f, struct gs_slice text, const struct authz_value *v,
+                  bool blocks)
 {
     enum mcp_key of_call = f->key == AUTHZ_HEADER ? mcp_key_of(f->header) : MCP_KEYS;
     bool may_have_star = f->key == AUTHZ_HEADER && of_call == MCP_KEYS;
     const char *in_text = mistakes_in_text(text);
-    struct authz_value v;
 
-    if (in_text || security_value(f->key, text, &v))
+    if (in_text)
         return in_text;
-    if (!may_have_star && v.form != AUTHZ_TEMPLATE && v.form != AUTHZ_GLOB && has_any(v.text, "*"))
+    if (!may_have_star && v->form != AUTHZ_TEMPLATE && v->form != AUTHZ_GLOB &&
+        has_any(v->text, "*"))
         return f->key == AUTHZ_PATH
                    ? "only one '*' at the beginning or at the end is a wildcard: write {*} for a "
                      "segment, {**} for several, or %2A for a star itself"
                    : "only one '*' at the beginning or at the end is a wildcard";
     switch (f->key) {
     case AUTHZ_METHOD:
-        return in_method(&v, blocks);
+        return in_method(v, blocks);
     case AUTHZ_HOST:
-        return in_host(&v);
+        return in_host(v);
     case AUTHZ_PATH:
-        return in_path(&v, blocks);
+        return in_path(v, blocks);
     case AUTHZ_PRINCIPAL:
     case AUTHZ_NAMESPACE:
     case AUTHZ_ACCOUNT:
     case AUTHZ_DOMAIN:
-        return in_identity(f->key, &v);
+        return in_identity(f->key, v);
     case AUTHZ_USER:
-        return in_user(&v);
+        return in_user(v);
     case AUTHZ_CLAIM: /* the claim is split at its blanks */
-        return gs_slice_eq(f->header, GS_SLICE("[scope]")) && has_any(v.text, " ") ? SEVERAL : NULL;
+        return gs_slice_eq(f->header, GS_SLICE("[scope]")) && has_any(v->text, " ") ? SEVERAL
+                                                                                    : NULL;
     default:
-        return of_call != MCP_KEYS ? in_call(of_call, &v) : NULL;
+        return of_call != MCP_KEYS ? in_call(of_call, v) : NULL;
     }
 }
 

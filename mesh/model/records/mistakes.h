@@ -7,8 +7,9 @@
 /* For any text that is compared with a part of a request. It finds what copying and pasting adds:
  * curly quotes, blanks around the text, and invisible characters. */
 const char *mistakes_in_text(struct gs_slice text);
-/* For one of the field's values, whose text security_value() has accepted. `blocks` is true if a
+/* For one of the field's values, which security_value() has read into *v. `blocks` is true if a
  * match counts against the request, as in the `methods` of a DENY. */
-const char *mistakes_in_value(const struct security_field *f, struct gs_slice text, bool blocks);
+const char *mistakes_in_value(const struct security_field *f, struct gs_slice text,
+                              const struct authz_value *v, bool blocks);
 /* For the name of a header, or the names of claims, in the key of a condition. */
 const char *mistakes_in_key(const struct security_field *f);

@@ -248,7 +248,7 @@ check_values(struct reader *r, const struct security_field *f, bool is_negated, 
         struct authz_value v;
         const char *wrong = security_value(f->key, items[i].text, &v);
         const char *mistake =
-            wrong ? NULL : mistakes_in_value(f, items[i].text, allows == is_negated);
+            wrong ? NULL : mistakes_in_value(f, items[i].text, &v, allows == is_negated);
         READER_IN(r, gs_slice_str(is_negated ? f->not_name : f->name));
 
         (void)reader_enter_index(r, i);

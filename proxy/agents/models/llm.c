@@ -10,6 +10,7 @@
 #include "proxy/agents/models/hide.h"
 #include "proxy/agents/models/watch.h"
 #include "proxy/agents/providers/failover.h"
+#include "proxy/agents/providers/unknown_error.h"
 #include "proxy/agents/read/blame.h"
 #include "proxy/agents/read/form_read.h"
 #include "proxy/agents/read/prompt_read.h"
@@ -525,7 +526,7 @@ judge_error(struct exchange *x, struct gs_slice bytes)
     is_of_request = l->error_len > ERROR_BYTES ||
                     (b.blame == BLAME_UNKNOWN ? x->to.origin[0] : blame_may_be_callers(b.blame));
     if (b.blame == BLAME_UNKNOWN && x->failover && l->error_len <= ERROR_BYTES)
-        failover_on_unknown_error(x, b.code);
+        unknown_error_record(x, b.code);
     fail(x, REASON_STREAM_ERROR, is_of_request ? BLAME_REQUEST : BLAME_SERVER);
 }
 

@@ -43,7 +43,6 @@ struct failover { /* in the arena of the exchange */
     bool tracks_silence; /* the node records which targets send this caller no content */
     /* A hash of the caller and the current target; the key of their record in silence.h. */
     uint64_t key;
-    bool has_callers_key; /* the caller may have chosen the current target's key or account */
     enum api_storage storage;
     bool has_left_home;    /* see stays_at_home() */
     uint32_t others_asked; /* how far ask_drained() has got in subset.others */
@@ -236,7 +235,7 @@ failover_open(struct exchange *x)
 {
     GS_ASSERT(!x->failover->preview); /* the last attempt's preview has been stopped */
     x->failover->has_left_home |= x->attempt.is_inner;
-    x->failover->has_callers_key = origin_has_callers_key(x);
+    x->attempt.has_callers_key = origin_has_callers_key(x);
     x->failover->preview = preview_new(x, first_token_ms(x));
     /* A stored object may have a field "error" of its own, which does not concern this request. */
     x->failover->preview->reads_only_errors = x->failover->storage != STORAGE_NONE;
@@ -283,27 +282,6 @@ static bool
 ends_call(const struct preview *p)
 {
     return p->blame == BLAME_REFUSED || p->blame == BLAME_UNKNOWN;
-}
-
-void
-failover_on_unknown_error(struct exchange *x, uint32_t code)
-{
-    if (!x->failover->has_callers_key && !x->attempt.is_inner)
-        x->attempt.unknown_code = code;
-}
-
-/* evidence->unknown_error has the code in its upper half. Its lower half has a hash of the only
- * caller, or 0 for several. */
-bool
-failover_shares_unknown_error(const struct exchange *x, struct tracker_evidence *evidence)
-{
-    const char *name = exchange_billed_name(x) ?: "";
-    uint64_t of_several = (uint64_t)x->attempt.unknown_code << 32, was = evidence->unknown_error;
-    uint64_t of_one = of_several | (uint32_t)gs_hash(name, strlen(name), x->worker->opts->seed) | 1;
-    bool has_several = was >> 32 == x->attempt.unknown_code && was != of_one;
-
-    evidence->unknown_error = has_several ? of_several : of_one;
-    return has_several;
 }
 
 static enum rank
@@ -525,7 +503,8 @@ failover_on_attempt_end(struct exchange *x, enum reason r)
     f->preview = NULL;
     preview_stop(p);
     if (r == REASON_STREAM_ERROR && p->blame != BLAME_NOBODY && p->blame != BLAME_SERVER)
-        x->attempt.caller_erred = refusal_of(x, p->blame) == REASON_NONE || f->has_callers_key;
+        x->attempt.caller_erred =
+            refusal_of(x, p->blame) == REASON_NONE || x->attempt.has_callers_key;
     if (r == REASON_STREAM_ERROR && p->blame == BLAME_MODEL && f->tracks_silence &&
         x->time.responded_ns)
         silence_on_error(&x->worker->proxy->silences, f->key, preview_waited_ms(p),

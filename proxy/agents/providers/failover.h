@@ -29,11 +29,6 @@ bool failover_has_usable(const struct exchange *x);
 struct side *failover_open(struct exchange *x);
 /* Judges a final response. True: the request is retried, or the caller got an earlier error. */
 bool failover_on_response(struct exchange *x, const struct head *h);
-/* The target has sent an error whose code is not in blame.def. `code` is from struct blamed. */
-void failover_on_unknown_error(struct exchange *x, uint32_t code);
-/* Records that error for the target. One caller may have caused it, so this returns true only once
- * different callers have got x->attempt.unknown_code, and no call has succeeded since. */
-bool failover_shares_unknown_error(const struct exchange *x, struct tracker_evidence *evidence);
 void failover_on_retry(struct exchange *x, enum reason r); /* call it before the attempt ends */
 void failover_on_attempt_end(struct exchange *x, enum reason r);
 /* The node is about to send its own error. Returns true if the caller has been sent the more

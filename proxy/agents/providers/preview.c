@@ -12,6 +12,7 @@
 
 #include "proxy/agents/models/prompt.h"
 #include "proxy/agents/providers/failover.h"
+#include "proxy/agents/providers/unknown_error.h"
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/lexer.h"
 #include "proxy/exchange/body.h"
@@ -151,7 +152,7 @@ judge(struct preview *p)
         (pace_is_spent(p->exchange, p->exchange->body.kept.len) || is_follow_up(p->exchange)))
         p->blame = BLAME_STORED;
     if (p->blame == BLAME_UNKNOWN && !is_cut && p->exchange->failover)
-        failover_on_unknown_error(p->exchange, b.code);
+        unknown_error_record(p->exchange, b.code);
     if (is_cut && (p->blame == BLAME_SERVER || p->blame == BLAME_UNKNOWN)) {
         p->blame = p->blame == BLAME_SERVER ? BLAME_MODEL : BLAME_UNKNOWN;
         p->exchange->attempt.is_error_cut = true;
