@@ -112,6 +112,7 @@ LIBRARIES = (
     ("libyaml", r"yaml\.h", ("mesh/config/yaml.c",)),
     ("jansson", r"jansson\.h", ("mesh/config/json.c", "mesh/base/tls/jwt.c")),
     ("cjose", r"cjose/.*", ("mesh/base/tls/jwt.c",)),
+    ("SQLite", r"sqlite3\.h", ("mesh/features/cost/journal/database.c", "tests/sim/path/database_sim.c")),
     ("c-ares", r"ares\.h|ares_.*\.h", ("mesh/base/os/resolve_uv.c",)),
     (
         "protobuf-c",

@@ -59,8 +59,8 @@ jobs:
       - run: >-
           dnf install -y gcc meson pkgconf glibc-static protobuf-c-compiler libuv-devel openssl-devel
           libnghttp2-devel msgpack-devel libyaml-devel jansson-devel c-ares-devel protobuf-c-devel
-          cjose-devel llhttp-devel libcmocka-devel python3-pytest python3-cryptography python3-jwt
-          python3-pynacl openssl iproute nftables util-linux
+          cjose-devel llhttp-devel sqlite-devel libcmocka-devel python3-pytest python3-cryptography
+          python3-jwt python3-pynacl openssl iproute nftables util-linux
       - uses: actions/checkout@v4
         with:
           persist-credentials: false

@@ -5,7 +5,10 @@
 
 #include <gossamer/totals.h>
 
-#define RUN_TEXT 33 /* the id of a run: 32 hexadecimal digits, and a NUL */
+#define RUN_DIGITS 32 /* of the id of a run, which is hexadecimal, in lower case */
+#define RUN_TEXT (RUN_DIGITS + 1)
+
+bool run_is_id(struct gs_slice text);
 
 /* The journal and messages between nodes depend on the order of these three lists. */
 enum call_kind { CALL_TO_MODEL, CALL_TO_TOOL, CALL_TO_AGENT, CALL_KINDS };

@@ -103,6 +103,9 @@ void totals_clear(struct totals *t); /* frees all memory; the table stays usable
  * providers, services and callers. So no amount is lost. */
 void totals_add(struct totals *t, const struct totals_row *row);
 void totals_add_numbers(uint64_t to[static TOTALS], const uint64_t n[static TOTALS]);
+uint64_t totals_tokens(const uint64_t n[static TOTALS]); /* with the estimates */
+/* Orders the larger first: by money, then by tokens. */
+int totals_compare(const uint64_t a[static TOTALS], const uint64_t b[static TOTALS]);
 /* Keeps the `kept` largest values in one column, for example the 10 largest users, and merges the
  * rest into TOTALS_OTHERS. */
 void totals_fold(struct totals *t, enum totals_name name, size_t kept);

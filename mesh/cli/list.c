@@ -63,8 +63,8 @@ list_time_text(struct gs_arena *arena, double seconds, enum list_time form)
                            gs_slice_str(form == LIST_DATE_TIME ? text : strchr(text, ' ') + 1));
 }
 
-static const char *
-bytes_text(struct gs_arena *arena, double bytes)
+const char *
+list_bytes_text(struct gs_arena *arena, double bytes)
 {
     static const char *const units[] = { "B", "KiB", "MiB", "GiB", "TiB" };
     size_t unit = 0;
@@ -177,7 +177,7 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     case LIST_RATE:
         return rate_text(arena, number);
     case LIST_BYTES:
-        return bytes_text(arena, number);
+        return list_bytes_text(arena, number);
     case LIST_TOKENS:
         return tokens_text(arena, row, c->key);
     case LIST_AMOUNT:

@@ -74,6 +74,7 @@ void list_use_currency(const struct tree *root);
 /* Formats a duration, such as "45s", "3m20s", "5h10m" or "12d3h". */
 /* A latency: "1.2 ms", "3.4 s" or "2.1 min". */
 const char *list_ms_text(struct gs_arena *arena, double ms);
+const char *list_bytes_text(struct gs_arena *arena, double bytes); /* as LIST_BYTES */
 const char *list_age_text(struct gs_arena *arena, double seconds);
 enum list_time { LIST_DATE_TIME, LIST_CLOCK }; /* "2026-01-31 14:00:00", "14:00:00" */
 /* Formats a time, given in seconds since 1970, in the local time zone. */

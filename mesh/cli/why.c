@@ -13,6 +13,7 @@
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 #include "mesh/cli/traffic.h"
+#include "mesh/features/cost/command_run.h"
 #include "mesh/history/period.h"
 
 #define RECENT "5m"
@@ -572,6 +573,7 @@ run(struct invocation *in)
     bool has_period = given.period.since || given.period.until;
     bool is_recent = !id && !has_period && !given.open && a->format == CLI_TABLE;
     struct tree overdue = { .kind = TREE_SEQ };
+    struct tree *its_run = NULL;
     const struct tree *list;
     const char *period;
     int code;
@@ -580,6 +582,8 @@ run(struct invocation *in)
         return cli_refuse_both("why", "--slow", "an id");
     if (given.open && (given.slow || has_period))
         return cli_refuse_both("why", "--open", given.slow ? "--slow" : "a period");
+    if (id && !given.open)
+        its_run = command_run_fetch(a, id);
     code = fetch(a, id, is_recent ? &(struct list_period){ RECENT } : &given.period);
     if (code == CLI_GO_ON && is_recent && !given.slow)
         overdue = fetch_overdue(a);
@@ -587,10 +591,19 @@ run(struct invocation *in)
         is_recent = false;
         code = fetch(a, id, &given.period);
     }
+    if (code == CLI_GO_ON && its_run)
+        command_run_attach(a, its_run);
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list = tree_list(a->root, "why");
-    list_print_missing(a->root);
+    if (its_run) {
+        command_run_print(a, its_run);
+        if (list->count == 0)
+            return code;
+        (void)printf("\n");
+    } else {
+        list_print_missing(a->root);
+    }
     if (!id && !given.slow && !given.open) {
         struct traffic_refused refused =
             traffic_fetch_refused(a, given.service, given.ns,
@@ -655,7 +668,9 @@ const struct command cmd_why = {
         "in the x-request-id header of requests to services, and of responses that the proxy\n"
         "makes itself. Its beginning is enough. A trace id also works. For a slow request, this\n"
         "shows where its time went, and the other calls of its trace that nodes have kept.\n"
-        "An id also finds a request that is still open.",
+        "An id also finds a request that is still open.\n\n"
+        "The id of a run, from `gossamer cost --by run`, shows its calls to models, tools and\n"
+        "agents as a tree. Repetitions share a line, which has their sums; -o wide lists each.",
     .operands = { "[ID]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,

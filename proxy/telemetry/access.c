@@ -12,6 +12,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/log_queue.h>
 
+#include "proxy/agents/budgets/recording.h"
 #include "proxy/agents/calls/call.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/agents/inference/placement.h"
@@ -526,7 +527,12 @@ put_exchange(struct access_log *l, const struct exchange *x, enum access_state s
 {
     struct access_try last;
     struct access_entry e = entry_of(x, state, &last);
+    char user[SPENDING_VALUE_MAX + 1], run[RUN_TEXT];
 
+    if (x->is_recorded || x->call || exchange_is_to_holder(x)) {
+        e.account = recording_user_of(x, user);
+        e.run = recording_run_of(x, run);
+    }
     e.spent_ns = spent_ns;
     put_request(l, &e);
 }

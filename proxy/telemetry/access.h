@@ -80,9 +80,9 @@ struct access_entry {
     const struct access_try *tries, *last_try;
     /* The token usage of a call to a model; NULL for any other request. */
     const struct llm_usage *usage;
-    /* The header value, such as a user, under which a budget has counted the request; NULL:
-     * none. */
+    /* The user of a call, or the header value under which a budget has counted it; NULL: none. */
     const char *account;
+    const char *run;                   /* of a call to a model, a tool or an agent; NULL: none */
     const struct placement *placement; /* NULL unless the instances have models or slots */
     const char *tool; /* The name of the MCP tool that the request calls, or NULL. */
     uint32_t stat;    /* The index of the counters that count the request; NO_ID: none. */

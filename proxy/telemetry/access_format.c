@@ -257,8 +257,14 @@ write_text(struct gs_buf *out, const struct access_entry *e)
         if (e->usage->is_estimated)
             put_text(out, " usage=", GS_SLICE("estimated"));
     }
-    if (e->account)
-        put_text(out, " account=", gs_slice_str(e->account));
+    if (e->account) { /* a name with a space must not look like further fields */
+        bool is_quoted = strchr(e->account, ' ');
+
+        put_text(out, is_quoted ? " account=\"" : " account=", gs_slice_str(e->account));
+        (void)gs_buf_put_str(out, is_quoted ? "\"" : "");
+    }
+    if (e->run)
+        put_text(out, " run=", gs_slice_str(e->run));
     if (e->tool)
         put_text(out, " tool=", gs_slice_str(e->tool));
     if (e->details) {
@@ -403,6 +409,8 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         PUT(out, KEY("open") "true");
     if (e->account)
         put_member(out, KEY("account"), gs_slice_str(e->account));
+    if (e->run)
+        put_member(out, KEY("run"), gs_slice_str(e->run));
     if (e->tool)
         put_member(out, KEY("tool"), gs_slice_str(e->tool));
     if (e->placement && e->placement->queued_ns != 0)

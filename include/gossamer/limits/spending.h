@@ -95,8 +95,6 @@
 #define COST_RECENT_LIMITED_BYTES (4u << 20) /* The same for limited nodes. */
 /* What a block counts beyond its rows, there and in a report. So tiny blocks cannot be numerous. */
 #define COST_BLOCK_EXTRA_BYTES 2048
-/* Rows that may wait for the journal's next commit. Further calls are only in its sums. */
-#define JOURNAL_QUEUED_MAX 16384
 #define COST_GAPS_MAX 256 /* lines in which `cost` names a node whose last calls may be missing */
 /* Token buckets of rate limits per node, of 32 bytes each. Limits per header value have a second
  * table of the same size. gossamer_rate_limit_overflows_total rises when a table is too full. */
@@ -104,3 +102,20 @@
 /* In each window of a budget by user, this many users get an event at 80 %, and as many when they
  * have used it up. One further event reports that there are more. */
 #define SPENDING_EVENTS_MAX 20
+
+/* ---- the call journal ---- */
+
+#define JOURNAL_DAYS 35 /* days with calls that a node's call journal keeps */
+/* Bytes of the call journal's tables. With its write-ahead log, it stays below 256 MiB. */
+#define JOURNAL_TABLES_BYTES (232u << 20)
+/* Calls that may wait for the journal's next commit. Further ones are only in the totals. */
+#define JOURNAL_QUEUED_MAX 16384
+#define JOURNAL_PROCESSES 16   /* earlier processes of a node whose spending the journal restores */
+#define JOURNAL_RUNS_LISTED 50 /* runs that `cost --by run` lists */
+#define JOURNAL_CANDIDATES 128 /* runs that each node proposes for that list */
+/* Calls of one run that a node reports one by one. It merges further ones if they repeat. */
+#define JOURNAL_RUN_ROWS 2000
+#define JOURNAL_RUN_FOLDS 256             /* kinds of those further calls that stay apart */
+#define JOURNAL_RUN_LINES 5000            /* lines of `why RUN`; further calls are (others) */
+#define JOURNAL_RESPONSE_BYTES (3u << 20) /* of one node's response to a question */
+#define JOURNAL_INQUIRY_BYTES (32u << 20) /* of the responses of all nodes together */

@@ -1,7 +1,9 @@
 /* api.c - the routes that report what the mesh has spent, and the findings of `check`. The first
- * route is for operators, and the others are for other nodes (see ledger.c).
+ * two are for operators, and the others are for other nodes (see ledger.c).
  *
  *     GET /api/v1/cost[?since=&until=&by=&caller=...]   {"cost", "total", "missing", ...}
+ *     GET /api/v1/run?id=[&fold=]                       {"calls", "total", "missing", ...}
+ *     GET /api/v1/cost-journal?question=                see journal/inquiry.h
  *     GET /api/v1/cost-totals                           the blocks of this node
  *     GET /api/v1/cost-days[?day=]                      the digests of all days, or one day
  *     POST /api/v1/cost-copy?from=                      see successor.c
@@ -16,7 +18,9 @@
 #include "mesh/api/metrics.h"
 #include "mesh/api/params.h"
 #include "mesh/config/config.h"
+#include "mesh/features/cost/answer.h"
 #include "mesh/features/cost/ledger.h"
+#include "mesh/features/cost/runs.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
@@ -29,7 +33,7 @@
 static const char *const names[] = { "caller",   "service", "model", "user",
                                      "provider", "day",     "month" };
 
-/* ---- the question ---- */
+/* ---- the parameters ---- */
 
 /* Reads the parameter "since" or "until" as a day. "7d" means the last seven days, including today.
  * Without the parameter, *out keeps its value. Returns false if it has sent an error. */
@@ -45,9 +49,14 @@ read_bound(struct admin_call *c, const struct admin_request *r, const char *name
     if (gs_slice_ends(text, GS_SLICE("d")) &&
         gs_slice_to_u64(gs_slice_head(text, text.len - 1), &count) && count - 1 < today) {
         first = last = today + 1 - count;
+    } else if (gs_slice_eq_nocase(text, GS_SLICE("today"))) {
+        first = last = today;
+    } else if (gs_slice_eq_nocase(text, GS_SLICE("yesterday"))) {
+        first = last = today - 1;
     } else if (!block_read_days(text, &first, &last)) {
         admin_error(c, 400, "GS0400",
-                    "write a day such as 2026-01-31, a month such as 2026-01, or 7d for a week",
+                    "write a day such as 2026-01-31 or yesterday, a month such as 2026-01, or "
+                    "7d for a week",
                     "%s: \"%.*s\" is no day or month", name, GS_SLICE_FMT(text));
         return false;
     }
@@ -83,7 +92,8 @@ read_grouping(struct admin_call *c, const struct admin_request *r, struct days_q
             i++;
         if (i == GS_COUNT(names) || (i >= BY_DATE && q->by >> BY_DATE)) {
             admin_error(c, 400, "GS0400",
-                        "write some of caller, service, model, user and provider, and day or month",
+                        "write run, or some of caller, service, provider, model and user, and day "
+                        "or month",
                         "by: cannot group by \"%.*s\"", GS_SLICE_FMT(word));
             return false;
         }
@@ -94,20 +104,6 @@ read_grouping(struct admin_call *c, const struct admin_request *r, struct days_q
 }
 
 /* ---- the response ---- */
-
-static void
-put_numbers(struct json_out *j, const uint64_t n[static TOTALS])
-{
-    static const char *const keys[TOTALS_SHOWN] = {
-        "calls",          "input_tokens",           "cached_tokens",           "output_tokens",
-        "cost",           "estimated_input_tokens", "estimated_output_tokens", "estimated_cost",
-        "unpriced_tokens"
-    };
-
-    for (enum total i = 0; i < TOTALS_SHOWN; i++)
-        (i == TOTAL_COST || i == TOTAL_ESTIMATED_COST ? prices_put_json
-                                                      : json_ku64)(j, keys[i], totals_net(n, i));
-}
 
 /* Answers the cost query of an API request, and writes the resulting rows as JSON. It runs on a
  * thread of the pool, because there may be many rows. */
@@ -127,7 +123,7 @@ write_rows(struct ledger_job *job)
                 json_kslice(&j, names[k + (k == BY_DATE && q->by_month)],
                             q->result->rows.items[i]->names[k]);
         }
-        put_numbers(&j, q->result->rows.items[i]->n);
+        answer_put_numbers(&j, q->result->rows.items[i]->n);
         json_obj_end(&j);
     }
     json_arr_end(&j);
@@ -219,24 +215,22 @@ send_rows(struct ledger_job *job)
     const struct days_question *q = &job->questions[1];
     struct json_out *j = admin_json(job->admin);
     uint64_t sums[TOTALS] = { 0 };
-    char text[GS_TIME_TEXT];
 
     for (size_t i = 0; i < q->result->rows.count; i++)
         totals_add_numbers(sums, q->result->rows.items[i]->n);
-    json_kslice(j, "since", block_day_text(q->first, text));
-    json_kslice(j, "until", block_day_text(q->last, text));
-    prices_put_currency(j, snapshot_current(job->ledger->node->hub)->prices);
+    answer_put_period(j, q);
+    answer_put_currency(j, job->ledger->node);
     json_key(j, "cost");
     json_raw(j, gs_buf_slice(&job->out));
-    json_kobj(j, "total");
-    put_numbers(j, sums);
-    json_obj_end(j);
+    answer_put_total(j, sums);
+    if (job->has_others)
+        json_kbool(j, "has_other_users", true);
     totals_sort(&job->banned);
     json_karr(j, "banned");
     for (size_t i = 0; i < job->banned.rows.count; i++) {
         json_obj(j);
         json_kslice(j, "invite", job->banned.rows.items[i]->names[BY_CALLER]);
-        put_numbers(j, job->banned.rows.items[i]->n);
+        answer_put_numbers(j, job->banned.rows.items[i]->n);
         json_obj_end(j);
     }
     json_arr_end(j);
@@ -245,31 +239,104 @@ send_rows(struct ledger_job *job)
     admin_json_send(job->admin);
 }
 
+/* ---- the question ---- */
+
+struct recount { /* of a question whose users the daily totals have joined */
+    struct inquiry inquiry;
+    struct ledger_job *job;
+};
+
+static struct ledger_job *
+new_question(struct ledger *l, struct admin_call *c, const struct days_question *q,
+             void (*done)(struct ledger_job *j))
+{
+    struct ledger_job *job = ledger_job_new(l, write_rows, done);
+
+    job->admin = c;
+    job->questions[1] = *q;
+    job->questions[1].result = &job->results[1];
+    job->questions[1].banned = &job->banned;
+    job->questions[1].unknown = &job->unknown;
+    job->questions[1].has_others = &job->has_others;
+    return job;
+}
+
+static void
+on_users(struct inquiry *q)
+{
+    struct recount *r = GS_CONTAINER(q, struct recount, inquiry);
+
+    GS_VEC_EACH(const struct inquiry_answer, a, &q->answers)
+        (void)gs_buf_put_slice(&r->job->finer, gs_buf_slice(&a->bytes));
+    r->job->update.finer = gs_buf_slice(&r->job->finer);
+    ledger_job_start(r->job);
+    inquiry_fini(q);
+    gs_free(r);
+}
+
+/* The daily totals keep only each node's largest users. If that has affected the result, the
+ * question is answered once more, with the blocks of the journals, which have all users. */
+static void
+send_or_recount(struct ledger_job *first)
+{
+    struct ledger *l = first->ledger;
+    struct recount *r;
+
+    if (!first->has_others) {
+        send_rows(first);
+        return;
+    }
+    r = gs_alloc(sizeof(*r));
+    *r = (struct recount){ { { JOURNAL_USERS, first->questions[1] }, !first->survey, on_users },
+                           new_question(l, first->admin, &first->questions[1], send_rows) };
+    ledger_job_repeat(r->job, first);
+    inquiry_start(&l->inquirer, &r->inquiry);
+}
+
 void
 api_cost(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
     static const char *const known[] = { "since", "until", "by",       "caller", "service",
                                          "model", "user",  "provider", "stored", "with-banned" };
+    struct ledger *l = feature_state(n, GROUP);
+    struct gs_slice by = GS_SLICE("");
     struct days_question q = { 0 };
-    struct ledger_job *job;
     bool is_stored = false;
 
     if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "stored", &is_stored) ||
-        !read_period(c, r, ledger_today(n), &q) || !read_grouping(c, r, &q))
+        !read_period(c, r, ledger_today(n), &q))
         return;
-    for (enum totals_name i = 0; i < BY_DATE; i++)
+    for (enum totals_name i = 0; i < BY_DATE; i++) {
         (void)admin_query(r, names[i], &q.only[i]);
+        q.only[i].len = GS_MIN(q.only[i].len, (size_t)CALLER_NAME_MAX + 1); /* matches nothing */
+    }
     (void)admin_query(r, "with-banned", &q.with_banned);
-    job = ledger_job_new(feature_state(n, GROUP), write_rows, send_rows);
-    job->admin = c;
-    q.result = &job->results[1];
-    q.banned = &job->banned;
-    q.unknown = &job->unknown;
-    job->questions[1] = q;
-    if (is_stored)
-        ledger_job_refresh(job, false);
+    (void)admin_query(r, "by", &by);
+    if (gs_slice_eq(by, GS_SLICE("run")))
+        runs_list(&l->inquirer, c, &q, l->seed);
+    else if (!read_grouping(c, r, &q))
+        return;
+    else if (is_stored)
+        ledger_job_refresh(new_question(l, c, &q, send_or_recount), false);
     else
-        ledger_job_ask_all(job);
+        ledger_job_ask_all(new_question(l, c, &q, send_or_recount));
+}
+
+void
+api_run(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    static const char *const known[] = { "id", "fold" };
+    struct ledger *l = feature_state(n, GROUP);
+    struct gs_slice id = GS_SLICE("");
+    bool folds = true;
+
+    if (!params_known(c, r, known, GS_COUNT(known)) || !params_switch(c, r, "fold", &folds))
+        return;
+    if (admin_query(r, "id", &id) && run_is_id(id))
+        runs_show(&l->inquirer, c, id, folds, l->seed);
+    else
+        admin_error(c, 400, "GS0400", "gossamer cost --by run",
+                    "id: the id of a run has 32 hexadecimal digits, in lower case");
 }
 
 /* ---- for other nodes ---- */
@@ -287,6 +354,12 @@ api_cost_totals(struct node *n, struct admin_call *c, const struct admin_request
 
     ledger_serve_own(feature_state(n, GROUP), &out);
     admin_reply(c, 200, OCTETS, &out);
+}
+
+void
+api_cost_journal(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    inquirer_serve(&((struct ledger *)feature_state(n, GROUP))->inquirer, c, r);
 }
 
 static void
@@ -406,6 +479,7 @@ put_findings(struct check_lines *lines, const struct node *n)
     char day[GS_TIME_TEXT];
 
     put_unpriced(lines, l, prices);
+    call_journal_put_findings(l->inquirer.journal, lines);
     if (prices && prices->has_mixed_currencies)
         check_put(lines, GROUP, "cost-currency", CHECK_ERROR, "gossamer get pricing -o yaml",
                   "Pricing objects name different currencies, but their amounts are added up");

@@ -14,6 +14,21 @@
 #define MARK '\xff'
 #define MARK_NAME_MAX 127 /* so that its length is one byte */
 
+uint64_t
+block_node_of(const struct gs_id *node)
+{
+    return gs_hash(node, sizeof(*node), 0);
+}
+
+uint64_t
+block_day_of(const struct totals_row *row, uint64_t today)
+{
+    uint64_t day, last;
+
+    return row->names[BY_DATE].len > 0 && block_read_days(row->names[BY_DATE], &day, &last) ? day
+                                                                                            : today;
+}
+
 int
 block_compare_ids(const struct block_id *a, const struct block_id *b)
 {

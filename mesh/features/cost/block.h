@@ -48,6 +48,9 @@ struct block {
  * name. Returns whether b has changed. */
 bool block_ban(struct block *b, const struct invite_bans *bans);
 
+uint64_t block_node_of(const struct gs_id *node); /* for block_id.node */
+/* The day of a row that workers have counted. It is `today`, unless the row has a date. */
+uint64_t block_day_of(const struct totals_row *row, uint64_t today);
 int block_compare_ids(const struct block_id *a, const struct block_id *b); /* by day first */
 /* For qsort(). Orders blocks by their ids, and the copies of one block with the newest first. */
 int block_compare(const void *left, const void *right);

@@ -2,10 +2,11 @@
  * table or as CSV. */
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
+#include "mesh/features/cost/command_run.h"
 
 /* How many of the first columns hold names, such as the caller or the model. Rows can be grouped by
  * those columns. */
-#define NAMES 7
+#define NAMES 9
 
 static struct {
     const char *since, *until, *by, *caller, *service, *model, *user, *provider, *with_banned;
@@ -15,9 +16,9 @@ static struct {
 
 static const struct cli_option options[] = {
     { 0, "by", CLI_TEXT, &given.by, "NAMES",
-      "some of caller (the default), service, provider, model, user, day, month" },
+      "run, or some of caller, service, provider, model, user, day, month" },
     { 0, "since", CLI_TEXT, &given.since, "DAY",
-      "the first day: 2026-01-31, 2026-01, or 7d for a week" },
+      "the first day: 2026-01-31, yesterday, 2026-01, or 7d for a week" },
     { 0, "until", CLI_TEXT, &given.until, "DAY", "the last day or month" },
     { 0, "caller", CLI_TEXT, &given.caller, "NAME", "only this caller" },
     { 0, "service", CLI_TEXT, &given.service, "NAME", "only calls to this service" },
@@ -31,6 +32,8 @@ static const struct cli_option options[] = {
 };
 
 static const struct list_column columns[] = {
+    { "RUN", "run", LIST_TEXT, LIST_IF_PRESENT },
+    { "STARTED", "started", LIST_TEXT, LIST_IF_PRESENT },
     { "DAY", "day", LIST_TEXT, LIST_IF_PRESENT },
     { "MONTH", "month", LIST_TEXT, LIST_IF_PRESENT },
     { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },
@@ -120,7 +123,12 @@ show(struct invocation *in)
     rows = tree_list(a->root, "cost");
     banned = tree_list(a->root, "banned");
     unknown = tree_list(a->root, "unknown");
-    if (rows->count + banned->count + unknown->count == 0)
+    if (rows->count == 0 && tree_find(a->root, "has_more"))
+        (void)fprintf(stderr,
+                      "no run matches from %s to %s; a call belongs to a run if it has the header "
+                      "traceparent, or comes from gossamer exec\n",
+                      tree_text(a->root, "since"), tree_text(a->root, "until"));
+    else if (rows->count + banned->count + unknown->count == 0)
         (void)fprintf(stderr, "there are no %s from %s to %s; --since takes an earlier day\n",
                       given.caller || given.service || given.provider || given.model || given.user
                           ? "calls with these names"
@@ -149,6 +157,13 @@ show(struct invocation *in)
                       "tier: %s, %s (%s)\n",
                       tree_text(row, "model"), tree_text(row, "tier"), tree_text(row, "calls"));
     }
+    if (tree_is(a->root, "has_more", "true"))
+        (void)fprintf(stderr, "these are the %zu dearest runs, and the total is theirs\n",
+                      rows->count);
+    if (given.user && tree_is(a->root, "has_other_users", "true"))
+        (void)fprintf(stderr, "further calls of this user may be among the (others) of --by user, "
+                              "on days for which a node has no journal\n");
+    command_run_print_extent(a, a->root);
     list_print_missing(a->root);
     if (tree_text(a->root, "disk_error"))
         (void)fprintf(stderr, "days may be missing: %s\n", tree_text(a->root, "disk_error"));
@@ -162,8 +177,10 @@ const struct command cmd_cost = {
         "Show the tokens and the money that the whole mesh has spent on models. The default is\n"
         "this month, and the last 13 months are kept. Days are in UTC.\n\n"
         "The prices are those of the Pricing objects at the time of each call. ~ marks an\n"
-        "estimate; -o csv has the estimated part by itself. INPUT includes CACHED. A node\n"
-        "keeps its 100 largest users of each day, and a holder more; the rest are (others).",
+        "estimate; -o csv has the estimated part by itself. INPUT includes CACHED. The\n"
+        "default of --by is caller.\n\n"
+        "--by run lists the dearest runs of the last 35 days, and `gossamer why RUN` shows one.\n"
+        "Before those days, each node has only its 100 largest users, and the rest are (others).",
     CLI_OPTIONS(options),
     .shared = CLI_ONLY_SOCKET,
     .run = show,

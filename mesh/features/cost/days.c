@@ -268,8 +268,8 @@ write_day(struct days *d, uint64_t day, const struct blocks *all, struct gs_why 
 
 /* ---- questions ---- */
 
-static bool
-is_asked(const struct days_question *q, const struct totals_row *row)
+bool
+days_is_asked(const struct days_question *q, const struct totals_row *row)
 {
     for (enum totals_name i = 0; i < BY_DATE; i++) {
         struct gs_slice name = row->names[i];
@@ -318,13 +318,43 @@ add_part(struct part *p)
     totals_clear(&p->rows);
 }
 
+static const struct block *
+find_copy(const struct blocks *in, const struct block *b)
+{
+    size_t at = GS_VEC_LOWER_BOUND(in, item, block_compare_ids(&item->id, &b->id) < 0);
+
+    return at < in->count && block_compare_ids(&in->items[at].id, &b->id) == 0 ? &in->items[at]
+                                                                               : NULL;
+}
+
+static bool
+may_hide_user(const struct days_question *q, struct totals_row row)
+{
+    if (!gs_slice_eq(row.names[BY_USER], GS_SLICE(TOTALS_OTHERS)))
+        return false;
+    row.names[BY_USER] = q->only[BY_USER];
+    return (q->only[BY_USER].len > 0 || q->by >> BY_USER & 1) && days_is_asked(q, &row);
+}
+
+/* A report may have made the stored block newer than both copies, which are as new as the
+ * question. */
+static struct block
+finest_of(const struct block *b, const struct blocks *fresh, const struct blocks *finer)
+{
+    const struct block *copy = find_copy(finer, b), *asked = find_copy(fresh, b) ?: b;
+    struct block finest = *b;
+
+    if (copy && copy->calls >= (asked->calls & ~BLOCK_BANNED))
+        finest.rows = copy->rows;
+    return finest;
+}
+
 /* Adds the rows of b that the question asks for to `out`. */
 static void
 answer(const struct days_question *q, const struct block *b, const struct blocks *fresh,
        struct totals *out)
 {
-    size_t at = GS_VEC_LOWER_BOUND(fresh, item, block_compare_ids(&item->id, &b->id) < 0);
-    bool is_fresh = at < fresh->count && block_compare_ids(&fresh->items[at].id, &b->id) == 0;
+    bool is_fresh = find_copy(fresh, b);
     bool is_apart = is_left_out(q, b);
     char text[GS_TIME_TEXT];
     struct gs_slice date = block_day_text(b->id.day, text), rest = b->rows;
@@ -337,7 +367,9 @@ answer(const struct days_question *q, const struct block *b, const struct blocks
         totals_add(q->gaps, &(struct totals_row){ { [BY_CALLER] = b->open_on, [BY_DATE] = date },
                                                   { [TOTAL_COST] = b->id.invite == 0 } });
     while (block_next_row(&rest, &row)) {
-        if (!is_asked(q, &row))
+        if (q->has_others && !is_apart && may_hide_user(q, row))
+            *q->has_others = true;
+        if (!days_is_asked(q, &row))
             continue;
         if (q->unknown && !is_apart && (totals_is_unknown(&row) || totals_is_tier(&row))) {
             totals_add(q->unknown, &(struct totals_row){ { [BY_MODEL] = row.names[BY_MODEL] },
@@ -364,7 +396,7 @@ is_in_question(const struct days_update *u, uint64_t day)
  * `all` has the day's new blocks, and the stored ones are added to it. */
 static void
 update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *all,
-           const struct blocks *fresh, struct parts *parts)
+           const struct blocks *fresh, const struct blocks *finer, struct parts *parts)
 {
     bool has_news = all->count > 0, is_readable, may_write;
     GS_ARENA_LOCAL(arena, 4096);
@@ -383,8 +415,9 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
     GS_VEC_EACH(const struct block, b, all) {
         for (size_t k = 0; k < u->question_count; k++) {
             const struct days_question *q = &u->questions[k];
+            struct block used = k + 1 == u->question_count ? finest_of(b, fresh, finer) : *b;
 
-            answer(q, b, fresh,
+            answer(q, &used, fresh,
                    b->id.invite ? get_part(parts, b->id.invite + k, q->result) : q->result);
         }
     }
@@ -393,7 +426,7 @@ update_day(struct days *d, struct days_update *u, uint64_t day, struct blocks *a
 void
 days_update(struct days *d, struct days_update *u)
 {
-    struct blocks fresh = { NULL }, all = { NULL };
+    struct blocks fresh = { NULL }, finer = { NULL }, all = { NULL };
     struct parts parts = { NULL };
     uint64_t digest = 0;
     bool has_new_bans;
@@ -404,6 +437,8 @@ days_update(struct days *d, struct days_update *u)
     list_once(d);
     read_blocks(u->blocks, 0, u->today + 1, &fresh);
     keep_newest(&fresh);
+    read_blocks(u->finer, 0, u->today + 1, &finer);
+    keep_newest(&finer);
     for (size_t at = 0, day = 0;; day++) { /* each day that is stored or has new blocks */
         size_t next = index_of(d, day);
 
@@ -415,7 +450,7 @@ days_update(struct days *d, struct days_update *u)
         for (all.count = 0; at < fresh.count && fresh.items[at].id.day == day; at++)
             *GS_VEC_PUSH(&all) = fresh.items[at];
         if ((all.count > 0 || has_new_bans || is_in_question(u, day)) && !is_too_old(d, day))
-            update_day(d, u, day, &all, &fresh, &parts);
+            update_day(d, u, day, &all, &fresh, &finer, &parts);
     }
     for (size_t i = 0; i < parts.count; i++)
         add_part(&parts.items[i]);
@@ -423,6 +458,7 @@ days_update(struct days *d, struct days_update *u)
     gs_free(parts.items);
     u->has_days = d->stored.count > 0;
     gs_free(fresh.items);
+    gs_free(finer.items);
     gs_free(all.items);
 }
 

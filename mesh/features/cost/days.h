@@ -32,7 +32,12 @@ struct days_question {
     /* If this is not NULL, it gets the rows of TOTALS_UNKNOWN and TOTALS_TIER instead of `result`,
      * by BY_MODEL. */
     struct totals *unknown;
+    /* If this is not NULL, it is set if the question is about users, and calls of users that were
+     * joined into TOTALS_OTHERS may belong to its result. */
+    bool *has_others;
 };
+
+bool days_is_asked(const struct days_question *q, const struct totals_row *row); /* by q->only */
 
 struct days_update {
     /* Encoded blocks, in any order. A block replaces its stored copy if it is newer. */
@@ -44,6 +49,9 @@ struct days_update {
     const struct days_question *questions;
     size_t question_count;
     struct invite_bans bans; /* the blocks of these invites are marked, on all days */
+    /* Copies of blocks that have more users, but only what the last question needs. That question
+     * uses them unless they lack calls. They are not stored. */
+    struct gs_slice finer;
     /* Set by days_update(). */
     struct gs_why error; /* the error of reading or writing a file; empty if there was none */
     uint64_t cut_day;    /* a day whose blocks were too large, so that some are left out; 0: none */

@@ -1,7 +1,7 @@
 /* ledger.c - keeps the totals of what this node has spent on models, reports them to the keepers,
  * and fetches those of the other nodes. Start reading at on_timer().
  *
- *     workers ─▶ this node's blocks ─▶ saved with the history
+ *     workers ─▶ this node's blocks ─▶ saved with the history, and with the call journal
  *                      │ every 10 s, and when the node stops
  *     reports ─────────┴─▶ recent ─┬─▶ the keepers
  *     rounds and questions ────────┴─▶ state_dir/costs
@@ -39,12 +39,6 @@
 #define QUESTION_WAIT_MS 1500
 #define ROUND_WAIT_MS 10000
 #define WITNESS_MS 3000 /* a full node that is up responds to a new process within this time */
-
-static uint64_t
-node_number(const struct gs_id *id)
-{
-    return gs_hash(id, sizeof(*id), 0);
-}
 
 uint64_t
 ledger_today(const struct node *n)
@@ -90,8 +84,8 @@ own_day(struct ledger *l, uint64_t day, uint64_t nonce)
     if (l->own.count > 0)
         totals_fold(&l->own.items[l->own.count - 1].all, BY_USER, users_kept(l));
     o = GS_VEC_PUSH(&l->own);
-    *o = (struct own_day){ { day, terms_share(&l->node->config->invite), node_number(&l->node->id),
-                             nonce } };
+    *o = (struct own_day){ { day, terms_share(&l->node->config->invite),
+                             block_node_of(&l->node->id), nonce } };
     totals_init(&o->all, COST_ROWS_MAX, l->seed);
     totals_init(&o->unsaved, COST_ROWS_MAX, l->seed);
     return o;
@@ -123,6 +117,18 @@ close_current(struct ledger *l)
     l->current.nonce = 0;
 }
 
+/* A correction belongs to the day of its call. This process has no open block for another day. */
+static void
+add_spent(struct ledger *l, struct totals_row row)
+{
+    struct own_day *o = own_day(l, block_day_of(&row, l->current.day), l->current.nonce);
+
+    row.names[BY_DATE] = GS_SLICE_NONE;
+    add_row(o, &row, false);
+    o->is_closed |= o->id.day != l->current.day;
+    call_journal_add_sum(l->inquirer.journal, o->id, &row);
+}
+
 /* The first calls wait for the comparison of clocks, or they might count for a wrong day. */
 static bool
 awaits_clock(const struct ledger *l)
@@ -150,7 +156,7 @@ ledger_collect(struct ledger *l)
     if (spent.rows.count > 0 && l->current.nonce == 0)
         l->current = (struct block_id){ day, .nonce = (uint32_t)gs_rng_seed_from_system() | 1 };
     for (size_t i = 0; i < spent.rows.count; i++)
-        add_row(own_day(l, day, l->current.nonce), spent.rows.items[i], false);
+        add_spent(l, *spent.rows.items[i]);
     totals_clear(&spent);
 }
 
@@ -249,15 +255,67 @@ ledger_load(void *self, struct gs_slice bytes, bool is_saved)
                      b.calls);
             continue;
         }
-        while (b.id.node == node_number(&l->node->id) && block_next_row(&b.rows, &row))
+        while (b.id.node == block_node_of(&l->node->id) && block_next_row(&b.rows, &row))
             add_row(own_day(l, b.id.day, b.id.nonce), &row, is_saved);
-        if (b.id.node == node_number(&l->node->id) && b.open_on.len == 0)
+        if (b.id.node == block_node_of(&l->node->id) && b.open_on.len == 0)
             close_block(l, b.id);
-        if (b.id.node != node_number(&l->node->id) && !is_saved) /* from save_foreign() */
+        if (b.id.node != block_node_of(&l->node->id) && !is_saved) /* from save_foreign() */
             l->has_unwritten |= recent_put(&l->recent, &b);
     }
     l->report_ms = 0;
     keepers_hurry(&l->keepers);
+}
+
+static bool
+collect_for_journal(void *ledger)
+{
+    ledger_collect(ledger);
+    return !awaits_clock(ledger);
+}
+
+/* The journal has a block's whole content, and the history may lack its last 10 s. The difference
+ * is not added to `unsaved`, because the next process finds it in the journal again. */
+static void
+on_recovered(struct journal_read *r)
+{
+    struct ledger *l = GS_CONTAINER(r, struct ledger, recovering);
+    struct block b;
+
+    for (struct gs_slice rest = gs_buf_slice(&r->out); block_next(&rest, &b);) {
+        struct own_day *o;
+
+        if (l->node->duty != NODE_ACTIVE || b.id.node != l->recent.node ||
+            b.id.invite != terms_share(&l->node->config->invite))
+            continue;
+        o = own_day(l, b.id.day, b.id.nonce);
+        totals_clear(&o->all);
+        block_add_rows(&b, &o->all);
+        o->is_reported = false;
+        l->has_new_block = true;
+        l->report_ms = 0;
+        keepers_hurry(&l->keepers);
+    }
+    gs_buf_fini(&r->out);
+    gs_free(l->recovery.known.items);
+}
+
+/* Adds what killed processes of this node have spent, to the totals and to the budgets. */
+static void
+recover(struct ledger *l, void (*read)(struct call_journal *j, struct journal_read *r))
+{
+    l->has_recovered = true;
+    l->recovery = (struct store_recovery){ .seed = l->seed,
+                                           .now_ms = l->node->loop->now_ms,
+                                           .spending = l->node->spending };
+    GS_VEC_EACH(const struct own_day, o, &l->own) {
+        struct block *known = GS_VEC_PUSH(&l->recovery.known);
+
+        *known = (struct block){ o->id };
+        for (size_t i = 0; i < o->all.rows.count; i++)
+            known->calls += totals_changes(o->all.rows.items[i]->n);
+    }
+    l->recovering = (struct journal_read){ NULL, &l->recovery, on_recovered };
+    read(l->inquirer.journal, &l->recovering);
 }
 
 void
@@ -343,6 +401,7 @@ on_done(struct gs_work *w)
         totals_clear(&j->results[i]);
     survey_free(j->survey);
     gs_buf_fini(&j->in);
+    gs_buf_fini(&j->finer);
     gs_buf_fini(&j->out);
     gs_free(j);
 }
@@ -356,6 +415,7 @@ ledger_job_new(struct ledger *l, void (*run)(struct ledger_job *j),
     *j = (struct ledger_job){ { on_run, on_done }, .ledger = l, .run = run, .done = done };
     gs_list_init(&j->link);
     gs_buf_init(&j->in, BLOCKS_BYTES_MAX);
+    gs_buf_init(&j->finer, BLOCKS_BYTES_MAX);
     gs_buf_init(&j->unwritten, BLOCKS_BYTES_MAX);
     totals_init(&j->gaps, COST_GAPS_MAX, l->seed);
     totals_init(&j->banned, COST_ROWS_MAX, l->seed);
@@ -388,6 +448,19 @@ ledger_job_update(struct ledger_job *j)
 {
     j->update.blocks = gs_buf_slice(&j->in);
     days_update(j->ledger->days, &j->update);
+}
+
+void
+ledger_job_repeat(struct ledger_job *j, struct ledger_job *first)
+{
+    (void)gs_buf_put_slice(&j->in, gs_buf_slice(&first->in));
+    j->questions[0] = first->questions[0];
+    j->questions[0].result = &j->results[0];
+    j->questions[1].gaps = first->questions[1].gaps ? &j->gaps : NULL;
+    j->update.question_count = first->update.question_count;
+    j->is_early = first->is_early;
+    j->survey = first->survey;
+    first->survey = NULL;
 }
 
 /* ---- asking other nodes ---- */
@@ -436,7 +509,7 @@ put_limited(struct ledger *l, const struct roster_node *from, struct block b, st
             totals_add(&t, &row);
     }
     b.id.invite = terms_share(&from->terms);
-    b.id.node = node_number(&from->id);
+    b.id.node = block_node_of(&from->id);
     fits = put_totals(l, b.id, b.open_on.len > 0 ? from->name : GS_SLICE_NONE, &t, out);
     totals_clear(&t);
     return fits;
@@ -792,6 +865,8 @@ on_timer(struct gs_timer *t)
     else if (l->has_days || l->own.count > 0 || llabs(mesh_clock_error_ms(l->clock)) > TICK_MS)
         mesh_clock_check(l->clock);
     ledger_collect(l);
+    if (!l->has_recovered && l->node->old_processes == 0)
+        recover(l, l->ticks == 0 ? call_journal_read_now : call_journal_read);
     while (l->own.count > 0 && l->own.items[0].is_reported &&
            l->own.items[0].id.day + RECENT_DAYS < ledger_today(l->node))
         drop_oldest(l);
@@ -815,12 +890,15 @@ ledger_new(struct node *n)
     struct ledger *l = gs_zalloc(sizeof(*l));
 
     l->node = n;
-    l->recent.node = node_number(&n->id);
+    l->recent.node = block_node_of(&n->id);
     l->clock = &((struct budgets *)feature_state(n, budgets_feature.name))->clock;
     l->seed = gs_rng_seed_from_system();
-    l->offset_ms = node_number(&n->id) % HOUR_MS;
+    l->offset_ms = block_node_of(&n->id) % HOUR_MS;
     l->days = days_new(n->config->state_dir, l->seed);
     totals_init(&l->models, COST_ROWS_MAX, l->seed);
+    l->inquirer = (struct inquirer){ n, call_journal_new(&(struct call_journal_options){
+                                            n, l->seed, collect_for_journal, l }) };
+    gs_list_init(&l->inquirer.running);
     l->identity.changed = on_identity;
     gs_list_init(&l->identity.link);
     gs_list_init(&l->jobs);
@@ -841,6 +919,7 @@ ledger_start_rounds(void *self)
     keepers_open(&l->keepers, l->node, &topic);
     l->witness_until_ms = l->node->loop->now_ms + WITNESS_MS;
     gs_list_push_back(&l->node->identity->watches, &l->identity.link);
+    call_journal_start(l->inquirer.journal);
     on_timer(&l->timer);
 }
 
@@ -852,6 +931,7 @@ ledger_stop(void *self)
     struct ledger *l = self;
 
     l->is_stopped = true;
+    inquirer_stop(&l->inquirer);
     gs_list_remove(&l->identity.link);
     gs_loop_disarm(l->node->loop, &l->timer);
     while (!gs_list_empty(&l->asking)) {
@@ -900,6 +980,7 @@ ledger_on_drained(void *self)
     gs_wake_close(l->first_call);
     l->first_call = NULL;
     close_last_block(l);
+    call_journal_stop(l->inquirer.journal);
     keepers_close(&l->keepers);
     if (l->recent.blocks.count > 0)
         ledger_job_start(ledger_job_new(l, NULL, NULL));
@@ -929,5 +1010,6 @@ ledger_free(void *self)
     recent_fini(&l->recent);
     totals_clear(&l->models);
     days_free(l->days);
+    call_journal_free(l->inquirer.journal);
     gs_free(l);
 }

@@ -7,6 +7,7 @@
 
 #include "mesh/features/budgets/budgets.h"
 #include "mesh/features/cost/days.h"
+#include "mesh/features/cost/journal/inquiry.h"
 #include "mesh/features/cost/recent.h"
 #include "mesh/node/feature.h"
 
@@ -52,6 +53,11 @@ struct ledger {
     struct mesh_clock *clock; /* that of the budgets */
     struct gs_wake *first_call;
     bool has_new_block; /* its first call is not on the disk yet */
+    struct inquirer inquirer;
+    /* The calls of killed processes are read from the journal once no older process runs. */
+    bool has_recovered;
+    struct store_recovery recovery;
+    struct journal_read recovering;
     struct recent recent;
     struct keepers keepers;
     struct succession succession;
@@ -111,6 +117,8 @@ struct ledger_job { /* all work on the disk is such a job */
     struct days_question questions[2];
     struct totals results[2];
     struct totals gaps, banned, unknown; /* of questions[1] */
+    bool has_others;                     /* likewise */
+    struct gs_buf finer;                 /* for update.finer */
     bool is_early;                       /* the question did not wait for the end of the round */
     struct admin_call *admin;
     /* The job has no question. It reports to the node `leaver` whether we have its days. */
@@ -148,6 +156,8 @@ void ledger_job_start(struct ledger_job *j);
 void ledger_job_refresh(struct ledger_job *j, bool asks_others);
 /* Like ledger_job_refresh() with asks_others, but first fetches what the keepers have stored. */
 void ledger_job_ask_all(struct ledger_job *j);
+/* Gives j what other nodes have sent for the question of `first`, which is done. */
+void ledger_job_repeat(struct ledger_job *j, struct ledger_job *first);
 /* Fetches the days of the node j->leaver, sets j->has_copied, and then starts the job. */
 void ledger_job_copy(struct ledger_job *j);
 /* Merges the cost totals in j->in into the stored days, and answers j->questions. */

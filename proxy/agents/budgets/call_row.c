@@ -4,6 +4,13 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/shared.h>
 
+bool
+run_is_id(struct gs_slice text)
+{
+    return text.len == RUN_DIGITS &&
+           GS_ALL(i, text.len, text.ptr[i] && strchr("0123456789abcdef", text.ptr[i]));
+}
+
 struct call_row *
 call_row_copy(const struct call_row *row)
 {

@@ -190,5 +190,6 @@ recording_end(struct exchange *x)
                            x->time.started_ns, &r);
     else
         return;
+    x->is_recorded = true;
     recording_add(x->worker->proxy, &r.row);
 }

@@ -119,11 +119,17 @@ put_row(struct totals *t, const struct totals_row *from)
     totals_add_numbers(row->n, from->n);
 }
 
-static uint64_t
-tokens_of(const struct totals_row *r)
+uint64_t
+totals_tokens(const uint64_t n[static TOTALS])
 {
-    return plus(plus(r->n[TOTAL_INPUT], r->n[TOTAL_OUTPUT]),
-                plus(r->n[TOTAL_ESTIMATED_INPUT], r->n[TOTAL_ESTIMATED_OUTPUT]));
+    return plus(plus(n[TOTAL_INPUT], n[TOTAL_OUTPUT]),
+                plus(n[TOTAL_ESTIMATED_INPUT], n[TOTAL_ESTIMATED_OUTPUT]));
+}
+
+int
+totals_compare(const uint64_t a[static TOTALS], const uint64_t b[static TOTALS])
+{
+    return GS_CMP(totals_cost(b), totals_cost(a)) ?: GS_CMP(totals_tokens(b), totals_tokens(a));
 }
 
 static int
@@ -131,12 +137,8 @@ compare_rows(const void *left, const void *right)
 {
     const struct totals_row *a = *(struct totals_row *const *)left;
     const struct totals_row *b = *(struct totals_row *const *)right;
-    uint64_t cost_a = plus(a->n[TOTAL_COST], totals_net(a->n, TOTAL_ESTIMATED_COST));
-    uint64_t cost_b = plus(b->n[TOTAL_COST], totals_net(b->n, TOTAL_ESTIMATED_COST));
-    int order = gs_slice_cmp(a->names[BY_DATE], b->names[BY_DATE]);
+    int order = gs_slice_cmp(a->names[BY_DATE], b->names[BY_DATE]) ?: totals_compare(a->n, b->n);
 
-    order = order ?: (cost_a < cost_b) - (cost_a > cost_b);
-    order = order ?: (tokens_of(a) < tokens_of(b)) - (tokens_of(a) > tokens_of(b));
     for (enum totals_name i = 0; i < TOTALS_NAMES; i++)
         order = order ?: gs_slice_cmp(a->names[i], b->names[i]);
     return order;

@@ -61,6 +61,23 @@ disk_put(struct machine *m, const char *path, struct gs_slice bytes)
     f->writes++;
 }
 
+char *
+disk_resize(struct machine *m, const char *path, size_t len)
+{
+    struct file *f;
+    char *bytes;
+
+    if (!find(m, path))
+        disk_put(m, path, GS_SLICE(""));
+    f = find(m, path);
+    bytes = gs_realloc((char *)(uintptr_t)f->bytes.ptr, len + 1);
+    if (len > f->bytes.len)
+        memset(bytes + f->bytes.len, 0, len - f->bytes.len);
+    f->bytes = gs_slice(bytes, len);
+    f->writes++;
+    return bytes;
+}
+
 struct gs_slice
 disk_get(struct machine *m, const char *path)
 {

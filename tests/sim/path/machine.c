@@ -44,6 +44,7 @@ machines_start(uint64_t seed, uint32_t count)
     GS_ASSERT(m->count == 0);
     *m = (struct machines){ .now_ns = BEGIN_NS, .count = count, .delay_ns = 100000 };
     queue_start(&m->queue);
+    disk_serve_databases();
     trace_init(&m->trace, TRACE_NONE, NULL);
     gs_rng_init(&m->links, seed ^ 1);
     gs_rng_init(&m->system, seed ^ 2);

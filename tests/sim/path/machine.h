@@ -99,8 +99,11 @@ void machines_cut(struct machine *from, struct machine *to, bool cut);
 
 void disk_put(struct machine *m, const char *path, struct gs_slice bytes);
 struct gs_slice disk_get(struct machine *m, const char *path); /* empty: not found */
-void disk_lose(struct machine *m);                             /* delete all files */
-void disk_clone(struct machine *to, struct machine *from);     /* replace all files */
+/* Cuts or extends a file, which it creates if needed. Returns its bytes, for writing. */
+char *disk_resize(struct machine *m, const char *path, size_t len);
+void disk_serve_databases(void);                           /* SQLite uses these disks from now on */
+void disk_lose(struct machine *m);                         /* delete all files */
+void disk_clone(struct machine *to, struct machine *from); /* replace all files */
 void disk_unlock(struct machine *m); /* release the locks of killed processes */
 
 /* ---- loops (loop_sim.c) ---- */

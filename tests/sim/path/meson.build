@@ -3,6 +3,7 @@
 machines_lib = static_library('machines',
     files(
         'channel_sim.c',
+        'database_sim.c',
         'file_sim.c',
         'interfaces_sim.c',
         'listener_sim.c',
@@ -17,7 +18,7 @@ machines_lib = static_library('machines',
         '../queue.c',
         '../trace.c',
     ),
-    dependencies: base_portable_dep)
+    dependencies: [base_portable_dep, sqlite_dep])
 
 path_lib = static_library('path',
     files(
