@@ -83,6 +83,7 @@ mesh_sources = files(
     'features/cost/journal/store_read.c',
     'features/cost/journal/store_write.c',
     'features/cost/ledger.c',
+    'features/cost/own.c',
     'features/cost/recent.c',
     'features/cost/run_tree.c',
     'features/cost/runs.c',
