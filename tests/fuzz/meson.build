@@ -23,6 +23,8 @@ fuzz_targets = {
     'evidence': mesh_dep,
     'health': mesh_dep,
     'hosts': mesh_dep,
+    'journal': mesh_dep,
+    'key_mask': proxy_dep,
     'invites': mesh_dep,
     'jwt': [model_dep, proxy_dep],
     'keys': mesh_dep,

@@ -216,6 +216,7 @@ unit_tests = {
     'spending': proxy_dep,
     'reservations': proxy_dep,
     'cost': mesh_dep,
+    'call_journal': mesh_dep,
     'traffic': [config_dep, model_dep],
     'vectors': mesh_dep,
     'wire': gossip_dep,

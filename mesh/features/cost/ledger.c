@@ -199,9 +199,9 @@ read_all(void *job, const struct survey_answer *a, size_t *at GS_UNUSED, size_t 
     return SURVEY_END;
 }
 
-/* Like own_put_totals(), for a block from a limited node. Such a node may report only its own calls. So
- * we replace the ids in the block with those of the sender and its invite, and keep only the rows
- * of callers that the invite allows. */
+/* Like own_put_totals(), for a block from a limited node. Such a node may report only its own
+ * calls. So we replace the ids in the block with those of the sender and its invite, and keep only
+ * the rows of callers that the invite allows. */
 static bool
 put_limited(struct ledger *l, const struct roster_node *from, struct block b, struct gs_buf *out)
 {
@@ -573,7 +573,7 @@ on_timer(struct gs_timer *t)
     else if (l->has_days || l->own.count > 0 || llabs(mesh_clock_error_ms(l->clock)) > TICK_MS)
         mesh_clock_check(l->clock);
     ledger_collect(l);
-    if (!l->has_recovered && l->node->old_processes == 0)
+    if (l->ticks == 0 || (!l->has_recovered && l->node->old_processes == 0))
         own_recover(l, l->ticks == 0 ? call_journal_read_now : call_journal_read);
     while (l->own.count > 0 && l->own.items[0].is_reported &&
            l->own.items[0].id.day + RECENT_DAYS < ledger_today(l->node))

@@ -54,7 +54,8 @@ struct ledger {
     struct gs_wake *first_call;
     bool has_new_block; /* its first call is not on the disk yet */
     struct inquirer inquirer;
-    /* The calls of killed processes are read from the journal once no older process runs. */
+    /* The calls of killed processes are read from the journal at the start, and again once no
+     * older process runs. */
     bool has_recovered;
     struct store_recovery recovery;
     struct journal_read recovering;

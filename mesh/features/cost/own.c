@@ -246,26 +246,23 @@ own_collect_for_journal(void *ledger)
     return !own_awaits_clock(ledger);
 }
 
-/* The journal has a block's whole content, and the history may lack its last 10 s. The difference
- * is not added to `unsaved`, because the next process finds it in the journal again. */
+/* The journal has a block's whole content, and the history may lack its last 10 s. So the journal's
+ * copy is reported like any newer one. It stays out of l->own, to which a replaced process may still
+ * add its last calls. */
 static void
 on_recovered(struct journal_read *r)
 {
     struct ledger *l = GS_CONTAINER(r, struct ledger, recovering);
+    struct totals t;
     struct block b;
 
+    totals_init(&t, COST_ROWS_MAX, l->seed);
     for (struct gs_slice rest = gs_buf_slice(&r->out); block_next(&rest, &b);) {
-        struct own_day *o;
-
-        if (l->node->duty != NODE_ACTIVE || b.id.node != l->recent.node ||
-            b.id.invite != terms_share(&l->node->config->invite))
+        if (b.id.node != l->recent.node || b.id.invite != terms_share(&l->node->config->invite))
             continue;
-        o = own_day(l, b.id.day, b.id.nonce);
-        totals_clear(&o->all);
-        block_add_rows(&b, &o->all);
-        o->is_reported = false;
-        l->has_new_block = true;
-        l->report_ms = 0;
+        block_add_rows(&b, &t);
+        l->has_unwritten |= own_put_totals(l, b.id, gs_slice_str(l->node->config->node), &t, NULL);
+        totals_clear(&t);
         keepers_hurry(&l->keepers);
     }
     gs_buf_fini(&r->out);
@@ -276,7 +273,7 @@ on_recovered(struct journal_read *r)
 void
 own_recover(struct ledger *l, void (*read)(struct call_journal *j, struct journal_read *r))
 {
-    l->has_recovered = true;
+    l->has_recovered = l->ticks > 0;
     l->recovery = (struct store_recovery){ .seed = l->seed,
                                            .now_ms = l->node->loop->now_ms,
                                            .spending = l->node->spending };
