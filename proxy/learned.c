@@ -41,9 +41,10 @@ enum kind {
     /* The rest of what judgement.h has recorded about an endpoint, with the same key. */
     COLLAPSE = 14,
     STRAIN = 15,
-    PACE = 16,        /* see pace_item() */
-    KIND_PACE = 17,   /* the same for one kind of call; the key is that of pace.h */
-    LONG_ANSWER = 18, /* an item of proxy.long_answers and of last_answers_ms, by its index */
+    PACE = 16,          /* see pace_item() */
+    KIND_PACE = 17,     /* the same for one kind of call; the key is that of pace.h */
+    LONG_ANSWER = 18,   /* an item of proxy.long_answers and of last_answers_ms, by its index */
+    BUDGET_SOURCE = 19, /* see spending_succeed() */
 };
 
 #define RATE_UNITS 1e6
@@ -169,6 +170,8 @@ proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
 
     export_names(p, out);
     put(out, (struct item){ RATE_SECRET, 0, { rate_secret(p->rates) } });
+    if (p->opts.spending)
+        put(out, (struct item){ BUDGET_SOURCE, 0, { spending_own_source(p->opts.spending) } });
     for (; rate_export(p->rates, &bucket.key, bucket.values); bucket.key++)
         put(out, bucket);
     for (uint64_t i = 0; i < COOLINGS_MAX; i++)
@@ -347,6 +350,8 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
         at = GS_VEC_LOWER_BOUND(&all, e, (*e)->hash < i.key);
         if (i.kind == RATE_SECRET)
             rate_set_secret(p->rates, i.values[0]);
+        else if (i.kind == BUDGET_SOURCE && p->opts.spending)
+            spending_succeed(p->opts.spending, i.values[0]);
         else if (i.kind == RATE_BUCKET)
             rate_import(p->rates, i.key, i.values);
         else if (i.kind == COOLING && i.key < COOLINGS_MAX)

@@ -24,8 +24,8 @@
 #include <gossamer/snapshot.h>
 
 #define SPENDING_BYTES_PER_TOKEN 4
-/* A process publishes its usage of each caller's account in one record of at most
- * SPENDING_OWN_BYTES. Once that record is full, all further callers are charged to one common
+/* A process publishes its usage of each caller's account in records of at most
+ * SPENDING_OWN_BYTES. Once those are full, all further callers are charged to one common
  * account with this name. */
 #define SPENDING_OTHERS "(others)"
 
@@ -41,6 +41,16 @@ uint64_t spending_source(const struct terms *own, uint64_t random);
 /* `source` is the number under which this process's usage is recorded in each account
  * (spending_source()). It must not be 0. */
 struct spending *spending_new(uint64_t source);
+/* Makes this process the successor of the one with that source, which it replaces in a hot restart.
+ * Call it before the first charge. Limited nodes have no successors. */
+void spending_succeed(struct spending *s, uint64_t former);
+/* Merges the shares of all predecessors into one for each account, so that reloads take no room.
+ * All of them must have ended, and their last numbers must be here. Without with_values, it skips
+ * the accounts of header values. Returns false if nothing has changed. */
+bool spending_fold(struct spending *s, bool with_values);
+/* Do all nodes of the site have META_ANSWERS? Until then, nothing is folded, and reports have no
+ * names of users. */
+void spending_set_all_current(struct spending *s, bool are_current);
 uint64_t spending_own_source(const struct spending *s); /* takes no lock */
 void spending_free(struct spending *s);                 /* accepts NULL */
 /* Makes spending_merge() trust the records of other nodes less (for kubernetes.api_policy_only). A
@@ -233,11 +243,12 @@ enum spending_news {
 
 /* Returns how much this process has charged since the last spending_write_own(). */
 enum spending_news spending_news(struct spending *s);
-/* Writes this process's usage of each account (its shares) as the value of a gossip record, in at
- * most RECORD_VALUE_MAX bytes. `terms` are the terms of this node's invite, which limit the total
- * size of the node's records (terms_record_bytes()). This record leaves half of that size free for
- * the node's records about its instances. */
-void spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out);
+/* Writes this process's usage of each account (its shares) as the values of up to `count` gossip
+ * records, in order, with at most RECORD_VALUE_MAX bytes each. A limited node has only one. `terms`
+ * are the terms of this node's invite, which limit the total size of the node's records
+ * (terms_record_bytes()). That record leaves half of it free for those about instances. */
+void spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out,
+                        size_t count);
 /* Merges a record of spending_write_own() or spending_write_kept(). Returns false, and changes
  * nothing, if the record is malformed. */
 bool spending_merge(struct spending *s, struct gs_slice record);

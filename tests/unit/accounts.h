@@ -57,14 +57,17 @@ row_of(struct spending *s, const char *caller)
 static inline void
 pass_on(struct spending *from, struct spending *to)
 {
-    struct gs_buf record;
+    struct gs_buf records[SPENDING_OWN_RECORDS];
 
-    gs_buf_init(&record, 2 * RECORD_VALUE_MAX);
-    spending_write_own(from, &(struct terms){ 0 }, &record);
-    assert_true(record.len <= RECORD_VALUE_MAX);
-    assert_true(spending_merge(to, gs_buf_slice(&record)));
-    assert_false(spending_merge(to, gs_slice(record.ptr, record.len - 1)));
-    gs_buf_fini(&record);
+    for (size_t i = 0; i < GS_COUNT(records); i++)
+        gs_buf_init(&records[i], 2 * RECORD_VALUE_MAX);
+    spending_write_own(from, &(struct terms){ 0 }, records, GS_COUNT(records));
+    for (struct gs_buf *r = records; r < records + GS_COUNT(records) && r->len > 0; r++) {
+        assert_true(r->len <= RECORD_VALUE_MAX);
+        assert_true(spending_merge(to, gs_buf_slice(r)));
+        assert_false(spending_merge(to, gs_slice(r->ptr, r->len - 1)));
+        gs_buf_fini(r);
+    }
 }
 
 /* The tokens are charged even if they exceed the allowance. False: the call is refused. */

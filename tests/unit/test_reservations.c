@@ -190,11 +190,46 @@ each_api_states_its_limit_of_output(void **state)
         assert_int_equal(prompt_read(gs_slice_str(rows[i].body), NULL).output_limit, rows[i].limit);
 }
 
+static void
+reloads_leave_one_share(void **state)
+{
+    const uint64_t first = spending_source(&(struct terms){ 0 }, UINT64_MAX - 1234);
+    struct spending *line[5], *other = spending_new(1);
+    struct gs_buf kept[SPENDING_KEPT_RECORDS] = { { .max = RECORD_VALUE_MAX } };
+
+    (void)state;
+    for (size_t i = 0; i < GS_COUNT(line); i++) {
+        line[i] = spending_new(i == 0 ? first : 5);
+        if (i > 0)
+            spending_succeed(line[i], spending_own_source(line[i - 1]));
+        settle(take(line[i], "a", 0), 10);
+    }
+    for (size_t i = 0; i < 4; i++)
+        pass_on(line[i], line[4]);
+    settle(take(line[1], "a", 0), 3); /* only the other node learns of it */
+    for (size_t i = 0; i < GS_COUNT(line); i++)
+        pass_on(line[i], other);
+    assert_false(spending_fold(line[4], true)); /* an older build would count twice */
+    spending_set_all_current(line[4], true);
+    assert_true(spending_fold(line[4], true));
+    spending_write_kept(line[4], 0, kept);
+    assert_int_equal(kept[0].len, 2 + 15 + 8 + 5 * 6);
+    assert_true(spending_merge(other, gs_buf_slice(&kept[0])));
+    pass_on(line[2], other);
+    assert_int_equal(row_of(line[4], "a").used, 50);
+    assert_int_equal(row_of(other, "a").used, 53);
+    gs_buf_fini(&kept[0]);
+    for (size_t i = 0; i < GS_COUNT(line); i++)
+        spending_free(line[i]);
+    spending_free(other);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(charges_survive_a_kill_and_reservations_do_not),
+        cmocka_unit_test(reloads_leave_one_share),
         cmocka_unit_test(calls_wait_in_order_until_the_budget_is_used_up),
         cmocka_unit_test(reservations_end_unless_their_process_renews_them),
         cmocka_unit_test(beyond_its_part_a_node_waits_for_the_keepers),

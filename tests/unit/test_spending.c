@@ -138,12 +138,12 @@ further_callers_share_an_account(void **state)
     char name[32];
 
     (void)state;
-    for (unsigned i = 0; i < 2000; i++) {
-        (void)snprintf(name, sizeof(name), "default/agent-%04u", i);
+    for (unsigned i = 0; i < 11000; i++) {
+        (void)snprintf(name, sizeof(name), "default/agent-%05u", i);
         settle(take(s, name, 0), 1);
     }
     pass_on(s, other);
-    assert_in_range(spending_counters(s).pooled, 1, 1400);
+    assert_in_range(spending_counters(s).pooled, 1, 1500);
     assert_int_equal(row_of(other, SPENDING_OTHERS).used, spending_counters(s).pooled);
     assert_int_equal(spending_counters(s).dropped, 0);
     spending_set_clock(s, (struct spending_clock){ 86400000 }); /* the next day has room again */
@@ -284,7 +284,7 @@ usage_leaves_room_for_the_offers_of_a_group(void **state)
         settle(take(s, caller, 0), 1);
     }
     gs_buf_init(&record, 2 * RECORD_VALUE_MAX);
-    spending_write_own(s, &group, &record);
+    spending_write_own(s, &group, &record, 1);
     assert_in_range(record.len, 1, LIMITED_RECORD_BYTES_MIN / 2);
     assert_true(spending_counters(s).dropped > 0);
     gs_buf_fini(&record);
@@ -533,7 +533,7 @@ a_limited_node_voids_no_share(void **state)
     settle(take(s, "shop/web", 0), 1);
     assert_true(ban(s, invite));
     assert_false(report(s, &terms, keeper));
-    spending_write_own(s, &terms, &record);
+    spending_write_own(s, &terms, &record, 1);
     assert_true(record.len > 0 &&
                 spending_merge_if(keeper, gs_buf_slice(&record), may_charge, NULL));
     gs_buf_fini(&record);

@@ -29,7 +29,9 @@
 /* ---- rate limits ---- */
 /* Gossip records in which one node keeps the budget usage of processes that have ended. Each holds
  * about 800 shares (spending.h). */
-#define SPENDING_KEPT_RECORDS 8
+#define SPENDING_KEPT_RECORDS 24
+/* Gossip records in which a full node publishes the budget usage of its own callers. */
+#define SPENDING_OWN_RECORDS 12
 /* Bytes of a user's id in a budget. A longer id is cut, and a hash is appended to it. */
 #define SPENDING_VALUE_MAX 64
 

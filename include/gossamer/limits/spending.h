@@ -36,9 +36,10 @@
 /* If a model's response has neither a token count nor stream events, its output tokens are
  * estimated from its size. This is the highest such estimate. */
 #define SPENDING_UNREAD_TOKENS 4000
-/* Bytes of the gossip record in which one process reports how much each caller has used of each
- * budget. About 650 accounts fit. */
-#define SPENDING_OWN_BYTES (48 * 1024)
+/* Bytes of the gossip records in which one process reports how much each caller has used of each
+ * budget. About 9,500 accounts fit. Further callers share one allowance. */
+#define SPENDING_OWN_BYTES (720 * 1024)
+#define SPENDING_LIMITED_BYTES (48 * 1024) /* The same on a limited node: about 650 accounts. */
 /* The part of SPENDING_OWN_BYTES that the budgets of untrusted Kubernetes namespaces may use. Each
  * takes at most half of the room that it finds. Beyond that, its budgets refuse their calls. */
 #define SPENDING_TENANT_BYTES (40 * 1024)

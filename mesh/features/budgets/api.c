@@ -325,8 +325,9 @@ with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, s
     struct budgets *b = feature_state(n, GROUP);
     struct fetching *f = gs_arena_alloc(r->arena, sizeof(*f));
     const char *path =
-        gs_arena_printf(r->arena, "/api/v1/user-sums?source=%" PRIu64 "&reset=%d&%.*s", b->source,
-                        gs_slice_eq(r->method, GS_SLICE("POST")), GS_SLICE_FMT(r->query));
+        gs_arena_printf(r->arena, "/api/v1/user-sums?source=%" PRIu64 "&reset=%d&%.*s",
+                        spending_own_source(n->spending), gs_slice_eq(r->method, GS_SLICE("POST")),
+                        GS_SLICE_FMT(r->query));
 
     *f = (struct fetching){ b, c, *r, then };
     keepers_choose(&b->keepers);

@@ -1,7 +1,7 @@
 /* budgets.c - exchanges the shares of spending.h with other nodes. A *share* is what one process
  * has charged to one account. Start reading at budgets_on_event().
  *
- *     workers ─▶ spending ─▶ record "usage": the shares of this process
+ *     workers ─▶ spending ─▶ record "usage", and "usage/25" ...: the shares of this process
  *                  ▲    └──▶ records "usage/1" ...: shares that no live node has in a record
  *                  └── the records of all nodes, which mesh.state has, too
  *
@@ -32,7 +32,9 @@
 #include "mesh/peers/roster.h"
 #include "mesh/config/config.h"
 
-#define RECORDS (1 + SPENDING_KEPT_RECORDS) /* the most records that one node publishes */
+/* The most records that one node publishes: the first of its own shares, the kept shares, and the
+ * rest of its own. */
+#define RECORDS (SPENDING_OWN_RECORDS + SPENDING_KEPT_RECORDS)
 #define KEY_BYTES 16
 #define SOON_MS 500
 #define LATER_MS 10000
@@ -72,6 +74,12 @@ key_of(unsigned index, char out[static KEY_BYTES])
 {
     (void)snprintf(out, KEY_BYTES, index == 0 ? "usage" : "usage/%u", index);
     return gs_slice_str(out);
+}
+
+static bool
+has_own_shares(unsigned index)
+{
+    return index == 0 || index > SPENDING_KEPT_RECORDS;
 }
 
 static void
@@ -279,22 +287,30 @@ write_record(struct budgets *b, unsigned index, struct gs_buf *value)
 
     GS_ASSERT(index < RECORDS && value->len <= RECORD_VALUE_MAX);
     GS_ASSERT(index == 0 || !is_limited(b)); /* a limited node publishes only record 0 */
-    if (value->len > 0 || (b->written & 1U << index))
+    if (value->len > 0 || (b->written & UINT64_C(1) << index))
         node_records_put_own(b->node, BUDGETS_RECORD_KIND, key_of(index, key), gs_buf_slice(value));
-    b->written = value->len > 0 ? b->written | 1U << index : b->written & ~(1U << index);
+    b->written =
+        value->len > 0 ? b->written | UINT64_C(1) << index : b->written & ~(UINT64_C(1) << index);
     gs_buf_fini(value);
 }
 
 static void
 publish(struct budgets *b)
 {
-    struct gs_buf value = { .max = 2 * RECORD_VALUE_MAX };
+    unsigned count = is_limited(b) ? 1 : SPENDING_OWN_RECORDS;
+    struct gs_buf values[SPENDING_OWN_RECORDS];
 
     gs_loop_disarm(b->node->loop, &b->publish);
     b->published_ms = b->node->loop->now_ms;
     budget_events_look_soon(b);
-    spending_write_own(b->node->spending, &b->node->config->invite, &value);
-    write_record(b, 0, &value);
+    for (unsigned i = 0; i < count; i++)
+        gs_buf_init(&values[i], 2 * RECORD_VALUE_MAX);
+    spending_write_own(b->node->spending, &b->node->config->invite, values, count);
+    b->own_records = 0;
+    for (unsigned i = 0; i < count; i++) {
+        b->own_records += values[i].len > 0;
+        write_record(b, i == 0 ? 0 : SPENDING_KEPT_RECORDS + i, &values[i]);
+    }
 }
 
 static void
@@ -319,8 +335,9 @@ on_news(void *arg)
     struct budgets *b = arg;
     struct gs_loop *loop = b->node->loop;
     enum spending_news news = spending_news(b->node->spending);
+    uint64_t soon_ms = SOON_MS * (uint64_t)(b->own_records ?: 1); /* it sends a record in SOON_MS */
     uint64_t due_ms =
-        b->published_ms + (news == SPENDING_LARGE_NEWS || b->is_stopping ? SOON_MS : LATER_MS);
+        b->published_ms + (news == SPENDING_LARGE_NEWS || b->is_stopping ? soon_ms : LATER_MS);
 
     publish_restored(b);
     asks_on_news(&b->asks);
@@ -386,13 +403,16 @@ write_kept(struct budgets *b)
         publish(b);
         return;
     }
+    if (b->node->old_processes == 0)
+        (void)spending_fold(s, false);
     spending_uncover(s);
     GS_VEC_EACH_POINTER(const struct writer, w, &b->writers) {
         bool is_lower = memcmp(&w->id, &b->node->id, sizeof(w->id)) < 0;
         enum spending_cover kept = is_lower ? SPENDING_COVERED : SPENDING_COVERED_FOR_NOW;
 
         for (unsigned k = 0; k < RECORDS && !w->has_unfit && may_be_live(b, &w->id); k++)
-            spending_cover(s, w->records[k].value, k == 0 ? SPENDING_COVERED_BY_OWNER : kept);
+            spending_cover(s, w->records[k].value,
+                           has_own_shares(k) ? SPENDING_COVERED_BY_OWNER : kept);
     }
     for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
         gs_buf_init(&values[i], 2 * RECORD_VALUE_MAX);
@@ -457,9 +477,15 @@ on_count(struct gs_timer *t)
     struct budgets *b = GS_CONTAINER(t, struct budgets, count);
     const struct roster_node *r;
     uint32_t nodes = 1;
+    bool are_current = true;
 
-    for (size_t at = 0; roster_next(b->node->peers.members, &at, &r);)
-        nodes += !r->is_in_other_site && (r->state == GOSSIP_UNKNOWN || gossip_is_live(r->state));
+    for (size_t at = 0; roster_next(b->node->peers.members, &at, &r);) {
+        if (r->is_in_other_site || (r->state != GOSSIP_UNKNOWN && !gossip_is_live(r->state)))
+            continue;
+        nodes++;
+        are_current &= (r->features & META_ANSWERS) != 0;
+    }
+    spending_set_all_current(b->node->spending, are_current);
     spending_set_nodes(b->node->spending, nodes);
 }
 
@@ -478,6 +504,12 @@ on_sweep(struct gs_timer *t)
     mesh_clock_check(&b->clock);
     if (void_banned(b, true)) /* a node that has missed the ban may have reported more shares */
         keep_later(b);
+    /* The last counts of users come from an older process with a delay, through the disk. */
+    if (b->was_alone && b->node->duty == NODE_ACTIVE && spending_fold(b->node->spending, true)) {
+        budgets_keep(b);
+        keepers_hurry(&b->keepers);
+    }
+    b->was_alone = b->node->old_processes == 0 && b->node->duty == NODE_ACTIVE;
     if (spending_sweep(b->node->spending, b->node->loop->now_ms)) {
         publish(b);
         budgets_keep(b);
@@ -544,7 +576,7 @@ remember(struct budgets *b, unsigned index, const struct gossip_record *r)
         w->id = r->version.writer;
     }
     former = &w->records[index];
-    is_update = index == 0 && former->source && r->value.len >= former->value.len &&
+    is_update = has_own_shares(index) && former->source && r->value.len >= former->value.len &&
                 r->version.generation == former->version.generation;
     drop_record(former);
     *former = *r;
@@ -716,8 +748,7 @@ budgets_new(struct node *n)
     b->identity.changed = on_identity;
     gs_list_init(&b->identity.link);
     gs_arena_init(&b->arena, NULL, 0, 4096);
-    b->source = spending_source(&n->config->invite, gs_rng_seed_from_system());
-    n->spending = spending_new(b->source);
+    n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
     if (n->config->kubernetes.api_policy_only)
         spending_distrust(n->spending);
     mesh_clock_init(&b->clock, n, on_clock);

@@ -22,7 +22,6 @@
 struct budgets {
     struct node *node;
     struct mesh_clock clock;
-    uint64_t source;        /* of this process's shares */
     uint64_t saved_source;  /* of the process that has written the state file */
     struct keepers keepers; /* for the accounts of header values, which are called users here */
     struct asks asks;
@@ -39,13 +38,15 @@ struct budgets {
     /* When this process last wrote the gossip record "usage", which has its own spending. */
     uint64_t published_ms;
     /* A bit for each record index under which this process has a record in the gossip store. */
-    uint32_t written;
+    uint64_t written;
+    unsigned own_records; /* how many of those have its own shares */
     /* Records that were malformed, or that their writer's invite does not allow. */
     uint64_t malformed;
     /* Copies of the spending counters from the last two periodic clean-ups of old accounts
      * (sweeps): `sweeping` is from the last one, and `swept` from the one before. `gossamer check`
      * uses them to detect recent growth. */
     struct spending_counters swept, sweeping;
+    bool was_alone; /* at the last sweep, this process had no older ones */
     bool is_stopping;
 };
 

@@ -66,7 +66,8 @@ enum meta_feature {
     META_HOLDS_COUNTS = 1 << 3,
     META_KEEPS_CALLS = 1 << 4,  /* as a keeper, it also takes the calls that a node has seen */
     META_USES_HOLDERS = 1 << 5, /* it can call a service that other nodes share */
-    /* It answers questions about reservations (mesh/features/budgets/asks.h). */
+    /* It answers questions about reservations (mesh/features/budgets/asks.h), and reads
+     * folded shares and the names of users. */
     META_ANSWERS = 1 << 6,
 };
 /* A member that lacks one of these features is reported as incompatible. If you change what nodes

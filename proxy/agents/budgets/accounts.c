@@ -18,7 +18,7 @@ uint64_t
 spending_source(const struct terms *own, uint64_t random)
 {
     if (!terms_are_limited(own))
-        return random | 1;
+        return (random & ~(uint64_t)(FOLDED | 1 << (LINE_SHIFT - 1))) | 1;
     return (gs_hash(own->name.ptr, own->name.len, 0) | TAG_BIT) << 32 | (uint32_t)(random << 1);
 }
 
@@ -476,6 +476,117 @@ accounts_drop(struct spending *s, struct account_list *list, uint64_t now_ms, ui
     }
     list->count = kept;
     return kept < before;
+}
+
+/* ---- the shares of a line of processes ---- */
+
+static bool
+is_folded_source(uint64_t source)
+{
+    return source >> LINE_SHIFT != 0 && (source & (FOLDED | 1)) == (FOLDED | 1);
+}
+
+static size_t
+share_index(const struct account *a, uint64_t source)
+{
+    return GS_VEC_LOWER_BOUND(&a->shares, item, item->source < source);
+}
+
+/* A node that distrusts others folds nothing, because a false share would hide honest ones. */
+bool
+accounts_is_folded(const struct spending *s, const struct account *a, uint64_t source)
+{
+    for (size_t at = a ? share_index(a, source) : 0;
+         a && !s->distrusts && source % 2 == 1 && source >> LINE_SHIFT != 0 &&
+         at < a->shares.count && a->shares.items[at].source >> LINE_SHIFT == source >> LINE_SHIFT;
+         at++) {
+        if (a->shares.items[at].source > source && is_folded_source(a->shares.items[at].source))
+            return true;
+    }
+    return false;
+}
+
+size_t
+accounts_count_foldable(const struct spending *s, const struct account *a, uint64_t source)
+{
+    uint64_t first = source >> LINE_SHIFT << LINE_SHIFT;
+
+    if (!a || s->distrusts || !is_folded_source(source) ||
+        (s->source >= first && s->source < source))
+        return 0;
+    return share_index(a, source) - share_index(a, first);
+}
+
+void
+accounts_fold(struct spending *s, struct account *a, uint64_t source)
+{
+    uint64_t sums[NUMBERS] = { 0 };
+    struct share *p;
+
+    for (size_t left = accounts_count_foldable(s, a, source); left > 0; left--) {
+        size_t at = share_index(a, source) - 1;
+
+        p = &a->shares.items[at];
+        for (unsigned i = 0; i < NUMBERS && !accounts_is_void(p); i++)
+            sums[i] += p->n[i];
+        sum_share(a, p, -1);
+        count_share(s, a, accounts_room_of(p), -1);
+        accounts_log(&s->changes, &p->position, NULL, 0);
+        GS_VEC_REMOVE(&a->shares, at);
+    }
+    p = accounts_get_share(s, a, source);
+    accounts_raise(s, a, p, CHARGED, sums[CHARGED]);
+    accounts_raise(s, a, p, ESTIMATED, sums[ESTIMATED]);
+    accounts_raise(s, a, p, REFUSED, sums[REFUSED]);
+}
+
+bool
+spending_fold(struct spending *s, bool with_values)
+{
+    uint64_t source = (s->source - GENERATION) | FOLDED;
+    bool has_changed = false;
+
+    pthread_mutex_lock(&s->lock);
+    for (size_t i = 0;
+         s->are_all_current && i < s->accounts.count + (with_values ? s->values.count : 0); i++) {
+        struct account *a =
+            i < s->accounts.count ? s->accounts.items[i] : s->values.items[i - s->accounts.count];
+
+        if (accounts_count_foldable(s, a, source) >= 2) {
+            accounts_fold(s, a, source);
+            has_changed = true;
+        }
+    }
+    pthread_mutex_unlock(&s->lock);
+    return has_changed;
+}
+
+void
+spending_succeed(struct spending *s, uint64_t former)
+{
+    uint64_t source = former + GENERATION;
+
+    if (s->source % 2 == 0 || (former & (FOLDED | 1)) != 1 ||
+        source >> LINE_SHIFT != former >> LINE_SHIFT)
+        return;
+    pthread_mutex_lock(&s->lock);
+    GS_ASSERT(s->own_bytes + s->own_values == 0);
+    s->source = source;
+    GS_VEC_EACH_POINTER(struct account, a, &s->accounts) {
+        a->own_source = source;
+    }
+    GS_VEC_EACH_POINTER(struct account, a, &s->values) {
+        a->own_source = source;
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
+void
+spending_set_all_current(struct spending *s, bool are_current)
+{
+    pthread_mutex_lock(&s->lock);
+    s->are_all_current = are_current;
+    pthread_mutex_unlock(&s->lock);
 }
 
 /* ---- start and end ---- */

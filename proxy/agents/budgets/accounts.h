@@ -40,6 +40,13 @@
  * accounts_tag_of(). */
 #define TAG_BIT (UINT32_C(1) << 31)
 
+/* The source of a full node's process is `line:42 | generation:20 | FOLDED | 1`. A hot restart
+ * keeps the random line, and raises the generation. A share with the bit FOLDED has the sums of all
+ * lower sources of its line, and replaces them wherever it arrives. */
+#define LINE_SHIFT 22
+#define GENERATION 4
+#define FOLDED 2
+
 /* The counters of a share, which is the part of an account that one process or node has charged.
  * They only grow, so the amount that is reserved now is RESERVED - RELEASED. A share of a limited
  * node is *void* if its REFUSED is NUMBER_MAX. That mark wins every merge. */
@@ -145,7 +152,7 @@ struct spending {
     /* The offsets before the last jumps of the clock, the newest first; 0: unused. */
     int64_t former_offsets_ms[FORMER_CLOCKS];
     uint64_t doubt_until_ms;
-    bool distrusts;
+    bool distrusts, are_all_current;
     /* `values` has the accounts for single values of a header, such as user ids. There can be very
      * many of those, so they have a list of their own, which most loops skip. */
     struct account_list accounts, values;
@@ -240,6 +247,12 @@ struct account *accounts_add(struct spending *s, struct gs_slice key);
 struct share *accounts_find_share(const struct account *a, uint64_t source);
 /* Adds the share if it is missing. */
 struct share *accounts_get_share(struct spending *s, struct account *a, uint64_t source);
+/* Does the account have a folded share that includes this source? `a` may be NULL. */
+bool accounts_is_folded(const struct spending *s, const struct account *a, uint64_t source);
+/* Returns how many shares a folded one with this source would replace; 0 if it is not folded. */
+size_t accounts_count_foldable(const struct spending *s, const struct account *a, uint64_t source);
+/* Replaces those shares. The usage never falls by that. */
+void accounts_fold(struct spending *s, struct account *a, uint64_t source);
 void accounts_raise(struct spending *s, struct account *a, struct share *share, unsigned which,
                     uint64_t n);
 /* Adds to a number of this process's share. */

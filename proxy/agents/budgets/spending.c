@@ -69,11 +69,17 @@ spending_wall_ms(const struct spending *s, uint64_t now_ms)
 
 /* ---- requests ---- */
 
+static size_t
+own_bytes_max(const struct spending *s)
+{
+    return accounts_tag_of(s->source) != 0 ? SPENDING_LIMITED_BYTES : SPENDING_OWN_BYTES;
+}
+
 static bool
 is_nearly_full(const struct spending *s, size_t accounts)
 {
     return s->own_bytes + accounts * accounts_entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)) >
-           SPENDING_OWN_BYTES;
+           own_bytes_max(s);
 }
 
 /* If the gossip record in which this process publishes its counts is nearly full, drops the
@@ -146,7 +152,7 @@ must_pool(struct spending *s, const struct account *a, struct gs_slice key,
           const struct rate_limit *l)
 {
     if (accounts_find_share(a, s->source) ||
-        (s->own_bytes + accounts_entry_bytes(key) <= SPENDING_OWN_BYTES &&
+        (s->own_bytes + accounts_entry_bytes(key) <= own_bytes_max(s) &&
          !lacks_room(s, l, a, SPENDING_TENANT_BYTES / 8 * 7)))
         return false;
     return !a || accounts_used(a) < l->allowance;

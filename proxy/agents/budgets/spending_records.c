@@ -89,8 +89,9 @@ spending_news(struct spending *s)
 }
 
 void
-spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out)
+spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf *out, size_t count)
 {
+    const struct gs_buf *last = out + (terms_are_limited(terms) ? 0 : count - 1);
     size_t half = terms_record_bytes(terms) / 2;
     size_t max = half < RECORD_VALUE_MAX ? half : RECORD_VALUE_MAX;
 
@@ -98,6 +99,7 @@ spending_write_own(struct spending *s, const struct terms *terms, struct gs_buf 
     GS_VEC_EACH_POINTER(struct account, a, &s->accounts) {
         const struct share *own = accounts_find_share(a, s->source);
 
+        out += own && out < last && out->len + accounts_entry_bytes(a->key) > max;
         s->dropped += own && !put_entry(out, max, a, own);
         a->unpublished = 0;
     }
@@ -118,9 +120,13 @@ merge_entry(struct spending *s, struct entry *e)
     struct account *a = accounts_find(s, e->key);
     struct share *share = accounts_find_share(a, e->share.source);
 
-    /* This is our own share, of which another node has kept a copy. */
-    if (e->share.source == s->source)
+    /* Another node has kept a copy of our own share, or of one that is folded by now. */
+    if (e->share.source == s->source || accounts_is_folded(s, a, e->share.source))
         return;
+    if (accounts_count_foldable(s, a, e->share.source) > 0) {
+        accounts_fold(s, a, e->share.source);
+        share = accounts_find_share(a, e->share.source);
+    }
     if (e->share.source == s->ended_source && e->share.source != RESET)
         e->share.n[RELEASED] = e->share.n[RESERVED];
     if (s->distrusts && e->share.source == RESET)

@@ -336,6 +336,39 @@ old_processes_are_counted(struct mesh *m)
     end(m);
 }
 
+static size_t
+kept_bytes(struct node *n)
+{
+    struct gs_buf kept[SPENDING_KEPT_RECORDS] = { { .max = 4096 } }, users = kept[0];
+    size_t len;
+
+    spending_uncover(process_spending(n->process));
+    spending_write_kept(process_spending(n->process), n->loop->now_ms, kept);
+    (void)spending_write_report(process_spending(n->process), &(uint64_t){ 0 }, &users);
+    len = kept[0].len + users.len;
+    gs_buf_fini(&kept[0]);
+    gs_buf_fini(&users);
+    return len;
+}
+
+static void
+reloads_take_no_room(struct mesh *m)
+{
+    begin(m, PROVIDER, BUDGET("tokens: 1000000, reset: daily, per: { header: x-user }"));
+    for (unsigned i = 0; i < 12; i++) {
+        for (world.user = 0; world.user < 2; world.user++)
+            expect(m, is_admitted(m, 0));
+        (void)whole_take_over(&m->nodes[0]);
+        run_for(m, (1 + gs_rng_below(&m->rng, 5)) * SECOND);
+    }
+    run_for(m, 200 * SECOND);
+    expect(m, kept_bytes(&m->nodes[0]) < 150 && kept_bytes(&m->nodes[1]) < 150); /* two shares */
+    restart_all(m, false);
+    expect(m, all_show(m, 12000));
+    expect(m, strstr(operator_response(), "\"value\":\"1\",\"unit\":\"tokens\",\"used\":12000,"));
+    end(m);
+}
+
 /* No process that has seen the calls remains. */
 static void
 usage_outlives_nodes(struct mesh *m)
@@ -574,7 +607,7 @@ claim_for(struct mesh *m, const char *caller, uint64_t tokens)
                         &c);
     spending_settle(c, (struct spending_cost){ 1, { tokens } });
     gs_buf_init(&record, 4096);
-    spending_write_own(s, terms, &record);
+    spending_write_own(s, terms, &record, 1);
     process_put_own(m->nodes[2].process, GOSSIP_KIND_SAVED, "usage", gs_buf_slice(&record));
     gs_buf_fini(&record);
     spending_free(s);
@@ -703,6 +736,7 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
     { "spending.a_call_waits_for_reservations", a_call_waits_for_reservations, ON(1) },
     { "spending.reservations_end_with_their_process", reservations_end_with_their_process, ON(3) },
+    { "spending.reloads_take_no_room", reloads_take_no_room, ON(2) },
     { "spending.bursts_on_1", bursts_stay_within_the_bound, ON(1) },
     { "spending.bursts_on_3", bursts_stay_within_the_bound, ON(3) },
     { "spending.old_processes_are_counted", old_processes_are_counted, ON(1) },
