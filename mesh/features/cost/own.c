@@ -247,8 +247,8 @@ own_collect_for_journal(void *ledger)
 }
 
 /* The journal has a block's whole content, and the history may lack its last 10 s. So the journal's
- * copy is reported like any newer one. It stays out of l->own, to which a replaced process may still
- * add its last calls. */
+ * copy is reported like any newer one. It stays out of l->own, to which a replaced process may
+ * still add its last calls. */
 static void
 on_recovered(struct journal_read *r)
 {
