@@ -68,6 +68,7 @@ proxy_sources = files(
     'agents/budgets/recording.c',
     'agents/budgets/reservation.c',
     'agents/budgets/spending.c',
+    'agents/budgets/value_names.c',
     'agents/budgets/waiting.c',
     'agents/budgets/spending_records.c',
     'agents/budgets/totals.c',

@@ -40,7 +40,7 @@ enum route_action {
     ROUTE_FORWARD,        /* forward it to `subset` */
 };
 
-#define ROUTE_DETAILS_BYTES 320
+#define ROUTE_DETAILS_BYTES 384
 
 struct route_decision { /* points into the snapshot */
     enum route_action action;

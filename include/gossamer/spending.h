@@ -89,10 +89,17 @@ uint64_t spending_wall_ms(const struct spending *s, uint64_t now_ms);
 
 struct spending_value {
     /* The value of a request header, for a budget that has a separate allowance for each value. It
-     * is printable ASCII, and empty if the request has no value for that budget. */
+     * is printable UTF-8, and empty if the request has no value for that budget. */
     char text[SPENDING_VALUE_MAX + 1];
     bool is_header; /* It is a whole header, and not a member of `baggage`, a model or a tool. */
 };
+
+/* Returns true if the value can be shown as it is: it is short enough, and printable UTF-8. */
+bool spending_is_name(struct gs_slice value);
+/* Writes the form of a value that identifies its account on all nodes, and returns `out`. It is
+ * short and plain ASCII. If the value is not, or is secret, it ends with a hash. */
+const char *spending_value_id(struct gs_slice value, bool is_secret,
+                              char out[static SPENDING_VALUE_MAX + 1]);
 
 struct spending_request {
     const struct rate_limit *const *budgets; /* the budgets that apply to the request */
@@ -366,10 +373,11 @@ bool spending_take_restored(struct spending *s, const struct terms *t, const str
 /* ---- for operators ---- */
 
 struct spending_row {
-    /* The caller; "" for the account of all callers; "CALLER=VALUE" for the account of a header
-     * value. */
+    /* The caller; "" for the account of all callers; "CALLER=ID" for the account of a header
+     * value, with its spending_value_id(). */
     char caller[CALLER_NAME_MAX + 1];
-    uint64_t used, estimated, refused; /* since the window began, or since its last reset */
+    char value[SPENDING_VALUE_MAX + 1]; /* that value, or its id if this node has only that */
+    uint64_t used, estimated, refused;  /* since the window began, or since its last reset */
     /* The total of what resets have cleared from the account. It grows with each reset that clears
      * anything. */
     uint64_t cleared;

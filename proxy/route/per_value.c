@@ -1,16 +1,11 @@
 /* per_value.c - finds the value of a header, or of a member of `baggage`. */
 #include "proxy/route/per_value.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include <gossamer/base/path.h>
 #include <gossamer/mcp_call.h>
-#include <gossamer/stats.h>
+#include <gossamer/spending.h>
 
 #include "proxy/route/secrets.h"
-
-#define HASH_BYTES 17 /* "~" and 16 digits */
 
 /* Stores `value` in *found. Returns false if a different value was found before. */
 static bool
@@ -55,12 +50,6 @@ per_value_find(const struct head *h, struct gs_slice header, struct gs_slice mem
     return found;
 }
 
-static bool
-is_shown(char c)
-{
-    return c != ' ' && stat_is_label(gs_slice(&c, 1));
-}
-
 /* A value from `baggage` is decoded first. SDKs differ in what they escape, and "a%40b" must be the
  * same user as "a@b". */
 const char *
@@ -70,20 +59,13 @@ per_value_name(const struct head *h, struct gs_slice header, struct gs_slice mem
     struct gs_slice value = per_value_find(h, header, member);
     bool is_secret = secrets_is_in_header(header, value);
     char plain[3 * SPENDING_VALUE_MAX];
-    size_t shown = 0;
 
     if (value.len == 0)
         return NULL;
     if (member.len > 0 && value.len <= sizeof(plain))
         value = path_decode(value, PATH_DECODE_SEPARATORS, plain);
-    while (!is_secret && shown < value.len && shown < SPENDING_VALUE_MAX &&
-           is_shown(value.ptr[shown]))
-        shown++;
-    if (shown < value.len && shown > SPENDING_VALUE_MAX - HASH_BYTES)
-        shown = SPENDING_VALUE_MAX - HASH_BYTES;
-    *(char *)mempcpy(out, value.ptr, shown) = '\0';
-    if (shown < value.len)
-        (void)snprintf(out + shown, SPENDING_VALUE_MAX + 1 - shown, "~%016" PRIx64,
-                       gs_hash(value.ptr, value.len, 0));
+    if (is_secret || !spending_is_name(value))
+        return spending_value_id(value, is_secret, out);
+    *gs_slice_copy(out, value) = '\0';
     return out;
 }

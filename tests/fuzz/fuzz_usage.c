@@ -31,11 +31,13 @@ static void
 check_value(struct gs_slice baggage)
 {
     struct field f = { GS_SLICE("baggage"), baggage };
-    char out[SPENDING_VALUE_MAX + 1];
+    char out[SPENDING_VALUE_MAX + 1], id[sizeof(out)];
     const char *name =
         per_value_name(&(struct head){ .fields = &f, .count = 1 }, f.name, GS_SLICE("u"), out);
 
-    GS_ASSERT(!name || stat_is_label(gs_slice_str(name)));
+    GS_ASSERT(!name ||
+              (spending_is_name(gs_slice_str(name)) &&
+               stat_is_label(gs_slice_str(spending_value_id(gs_slice_str(name), false, id)))));
 }
 
 int

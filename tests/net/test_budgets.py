@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+import urllib.parse
 
 from lib import http1
 from lib.gossamer import manifest, service
@@ -182,6 +183,22 @@ def test_an_unstreamed_call_that_its_caller_leaves_is_charged_for_its_time(mesh)
             "time for 3 tokens", lambda: any(r.get("waited_ms", 0) > 100 for r in n.api("GET", "open-requests")["why"])
         )
     wait_for("the estimate", lambda: n.api("GET", "limits")["limits"][0]["estimated"] == 103)
+
+
+def test_a_user_is_listed_and_reset_by_name(mesh):
+    name = '山田 "Nan" O\'Neil, Jr.'
+    _, a, b = start(mesh, 2)
+    mesh.apply(a, budget(tokens=100, per={"baggage": "user.id"}))
+    fields = [*JSON, ("baggage", "user.id=" + urllib.parse.quote(name))]
+
+    def ask():
+        return a.ask("POST", "/v1/chat/completions", host="llm", fields=fields, body=b"{}")
+
+    assert ask().status == 200
+    wait_for("the name", lambda: re.search(re.escape(name) + " +120 ", b.cli("budgets", "--value", name)[0]))
+    assert name in json.loads(ask().body)["error"]["message"]
+    assert f"for {name}: cleared 120" in b.cli("budgets", "reset", "llm", "each", name)[0]
+    assert ask().status == 200
 
 
 def test_a_denied_call_is_free(mesh):

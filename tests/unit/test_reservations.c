@@ -224,11 +224,51 @@ reloads_leave_one_share(void **state)
     spending_free(other);
 }
 
+static void
+restore(void *arg, const struct spending_saved *share)
+{
+    assert_true(spending_restore(arg, share->bytes, 0));
+}
+
+/* Stored accounts have this key for "John Smith". */
+static void
+a_name_keeps_the_usage_of_its_hashed_form(void **state)
+{
+    const char *key = "a=John~5146201e84ff444b";
+    struct spending *s = spending_new(1), *next = spending_new(5), *loaded = spending_new(9);
+    struct spending_value values[] = { { "John~5146201e84ff444b" }, { "John Smith" } };
+    struct gs_buf saved = { .max = 4096 }, report = saved;
+    struct spending_charge *c;
+
+    (void)state;
+    for (struct spending_value *v = values; v < values + GS_COUNT(values); v++) {
+        assert_null(
+            spending_take(s, &(struct spending_request){ budgets, 1, "a", .values = v }, &c));
+        settle(c, 7);
+        assert_string_equal(row_of(s, key).value, v->text);
+    }
+    spending_each_change(s, &(uint64_t){ 0 }, restore, next);
+    spending_save_values(s, true, &saved);
+    spending_load_values(loaded, gs_buf_slice(&saved), true, 0);
+    assert_string_equal(row_of(next, key).value, "John Smith");
+    assert_string_equal(row_of(loaded, key).value, "John Smith");
+    assert_int_equal(row_of(loaded, key).used, 14);
+    (void)spending_write_report(s, &(uint64_t){ 0 },
+                                &report); /* a keeper may be of an older build */
+    assert_false(gs_slice_contains(gs_buf_slice(&report), "Smith"));
+    gs_buf_fini(&saved);
+    gs_buf_fini(&report);
+    spending_free(s);
+    spending_free(next);
+    spending_free(loaded);
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(charges_survive_a_kill_and_reservations_do_not),
+        cmocka_unit_test(a_name_keeps_the_usage_of_its_hashed_form),
         cmocka_unit_test(reloads_leave_one_share),
         cmocka_unit_test(calls_wait_in_order_until_the_budget_is_used_up),
         cmocka_unit_test(reservations_end_unless_their_process_renews_them),

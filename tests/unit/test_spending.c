@@ -730,8 +730,11 @@ a_value_is_safe_to_show(void **state)
         { "baggage", "user.id=a,user.id=a", "a" },
         { "baggage", "user.id=a,user.id=b", "none" },
         { "baggage", "a=user.id=b,xuser.id=c,user.id=", "none" },
-        { "baggage", "user.id=j%C3%B6rg", "j~" },
-        { "x-user", "ann \"b\"", "ann~" },
+        { "baggage", "user.id=j%C3%B6rg", "j\xc3\xb6rg" },
+        { "baggage", "user.id=j%C3", "j~" },
+        { "baggage", "user.id=j%1B[2J", "j~" },
+        { "baggage", "user.id=j%E2%80%AEx", "j~" },
+        { "x-user", "ann \"b\"", "ann \"b\"" },
         { "x-user", "Bearer abc", "~" },
         { "x-api-key", "abc", "~" },
     };

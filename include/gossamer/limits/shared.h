@@ -32,8 +32,8 @@
 #define SPENDING_KEPT_RECORDS 24
 /* Gossip records in which a full node publishes the budget usage of its own callers. */
 #define SPENDING_OWN_RECORDS 12
-/* Bytes of a user's id in a budget. A longer id is cut, and a hash is appended to it. */
-#define SPENDING_VALUE_MAX 64
+/* Bytes of a user's name. A longer one is cut, and a hash is appended to it. */
+#define SPENDING_VALUE_MAX 128
 
 /* ---- services, endpoints and routes ---- */
 #define WORKERS_MAX 64      /* worker threads of a node */

@@ -60,9 +60,17 @@ struct listing {
 static struct gs_slice
 value_of(const struct spending_row *row)
 {
-    const char *mark = strchr(row->caller, '=');
+    return gs_slice_str(row->value);
+}
 
-    return gs_slice_str(mark ? mark + 1 : "");
+/* `text` may be the value, or its id. */
+static bool
+has_value(const struct spending_row *row, struct gs_slice text)
+{
+    const char *mark = strchr(row->caller, '=');
+    char id[SPENDING_VALUE_MAX + 1];
+
+    return mark && strcmp(mark + 1, spending_value_id(text, false, id)) == 0;
 }
 
 static int
@@ -100,7 +108,7 @@ list_values(const struct node *n, struct listed l, struct listing *out)
             *GS_VEC_PUSH(&out->rows) = *(least = &largest[--count]);
         if (!has_row)
             return;
-        if (gs_slice_eq(value_of(&l.row), out->value) ||
+        if (has_value(&l.row, out->value) ||
             (out->is_for_reset && l.row.used >= l.budget->allowance / 2)) {
             *GS_VEC_PUSH(&out->rows) = l;
         } else if ((out->value.len == 0 || out->is_for_reset) &&
@@ -268,7 +276,7 @@ api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *
     /* The user who was asked for comes first, in case that invented ones fill the response. */
     for (int is_asked = 1; is_asked >= 0; is_asked--) {
         GS_VEC_EACH(const struct listed, l, &all.rows) {
-            if (gs_slice_eq(value_of(&l->row), all.value) == is_asked)
+            if (has_value(&l->row, all.value) == is_asked)
                 spending_write_sums(n->spending, l->budget->id, l->window, l->row.caller, source,
                                     &out);
         }
@@ -489,7 +497,7 @@ is_meant(const struct listed *l, struct gs_slice limit, struct gs_slice caller)
 
     if (!gs_slice_eq(l->budget->name, limit))
         return false;
-    if (caller.len == 0 || gs_slice_eq(name, caller) || gs_slice_eq(value_of(&l->row), caller))
+    if (caller.len == 0 || gs_slice_eq(name, caller) || has_value(&l->row, caller))
         return true;
     return gs_slice_cut(&name, '/', &ns) && gs_slice_eq(name, caller);
 }

@@ -225,6 +225,20 @@ accounts_add(struct spending *s, struct gs_slice key)
     return *GS_VEC_INSERT(list, at) = a;
 }
 
+void
+accounts_set_name(struct account *a, struct gs_slice name)
+{
+    struct gs_slice id = gs_slice_from(a->key, PREFIX_BYTES), caller;
+    char expected[SPENDING_VALUE_MAX + 1];
+
+    (void)gs_slice_cut(&id, '=', &caller);
+    if (a->name || !a->has_value || gs_slice_eq(id, name) || !spending_is_name(name) ||
+        !gs_slice_eq(id, gs_slice_str(spending_value_id(name, false, expected))))
+        return;
+    a->name = gs_alloc(name.len + 1);
+    *gs_slice_copy(a->name, name) = '\0';
+}
+
 struct share *
 accounts_find_share(const struct account *a, uint64_t source)
 {
@@ -447,6 +461,7 @@ free_account(struct spending *s, struct account *a)
     accounts_log(&s->announced, &a->position, NULL, 0);
     accounts_log(&s->own_changes, &a->own_position, NULL, 0);
     accounts_end_activity(s, a);
+    gs_free(a->name);
     gs_free(a->shares.items);
     gs_free(a);
 }

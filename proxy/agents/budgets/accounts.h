@@ -118,6 +118,7 @@ struct account {
     /* Its position in spending.announced, and a number that changes with each reason to announce
      * it. */
     uint64_t position, announced;
+    char *name; /* the value, if it is known and differs from its id in the key */
     char bytes[];
 };
 
@@ -244,6 +245,8 @@ size_t accounts_entry_bytes(struct gs_slice key);
 size_t accounts_index(const struct account_list *list, struct gs_slice key);
 struct account *accounts_find(const struct spending *s, struct gs_slice key);
 struct account *accounts_add(struct spending *s, struct gs_slice key);
+/* Gives the account of a value its name, unless that is not the one that its key was made of. */
+void accounts_set_name(struct account *a, struct gs_slice name);
 struct share *accounts_find_share(const struct account *a, uint64_t source);
 /* Adds the share if it is missing. */
 struct share *accounts_get_share(struct spending *s, struct account *a, uint64_t source);

@@ -3,6 +3,7 @@
  * releases the reservation, and is charged its real cost. Start reading at spending_take(). */
 #include <gossamer/spending.h>
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 
@@ -100,19 +101,20 @@ make_room(struct spending *s, const struct spending_request *r)
     (void)accounts_drop(s, &s->accounts, r->now_ms, 0);
 }
 
-/* Returns the key of a value's account, whose name is "CALLER=VALUE". The result is empty if there
+/* Returns the key of a value's account, whose name is "CALLER=ID". The result is empty if there
  * is no value, or if the name would be too long. */
 static struct gs_slice
 key_of_value(const struct rate_limit *l, struct spending_window w, const char *caller,
              const char *value, char out[static KEY_BYTES_MAX])
 {
     struct gs_slice key = accounts_key(l->id, w, l->per_caller ? caller : "", out);
-    size_t len = value ? strlen(value) : 0;
+    char id[SPENDING_VALUE_MAX + 1];
+    size_t len = strlen(spending_value_id(gs_slice_str(value ?: ""), false, id));
 
     if (len == 0 || key.len + 1 + len > KEY_BYTES_MAX)
         return GS_SLICE_NONE;
     out[key.len] = '=';
-    memcpy(out + key.len + 1, value, len);
+    memcpy(out + key.len + 1, id, len);
     return gs_slice(out, key.len + 1 + len);
 }
 
@@ -176,8 +178,10 @@ account_for(struct spending *s, const struct spending_request *r, uint32_t index
         value[0] ? account_of_value(s, key_of_value(l, w, r->caller, value, bytes)) : NULL;
     struct gs_slice key;
 
-    if (a)
+    if (a) {
+        accounts_set_name(a, gs_slice_str(value));
         return a;
+    }
     key = accounts_key(l->id, w, l->per_caller ? r->caller : "", bytes);
     a = accounts_find(s, key);
     if (l->per_caller && must_pool(s, a, key, l)) {
@@ -436,6 +440,9 @@ read_row(const struct account *a, struct spending_row *row)
         row->cleared += reset->n[i];
     GS_ASSERT(a->key.len - PREFIX_BYTES < sizeof(row->caller)); /* leaves room for a NUL */
     memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
+    if (a->has_value)
+        (void)snprintf(row->value, sizeof(row->value), "%s",
+                       a->name ?: strchr(row->caller, '=') + 1);
 }
 
 /* *at is the position in the list that the previous call has reached. Other threads may add or drop

@@ -10,7 +10,10 @@
  *
  * If an account is for one value of a header, such as a user id, the caller in its key is
  * "CALLER=VALUE". Those shares are not gossiped. They have the same format in reports to keepers,
- * which begin with the sender's source:u64, in the keepers' responses, and on disk.
+ * which begin with the sender's source:u64, in the keepers' responses, and on disk. VALUE is the
+ * spending_value_id(). If the name differs from that, it follows the shares:
+ *
+ *     NAME_BIT + key length:u16 | key | name length:u8 | name
  *
  * A reset of an account is stored as a share with the source 0, whose counters are subtracted from
  * the sums of the other shares.
@@ -26,6 +29,8 @@
 
 /* The most bytes that put_sums() writes. */
 #define SUMS_BYTES (2 * accounts_entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)))
+#define NAME_BIT 0x8000
+#define NAME_BYTES (3 + KEY_BYTES_MAX + SPENDING_VALUE_MAX) /* the most that put_name() writes */
 #define SCANNED_MAX 4096 /* how many items of each log a keeper examines for one report */
 
 struct entry { /* of a record */
@@ -338,10 +343,39 @@ spending_take_value_news(struct spending *s)
     return has_news;
 }
 
+static void
+put_name(const struct account *a, struct gs_buf *out)
+{
+    if (!a || !a->name || out->len + NAME_BYTES > out->max)
+        return;
+    cursor_put_be(out, NAME_BIT + a->key.len, 2);
+    (void)gs_buf_put_slice(out, a->key);
+    cursor_put_be(out, strlen(a->name), 1);
+    (void)gs_buf_put_str(out, a->name);
+}
+
+/* Reads the names that come next, if any. It takes the lock. */
+static void
+take_names(struct spending *s, struct cursor *c)
+{
+    while (!c->failed && c->rest.len >= 2 && (gs_get_be(c->rest.ptr, 2) & NAME_BIT)) {
+        struct gs_slice key = cursor_take(c, cursor_be(c, 2) - NAME_BIT);
+        struct gs_slice name = cursor_take(c, cursor_be(c, 1));
+        struct account *a;
+
+        c->failed = c->failed || key.len < PREFIX_BYTES;
+        pthread_mutex_lock(&s->lock);
+        if (!c->failed && (a = accounts_find(s, key)))
+            accounts_set_name(a, name);
+        pthread_mutex_unlock(&s->lock);
+    }
+}
+
 /* Like next_entry(), for the account of a value. Such an entry has no reservations. */
 static bool
-next_value(struct cursor *c, struct entry *e)
+next_value(struct spending *s, struct cursor *c, struct entry *e)
 {
+    take_names(s, c);
     if (!next_entry(c, e))
         return false;
     c->failed =
@@ -351,14 +385,17 @@ next_value(struct cursor *c, struct entry *e)
 }
 
 /* Writes the shares that have changed after *position. Returns true if not all of them fit. Changes
- * that workers make meanwhile wait for the next call, so that this one ends. */
+ * that workers make meanwhile wait for the next call, so that this one ends. The names come last,
+ * because a build without them stops reading there. */
 static bool
-put_changes(struct spending *s, uint64_t *position, size_t max, struct gs_buf *out)
+put_changes(struct spending *s, uint64_t *position, size_t max, bool is_for_disk,
+            struct gs_buf *out)
 {
     uint64_t last = spending_counters(s).value_changes;
+    struct gs_buf names = { .max = max };
     const struct change *c;
 
-    while (*position < last && out->len + SUMS_BYTES <= max) {
+    while (*position < last && out->len + names.len + SUMS_BYTES + NAME_BYTES <= max) {
         pthread_mutex_lock(&s->lock);
         if ((c = accounts_next_change(&s->changes, position))) {
             struct share copy = *accounts_find_share(c->account, c->source);
@@ -366,9 +403,13 @@ put_changes(struct spending *s, uint64_t *position, size_t max, struct gs_buf *o
             if (copy.source != RESET)
                 copy.n[RESERVED] = copy.n[RELEASED] = 0;
             (void)put_entry(out, max, c->account, &copy);
+            if (is_for_disk || s->are_all_current)
+                put_name(c->account, &names);
         }
         pthread_mutex_unlock(&s->lock);
     }
+    (void)gs_buf_put_slice(out, gs_buf_slice(&names));
+    gs_buf_fini(&names);
     return *position < last;
 }
 
@@ -378,7 +419,7 @@ bool
 spending_write_report(struct spending *s, uint64_t *position, struct gs_buf *out)
 {
     cursor_put_be(out, s->source, 8);
-    return put_changes(s, position, KEEPERS_REPORT_BYTES / 3, out);
+    return put_changes(s, position, KEEPERS_REPORT_BYTES / 3, false, out);
 }
 
 /* Writes the sums without the share of `source`, and the account's reset. It leaves out what this
@@ -407,9 +448,13 @@ spending_write_sums(struct spending *s, uint64_t id, struct spending_window w, c
                     uint64_t source, struct gs_buf *out)
 {
     char key[KEY_BYTES_MAX];
+    const struct account *a;
 
     pthread_mutex_lock(&s->lock);
-    put_sums(accounts_find(s, accounts_key(id, w, caller, key)), source, out->max, out);
+    a = accounts_find(s, accounts_key(id, w, caller, key));
+    put_sums(a, source, out->max, out);
+    if (s->are_all_current)
+        put_name(a, out);
     pthread_mutex_unlock(&s->lock);
 }
 
@@ -455,7 +500,7 @@ spending_take_report(struct spending *s, struct gs_slice report,
     bool is_valid = true, has_more = true;
     struct entry e;
 
-    while (next_value(&c, &e)) {
+    while (next_value(s, &c, &e)) {
         /* Only a ban voids a share. A node with a void share ignores the sums of keepers that lack
          * it. */
         bool is_void = e.share.n[REFUSED] == NUMBER_MAX;
@@ -517,13 +562,14 @@ spending_merge_sums(struct spending *s, struct gs_slice sums)
     struct entry e;
     size_t len = 0;
 
-    for (struct cursor c = { sums }; len < KEEPERS_REPORT_BYTES && next_value(&c, &e);) {
+    for (struct cursor c = { sums }; len < KEEPERS_REPORT_BYTES && next_value(s, &c, &e);) {
         pthread_mutex_lock(&s->lock);
         if (e.share.source == SUMS)
             merge_sums(s, &e);
         else if (e.share.source == RESET)
             merge_entry(s, &e);
         pthread_mutex_unlock(&s->lock);
+        take_names(s, &c);
         len = sums.len - c.rest.len;
     }
     return len;
@@ -616,7 +662,7 @@ spending_save_values(struct spending *s, bool is_whole, struct gs_buf *out)
     s->saved = is_whole ? 0 : s->saved;
     if (s->saved < spending_counters(s).value_changes) {
         cursor_put_be(out, 0, 2);
-        (void)put_changes(s, &s->saved, out->max, out);
+        (void)put_changes(s, &s->saved, out->max, true, out);
     }
 }
 
@@ -628,7 +674,7 @@ spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved, u
 
     if (cursor_be(&c, 2) != 0)
         return;
-    while (next_value(&c, &e)) {
+    while (next_value(s, &c, &e)) {
         bool is_all_saved;
 
         pthread_mutex_lock(&s->lock);
@@ -647,7 +693,7 @@ void
 spending_each_change(struct spending *s, uint64_t *position,
                      void (*visit)(void *arg, const struct spending_saved *share), void *arg)
 {
-    struct gs_buf entry = { .max = SUMS_BYTES };
+    struct gs_buf entry = { .max = SUMS_BYTES + NAME_BYTES };
     const struct change *c;
     uint64_t last;
 
@@ -662,6 +708,7 @@ spending_each_change(struct spending *s, uint64_t *position,
         copy.n[RESERVED] = copy.n[RELEASED] = 0;
         gs_buf_clear(&entry);
         (void)put_entry(&entry, entry.max, c->account, &copy);
+        put_name(c->account, &entry);
         pthread_mutex_unlock(&s->lock);
         visit(arg, &(struct spending_saved){ gs_slice(entry.ptr + 2, key.len + 8),
                                              gs_buf_slice(&entry), end_ms });
@@ -688,7 +735,7 @@ spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms)
     struct share *share;
     struct entry e;
 
-    if (!next_entry(&c, &e) || c.rest.len > 0 || e.share.source == RESET)
+    if (!next_entry(&c, &e) || e.share.source == RESET)
         return false;
     pthread_mutex_lock(&s->lock);
     if (accounts_is_current(s, e.key, now_ms, 0))
@@ -699,7 +746,8 @@ spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms)
         share->is_restored = s->has_restored = true;
     }
     pthread_mutex_unlock(&s->lock);
-    return true;
+    take_names(s, &c);
+    return !c.failed && c.rest.len == 0;
 }
 
 bool
