@@ -84,6 +84,7 @@ proxy_sources = files(
     'agents/models/habits.c',
     'agents/models/hide.c',
     'agents/models/llm.c',
+    'agents/models/outcome.c',
     'agents/models/prompt.c',
     'agents/models/relayed.c',
     'agents/models/socket.c',

@@ -8,6 +8,7 @@
 
 #include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/models/hide.h"
+#include "proxy/agents/models/outcome.h"
 #include "proxy/agents/models/watch.h"
 #include "proxy/agents/providers/failover.h"
 #include "proxy/agents/providers/unknown_error.h"
@@ -19,8 +20,6 @@
 #include "proxy/exchange/request.h"
 
 #define ERROR_BYTES 2048
-/* If another node refuses a request by policy, we assume that it does so within this time. */
-#define VERDICT_NS 1000000000
 /* A stream gets a cache for the common beginning of its events (struct tokens_prefix) only if the
  * events are less than this time apart, because the cache saves time but costs memory. */
 #define BUSY_GAP_NS 1000000000
@@ -640,17 +639,6 @@ is_relayed(struct exchange *x)
     return l->from ? l->from->relays : found;
 }
 
-/* Did the caller leave, the time run out or the node stop, with a prompt that is not charged yet? A
- * provider may bill such a request although its response has never arrived. */
-static bool
-is_abandoned(const struct exchange *x)
-{
-    enum reason r = x->result.reason;
-
-    return x->retries.attempts > 0 && !x->attempt.is_charged &&
-           (r == REASON_CLIENT_LEFT || r == REASON_RESPONSE_TIMEOUT || r == REASON_DRAINING);
-}
-
 static bool
 expects_usage(const struct exchange *x)
 {
@@ -660,7 +648,7 @@ expects_usage(const struct exchange *x)
         return l->tokens.has_usage || (l->tokens.has_model && is_stream(l));
     if (x->result.status == 200)
         return !l->tokens.has_error || l->text_events > 0;
-    return is_abandoned(x);
+    return outcome_is_abandoned(x);
 }
 
 /* Returns true if the response has ended before it had reported its complete token usage. It
@@ -692,7 +680,7 @@ estimate_of(const struct exchange *x, enum stat_tokens kind)
         return 0;
     if (kind == TOKENS_INPUT)
         return counted == 0 ? estimate_tokens(&x->body.prompt, x->result.received) : 0;
-    if (x->result.status != 200 && is_abandoned(x))
+    if (x->result.status != 200 && outcome_is_abandoned(x))
         return reservation_unseen_output(x);
     return l->text_events > counted ? l->text_events - counted : 0;
 }
@@ -745,33 +733,8 @@ llm_count_response(struct exchange *x, const struct model_use *u, uint64_t start
         count_estimate(x, m, TOKENS_UNKNOWN);
 }
 
-static bool
-is_refused(const struct exchange *x)
-{
-    return x->result.is_refused_by_node ||
-           (x->result.is_own_response && (x->result.status == 401 || x->result.status == 403));
-}
-
-/* Returns true if the caller has ended its request before a policy could allow or deny it. Such a
- * caller may have had no right to use a shared budget. */
-static bool
-is_undecided(const struct exchange *x)
-{
-    const struct attempt *a = &x->attempt;
-    enum reason r = x->result.reason;
-    bool is_by_caller =
-        r == REASON_CLIENT_LEFT || r == REASON_DEADLINE || x->result.status / 100 == 4;
-
-    if (x->result.status != 0 && !x->result.is_own_response)
-        return false;
-    if (a->mesh && a->held_for == WAIT_KEYS)
-        return is_by_caller || r == REASON_RESPONSE_TIMEOUT;
-    return is_by_caller &&
-           (!a->protocol || (a->mesh && x->worker->loop->now_ns - a->started_ns < VERDICT_NS));
-}
-
 /* Returns true if a provider may bill the request. That is so if the request had a body and the
- * response reports no error, or if the request was abandoned (see is_abandoned()). */
+ * response reports no error, or if the request was abandoned (see outcome_is_abandoned()). */
 static bool
 may_be_billed(const struct exchange *x, const struct llm_watch *l)
 {
@@ -779,17 +742,8 @@ may_be_billed(const struct exchange *x, const struct llm_watch *l)
         return false;
     if (x->result.status / 100 != 2 ||
         (x->result.has_grpc_status && x->result.reason != REASON_NONE))
-        return is_abandoned(x);
+        return outcome_is_abandoned(x);
     return !(l && l->tokens.has_error);
-}
-
-/* Has the attempt delivered the whole request? It has not if the instance's node has held the
- * request to wait for the keys of a JWT issuer. */
-static bool
-was_delivered(const struct exchange *x)
-{
-    return gs_fsm_is(&x->fsm, X_SENT) && x->request_ended && x->body.unsent == 0 &&
-           x->attempt.held_for != WAIT_KEYS;
 }
 
 /* The prompt is charged only if it was sent completely, and the attempt then timed out, broke, or
@@ -809,7 +763,7 @@ llm_on_failed_attempt(struct exchange *x, enum reason r)
     bool is_moved = r == REASON_MOVED && !x->call;
     bool is_revoked = (reason_is_refusal(r) || r == REASON_EXCLUDED) && !x->attempt.mesh;
 
-    if (!(is_lost || is_moved || is_revoked) || !was_delivered(x))
+    if (!(is_lost || is_moved || is_revoked) || !outcome_was_delivered(x))
         return;
     if (x->attempt.is_charged || !is_prompt)
         return;
@@ -867,11 +821,11 @@ llm_settle(struct exchange *x, bool is_free)
 
     is_free = (is_free || api_path_of(x->head.path)->kind == LLM_PATH_NO_PROMPT) && !x->call &&
               !x->head.is_grpc;
-    if (!is_refused(x) && !x->result.is_free_hand_back) {
+    if (!outcome_is_refused(x) && !x->result.is_free_hand_back) {
         cost = cost_of_exchange(x, is_free);
         cost.requests = 1;
     }
-    cost.is_undecided = is_undecided(x);
+    cost.is_undecided = outcome_is_undecided(x);
     spending_settle(x->route.charge, cost);
 }
 
