@@ -65,6 +65,7 @@ mesh_sources = files(
     'features/budgets/api.c',
     'features/budgets/asks.c',
     'features/budgets/budgets.c',
+    'features/budgets/corrections.c',
     'features/budgets/events.c',
     'features/budgets/command.c',
     'features/budgets/keepers.c',

@@ -11,6 +11,8 @@
 #include <gossamer/limits/services.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/budgets/background.h"
+#include "proxy/agents/budgets/unknown_paths.h"
 #include "proxy/agents/calls/handles.h"
 #include "proxy/agents/calls/siblings.h"
 #include "proxy/agents/inference/load.h"
@@ -32,6 +34,8 @@ free_parts(struct proxy *p)
     gs_free(p->counted);
     gs_free(p->brakes);
     handles_free(p->handles);
+    background_free(p->background);
+    unknown_paths_free(p->unknown_callers);
     siblings_free(p->siblings);
     loads_free(p->loads);
     gs_free(p->traits);
@@ -125,6 +129,8 @@ proxy_new(const struct proxy_options *o)
     p->sticky = gs_calloc(STICKY_CLIENTS_MAX, sizeof(*p->sticky));
     p->brakes = gs_calloc(ROLLOUT_BRAKES_MAX, sizeof(*p->brakes));
     p->counted = gs_calloc(ROLLOUT_KEYS_MAX, sizeof(*p->counted));
+    p->background = background_new();
+    p->unknown_callers = unknown_paths_new();
     p->handles = handles_new(o->seed);
     handles_on_change(p->handles, snapshot_hub_wake, o->hub);
     p->siblings = siblings_new();

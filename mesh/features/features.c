@@ -3,6 +3,7 @@
 #include "mesh/features/features.h"
 
 #include "mesh/features/budgets/budgets.h"
+#include "mesh/features/budgets/corrections.h"
 #include "mesh/features/cost/ledger.h"
 #include "mesh/features/departures/departures.h"
 #include "mesh/features/kubernetes/watch/kube.h"
@@ -15,7 +16,17 @@
 #include "mesh/features/issuers/issuers.h"
 
 const struct feature *const all_features[] = {
-    &refusals_feature,   &capture_feature,      &rollout_feature,   &pods_feature,
-    &kube_feature,       &budgets_feature,      &issuers_feature,   &cost_feature,
-    &departures_feature, &header_files_feature, &operators_feature, NULL,
+    &refusals_feature,
+    &capture_feature,
+    &rollout_feature,
+    &pods_feature,
+    &kube_feature,
+    &budgets_feature,
+    &issuers_feature,
+    &cost_feature,
+    &departures_feature,
+    &header_files_feature,
+    &operators_feature,
+    &corrections_feature,
+    NULL,
 };

@@ -63,8 +63,11 @@ agents_on_request(struct exchange *x, const struct head *h)
             llm_on_request(x);
         else if (x->head.upgrade.len > 0)
             socket_on_request(x);
-        if (!x->head.idempotent || protocol_may_have_route(x->head.path))
+        if (!x->head.idempotent || protocol_may_have_route(x->head.path)) {
+            if (x->head.idempotent)
+                llm_on_poll(x);
             call_on_request(x);
+        }
     }
     if (x->route.service->kind == SERVICE_TARGETS)
         failover_begin(x);
@@ -421,7 +424,7 @@ static inline bool
 agents_may_have_tokens(const struct exchange *x, const struct head *response)
 {
     if (x->head.idempotent && response->framing < FRAMING_CHUNKED)
-        return false;
+        return x->llm;
     return !x->call || x->llm || x->route.counts_tokens;
 }
 
@@ -563,8 +566,12 @@ agents_on_done(struct exchange *x)
         socket_end(x);
     if (x->listing)
         targets_end_list(x);
+    if (x->llm)
+        llm_note_background(x);
     if (x->route.charge)
         llm_settle(x, billing_of(&x->head) == BILLING_FREE);
+    if (x->route.has_turn)
+        llm_end_turn(x);
     x->result.reason = agents_reason(x, x->result.reason);
     if (x->llm)
         llm_end(x);

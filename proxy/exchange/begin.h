@@ -110,6 +110,7 @@ struct exchange_route { /* destination of a request */
     bool counts_tokens;
     /* The budgets have admitted the request before its prompt was complete. */
     bool is_unreserved;
+    bool has_turn;          /* see proxy/agents/budgets/unknown_paths.h */
     bool inbound;           /* the request is from another node, which has applied the rules */
     uint8_t holder;         /* enum holder_side; exchange_begin() sets TO_HOLDER itself */
     bool is_from_full_node; /* at a holder: it can trust what the caller's node reports */

@@ -96,6 +96,8 @@ struct proxy {
     struct coolings coolings;
     struct silences silences;
     struct handles *handles;
+    struct background *background;
+    struct unknown_callers *unknown_callers;
     struct siblings *siblings;
     struct loads *loads; /* of the instances that have models or slots; see inference/load.h */
     pthread_mutex_t cards_lock;

@@ -238,14 +238,9 @@ def test_an_unknown_path_is_reported(mesh, place):
     assert "may lack them: POST /v2/things/*:think" in str(n.api("GET", "check"))
     app.reply = response({"model": "m", "usage": {"prompt_tokens": 50, "total_tokens": 50}})
     post(n, "/embed/Secret/ann@example.org", {})
-    app.reply = response({"id": "v1_a", "status": "in_progress"})
-    post(n, "/v1/interactions", {"model": "m", "background": True})
     wait_for(
-        "both",
-        lambda: (
-            {"POST /embed/*/*", "POST /v1/interactions"}
-            < {r["request"] for r in n.json("cost", "--since", "2d")["unknown"]}
-        ),
+        "the path",
+        lambda: "POST /embed/*/*" in {r["request"] for r in n.json("cost", "--since", "2d")["unknown"]},
     )
     assert spent(n)["m"] == (150, 20)
     app.reply = response({"model": "m", "usage": {"input_tokens": 0, "cache_read_input_tokens": 7, "output_tokens": 1}})

@@ -1,15 +1,32 @@
 """What is not billed like text at the standard tier, and calls whose response lacks the model or the usage."""
 
 import json
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from test_cost import budgets, pricing, used
+from test_instances import command
 from test_providers import JSON, response
-from test_usage import COMPLETED, CREATED, echoing_model, external, frame, model_socket, provider, read_frame, turn
+from test_usage import (
+    COMPLETED,
+    CREATED,
+    STREAM,
+    echoing_model,
+    external,
+    frame,
+    model_socket,
+    provider,
+    read_frame,
+    turn,
+)
 
-from lib.wait import wait_for
+from lib import http1
+from lib.wait import DEADLINE_S, wait_for
 
 TEXT = {"names": ["m"], "input": 1, "output": 10}
 MILLION = 10**6
+RUN = "5" * 32
 
 
 def post(node, body, path="/v1/chat/completions", fields=()):
@@ -80,3 +97,114 @@ def test_a_response_without_a_model_takes_that_of_the_request(mesh):
     assert n.ask("POST", "/v1/images/edits", host="llm", fields=fields, body=form).status == 200
     cost = bill(n, 2)
     assert ({row["model"]: row["cost"] for row in cost["cost"]}, cost["tiers"]) == ({"m": 30, "plain": 10}, [])
+
+
+def scripted(mesh):
+    """A provider whose app.answer(request) returns each response."""
+
+    def serve(stream, m, _):
+        stream.body(m)
+        stream.sock.sendall(app.answer(m))
+        return False
+
+    app = mesh.app("provider")
+    app._do_v1 = serve
+    return app
+
+
+def stored(status, output=None, name="resp_1"):
+    usage = output and {"input_tokens": MILLION, "output_tokens": output}
+    return {"id": name, "model": "m", "status": status, "background": True, "usage": usage}
+
+
+@pytest.mark.parametrize(
+    ("how", "output"), [("here", 100_000), ("elsewhere", 100_000), ("stream", 900_000), ("cancel", 100_000)]
+)
+def test_a_background_response_is_corrected_once(mesh, how, output):
+    def poll(document, host="llm"):
+        app.answer = lambda _: response(document)
+        if how == "stream":
+            event = f"data: {json.dumps({'type': 'response.completed', 'response': document})}\n\n".encode()
+            app.answer = lambda _: http1.head("HTTP/1.1 200 S", [*STREAM, ("Content-Length", len(event))]) + event
+        request = ("POST", "/v1/responses/resp_1/cancel") if how == "cancel" else ("GET", "/v1/responses/resp_1")
+        fields = [("Accept-Encoding", "gzip")]
+        assert (a if how == "here" else b).ask(*request, host=host, fields=fields).status == 200
+        assert app.requests[-1].get("accept-encoding") != "gzip"
+
+    def charged(*nodes):
+        rows = [row for n in nodes for row in n.api("GET", "limits")["limits"] if row["used"]]
+        totals = [n.json("cost", "--since", "2d")["total"] for n in nodes]
+        return {(round(row["used"], 3), round(row["estimated"], 3)) for row in rows} | {
+            (round(t["cost"] + t["estimated_cost"], 3), round(t["estimated_cost"], 3)) for t in totals
+        }
+
+    app = scripted(mesh)
+    targets = [{"name": name, "targets": [f"http://{app.address}"]} for name in ("llm", "other")]
+    a, b = mesh.node(external=targets), mesh.node(external=targets)
+    by_user = {"name": "users", "cost": 50, "per": {"header": "x-user"}}
+    mesh.apply(a, pricing(TEXT), budgets({"name": "all", "cost": 50}, by_user))
+    app.answer = lambda _: response(stored("queued"))
+    call = {"background": True, "max_output_tokens": 500_000}
+    assert post(a, call, "/v1/responses", [("x-user", "ann"), ("traceparent", f"00-{RUN}-{RUN[:16]}-01")]).status == 200
+    wait_for("the reservation", lambda: charged(a) == {(5, 5)})
+    poll(stored("in_progress", 1))
+    poll(stored("completed", 1), host="other")
+    poll(stored("completed", output))
+    real = 1 + output / 100_000
+    wait_for("the correction", lambda: charged(a, b) == {(real, 0)})
+    poll(stored("completed", output))
+    app.answer = lambda _: response(stored("completed", 100_000, "resp_2"))
+    assert post(a, {}, "/v1/responses", [("x-user", "ann")]).status == 200
+    wait_for("one further call", lambda: charged(a, b) == {(real + 2, 0)})
+    assert (bill(b, 2)["unknown"], bill(b, 2)["total"]["output_tokens"]) == ([], output + 100_000)
+    (run,) = b.json("cost", "--since", "2d", "--by", "run")["cost"]
+    assert (run["calls"], run["cost"], run["estimated_cost"]) == (1, real, 0)
+
+
+def test_a_holder_corrects_what_another_holder_has_charged(mesh):
+    app = scripted(mesh)
+    shared = [{"name": "llm", "shared": True, "targets": [f"http://{app.address}"]}]
+    first, caller = mesh.node(external=shared), mesh.node()
+    mesh.apply(first, pricing(TEXT), budgets({"name": "each", "cost": 50, "per": {"caller": True}}))
+    app.answer = lambda _: response(stored("queued"))
+    wait_for("the holder", lambda: post(caller, {"background": True}, "/v1/responses").status == 200)
+    second = mesh.node(external=shared)
+    wait_for("the estimate", lambda: second.json("cost", "--since", "2d")["total"]["estimated_cost"] > 0)
+    app.answer = lambda _: response(stored("completed", 100_000))
+    assert second.ask("GET", "/v1/responses/resp_1", host="llm").status == 200
+    wait_for("the correction", lambda: (bill(caller, 1)["total"]["cost"], max(used(caller))) == (2, 2))
+
+
+def test_a_budget_admits_one_unknown_call_at_a_time(mesh):
+    def answer(_):
+        arrived.append(True)
+        assert may_end.wait(DEADLINE_S)
+        return response({"usage": {"input_tokens": 100, "output_tokens": 20}})
+
+    def waiting():
+        return n.cli("why", "--open", "-o", "wide")[0].count("earlier call to an unknown path")
+
+    app, arrived, may_end = scripted(mesh), [], threading.Event()
+    app.answer = answer
+    n = external(mesh, app)
+    mesh.apply(n, budgets({"name": "all", "tokens": MILLION}))
+    with ThreadPoolExecutor() as pool:
+        calls = [pool.submit(post, n, {}, "/v1/think") for _ in range(4)]
+        try:
+            wait_for("three to wait", lambda: waiting() == 3 and arrived == [True])
+        finally:
+            may_end.set()
+        assert [call.result().status for call in calls] == [200] * 4
+    wait_for("their usage", lambda: used(n) == [480])
+    assert [post(n, {}, path).status for path in ("/v1/videos", "/v1/batches/", "/v1/images/variations")] == [403] * 3
+
+    app.answer = lambda _: http1.head("HTTP/1.1 404 S", [("Content-Length", 0)])
+    assert post(n, {}, "/v1/typo").status == 404
+    app.answer = lambda _: response({"id": "job"})
+    assert post(n, {"max_tokens": 5000}, "/v1/dream").status == 200
+    wait_for("its reservation", lambda: 5480 <= used(n)[0] < 5500)
+    refused = post(n, {}, "/v1/think")
+    assert refused.status == 403 and "has reported no usage" in refused.body.decode()
+    with command(n, "second") as other, http1.Client(other.proxy) as c:
+        assert c.ask("POST", "/v1/think", host="llm", fields=JSON, body=b"{}").status == 200
+    assert post(n, {}).status == 200

@@ -26,6 +26,7 @@ NOTES = {
     "POST /api/v1/takeover/failed": "The response is 200, without a body.",
     "GET /api/v1/cost-totals": "The response is binary.",
     "GET /api/v1/cost-days": "The response is binary.",
+    "POST /api/v1/background-usage": "The response is 200, with an empty object.",
     "POST /api/v1/cost-copy": "The response is 200, without a body.",
     "POST /api/v1/cost-report": "The request and the response are binary.",
     "POST /api/v1/departure-report": "The request and the response are binary.",

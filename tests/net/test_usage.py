@@ -205,7 +205,6 @@ def test_what_cannot_be_counted_needs_the_operators_consent(mesh):
     n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}/raw"]}])
     signed, upgrade = [("Signature", "x")], [("Connection", "Upgrade"), ("Upgrade", "websocket")]
     calls = [
-        ("background", "POST", "/v1/responses", b'{"input":"a","background":true}', []),
         ("batches", "POST", "/v1/messages/batches?to=/files", b"{}", []),
         ("audio", "POST", "/v1/audio/speech", b"{}", []),
         ("embeddings", "POST", "/v1beta/models/m:embedContent", b"{}", []),

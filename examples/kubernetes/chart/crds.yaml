@@ -426,7 +426,7 @@ spec:
                         type: string
                         nullable: true
                       allowUncounted:
-                        description: "Only for a budget of `tokens` or `cost`: the kinds of calls that pass although the node cannot count their tokens. Such calls to a provider otherwise get 403. With `other`, an agent can avoid its budget. Values: `background`, `batches`, `audio`, `embeddings`, `other`. Default: none."
+                        description: "Only for a budget of `tokens` or `cost`: the kinds of calls that pass although the node cannot count their tokens. Such calls to a provider otherwise get 403. With `other`, an agent can avoid its budget. `background` has no effect. Values: `background`, `batches`, `audio`, `embeddings`, `other`. Default: none."
                         type: array
                         nullable: true
                         items:

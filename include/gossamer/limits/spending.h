@@ -11,6 +11,15 @@
 /* The highest price that a million tokens may have, in units of the currency. */
 #define PRICE_MAX 1000000
 
+/* Background responses whose usage a node awaits. Beyond that, the oldest keeps its estimate. */
+#define BACKGROUND_CALLS_MAX 4096
+#define BACKGROUND_POLLS_MAX 256 /* usages from polls that wait to be passed on to other nodes */
+/* Callers under a budget that a node tracks because they have called an unknown path. Further ones
+ * are refused on such paths. */
+#define UNKNOWN_CALLERS_MAX 4096
+/* How long a caller's unknown paths are refused after a response without a usage. */
+#define UNKNOWN_REFUSED_MS 86400000
+
 /* ---- rate limits ---- */
 #define POLICY_RATES_MAX 64 /* limits in one RateLimit */
 /* Requests per period. With more, the time that one request uses up could be less than 1 ns. */

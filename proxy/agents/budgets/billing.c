@@ -56,11 +56,10 @@ read_rates(struct exchange *x)
     x->body.rates = r;
 }
 
-/* Returns true if the request might select the fields or the format of its response. With Google's
- * APIs, a caller can leave the usage out, or ask for Protobuf. A percent-encoded letter in the
- * query could hide either choice, so such a query gives true as well. */
-static bool
-chooses_format(const struct head *h)
+/* With Google's APIs, a caller can leave the usage out, or ask for Protobuf. A percent-encoded
+ * letter in the query could hide either choice, so such a query gives true as well. */
+bool
+billing_chooses_format(const struct head *h)
 {
     struct gs_slice query = gs_slice_from(h->path, gs_slice_before(h->path, '?').len);
 
@@ -121,13 +120,8 @@ find_uncounted(const struct exchange *x, const struct prompt_facts *facts, unsig
                                          [UNCOUNTED_EMBEDDINGS] = "this kind of embeddings",
                                          [UNCOUNTED_OTHER] = "this request" };
 
-    if ((*kind = billing_of(&x->head)) != BILLING_COUNTED)
+    if ((*kind = billing_of(&x->head)) != BILLING_COUNTED && !billing_is_unknown(&x->head))
         return *kind < UNCOUNTED_KINDS ? texts[*kind] : NULL;
-    /* A budget that admits calls in the background must not admit the ones below with them. Many
-     * servers ignore that field, so any call could have it. */
-    *kind = UNCOUNTED_BACKGROUND;
-    if (facts->is_background && spending_forbids(x->route.charge, *kind))
-        return "a call in the background";
     *kind = UNCOUNTED_OTHER;
     if (!facts->is_readable)
         return "a body that is compressed, too large, or not plain JSON";
@@ -135,7 +129,8 @@ find_uncounted(const struct exchange *x, const struct prompt_facts *facts, unsig
         return "a signed stream without stream_options.include_usage";
     if (may_get_compressed(&x->head))
         return SIGNED_ENCODING;
-    return chooses_format(&x->head) ? "a request that selects the fields of its response" : NULL;
+    return billing_chooses_format(&x->head) ? "a request that selects the fields of its response"
+                                            : NULL;
 }
 
 /* A request that only reads has no prompt, whatever the service is. One with a body is free only if
@@ -168,12 +163,23 @@ billing_admit(struct exchange *x, const struct prompt_facts *facts, const char *
     }
     if (needs_prices(x) && billing_check_prices(x, details) != REASON_NONE)
         return REASON_DENIED;
-    if (billing_of(&x->head) == BILLING_COUNTED && spending_find_money(x->route.charge)) {
+    if (spending_find_money(x->route.charge) &&
+        (billing_of(&x->head) == BILLING_COUNTED || (leaves && billing_is_unknown(&x->head)))) {
         read_rates(x);
         if (billing_check_rates(x, NULL, x->body.rates, details) != REASON_NONE)
             return REASON_DENIED;
     }
     return REASON_NONE;
+}
+
+const char *
+billing_needs_turn(const struct exchange *x)
+{
+    bool may_be_unknown = x->route.service->kind != SERVICE_MESH && !x->llm;
+
+    return may_be_unknown && billing_is_unknown(&x->head)
+               ? spending_forbids(x->route.charge, UNCOUNTED_OTHER)
+               : NULL;
 }
 
 /* ---- later charges ---- */

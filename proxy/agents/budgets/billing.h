@@ -25,6 +25,12 @@ enum reason billing_check_rates(struct exchange *x, const char *model,
 enum reason billing_admit(struct exchange *x, const struct prompt_facts *facts,
                           const char **details);
 
+/* Returns the description of a budget that admits the call only in its caller's turn
+ * (unknown_paths.h), or NULL. It requires x->route.charge. */
+const char *billing_needs_turn(const struct exchange *x);
+/* Might the request select the fields or the format of its response? */
+bool billing_chooses_format(const struct head *h);
+
 /* The caller and the destination of a call, for a charge that comes after the request was routed.
  * Only the names and ports are used, so the pointers may be those of an older snapshot. */
 struct billing_parties {

@@ -9,7 +9,6 @@
 
 #include "proxy/agents/budgets/recording.h"
 #include "proxy/agents/providers/model_names.h"
-#include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/tokens.h"
@@ -95,16 +94,10 @@ add_square(struct stat_model *m, enum stat_square which, uint64_t n)
 }
 
 static void
-record_use(struct exchange *x, struct gs_slice model, const struct model_use *u,
-           const struct price *p, struct priced cost)
+set_totals(uint64_t n[static TOTALS], const struct model_use *u, const struct price *p)
 {
-    struct call_record r;
-    uint64_t *n = r.row.n;
+    struct priced cost = price_of(p, u);
 
-    recording_describe(x, CALL_TO_MODEL, model, u->started_ns ?: x->time.started_ns, &r);
-    r.row.numbers[CALL_CACHE_WRITTEN] =
-        u->exact.n[PRICE_CACHE_WRITE] + u->exact.n[PRICE_HOUR_WRITE];
-    n[TOTAL_CALLS] = 1;
     n[TOTAL_INPUT] = billed_input(u->exact);
     n[TOTAL_CACHED] = u->exact.n[PRICE_CACHED_INPUT];
     n[TOTAL_OUTPUT] = u->exact.n[PRICE_OUTPUT];
@@ -113,8 +106,22 @@ record_use(struct exchange *x, struct gs_slice model, const struct model_use *u,
     n[TOTAL_ESTIMATED_OUTPUT] = u->estimated.n[PRICE_OUTPUT];
     n[TOTAL_ESTIMATED_COST] = cost.estimated;
     n[TOTAL_UNPRICED] = p ? 0 : billed_sum(u->exact) + billed_sum(u->estimated);
-    x->is_recorded = gs_fsm_is(&x->fsm, X_DONE);
-    recording_add(x->worker->proxy, &r.row);
+}
+
+/* The row's model may be in `id`. */
+static void
+describe_use(struct exchange *x, const struct model_use *u, const struct price *p,
+             char id[static MODEL_NAME_MAX], struct call_record *out)
+{
+    struct gs_slice model = model_of(x, u);
+
+    model.len = GS_MIN(model.len, (size_t)MODEL_NAME_MAX);
+    recording_describe(x, CALL_TO_MODEL, serving_model_id(model, id),
+                       u->started_ns ?: x->time.started_ns, out);
+    out->row.numbers[CALL_CACHE_WRITTEN] =
+        u->exact.n[PRICE_CACHE_WRITE] + u->exact.n[PRICE_HOUR_WRITE];
+    out->row.n[TOTAL_CALLS] = 1;
+    set_totals(out->row.n, u, p);
 }
 
 static void
@@ -128,38 +135,42 @@ record_remark(struct exchange *x, struct gs_slice text)
 }
 
 static void
-count_remark(struct exchange *x, const char *what, struct gs_slice model)
+count_remark(struct proxy *proxy, const char *what, const struct call_row *of)
 {
     char name[sizeof(TOTALS_TIER) + TIER_NAME_BYTES + MODEL_NAME_MAX];
+    struct call_row remark = { .n[TOTAL_CALLS] = 1 };
 
-    (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", what, GS_SLICE_FMT(model));
-    record_remark(x, gs_slice_str(name));
+    (void)snprintf(name, sizeof(name), TOTALS_TIER "%s %.*s", what,
+                   GS_SLICE_FMT(of->texts[CALL_NAME]));
+    memcpy(remark.texts, of->texts, sizeof(remark.texts));
+    remark.texts[CALL_NAME] = gs_slice_str(name);
+    recording_add_to_totals(proxy, &remark, GS_SLICE_NONE);
 }
 
 /* `cost` must name the calls whose rate is missing, because its total is wrong for them. A
  * surcharge is stored like a tier, so that older builds show it too. */
 static void
-count_remarks(struct exchange *x, struct gs_slice model, const struct model_use *u,
+count_remarks(struct proxy *proxy, const struct call_row *of, const struct model_use *u,
               const struct price *p)
 {
     const struct price *at_tier = prices_at_tier(p, &u->tier);
     unsigned lacking = prices_lacking(at_tier ?: p, billed_extras(&u->exact));
 
     if (!at_tier)
-        count_remark(x, u->tier.text, model);
+        count_remark(proxy, u->tier.text, of);
     if (lacking & EXTRAS_OF_AUDIO)
-        count_remark(x, "audio", model);
+        count_remark(proxy, "audio", of);
     /* A model of the Images API makes nothing else, so its `output` is the price of pictures. */
-    if ((lacking >> EXTRA_IMAGE_OUTPUT & 1) && !(api_path_of(x->head.path)->traits & API_PICTURES))
-        count_remark(x, "images", model);
+    if ((lacking >> EXTRA_IMAGE_OUTPUT & 1) && !u->is_of_images_api)
+        count_remark(proxy, "images", of);
     if (lacking >> EXTRA_FIRST_TOOL || (u->surcharges >> SURCHARGE_TOOLS & 1))
-        count_remark(x, "tools", model);
+        count_remark(proxy, "tools", of);
     if (u->surcharges >> SURCHARGE_REGION & 1)
-        count_remark(x, "region", model);
+        count_remark(proxy, "region", of);
     if (u->surcharges >> SURCHARGE_ADVISOR & 1)
-        count_remark(x, "advisor", model);
+        count_remark(proxy, "advisor", of);
     if (u->surcharges >> SURCHARGE_FALLBACK & 1)
-        count_remark(x, "fallback", model);
+        count_remark(proxy, "fallback", of);
 }
 
 /* On a WebSocket, this runs for each message that has a usage. So it must not allocate in the
@@ -169,14 +180,14 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
 {
     const struct price *p = find_price(x, u);
     struct priced cost = price_of(p, u);
-    struct gs_slice model = model_of(x, u);
     char id[MODEL_NAME_MAX];
+    struct call_record r;
 
-    model.len = GS_MIN(model.len, sizeof(id));
-    model = serving_model_id(model, id);
-    record_use(x, model, u, p, cost);
+    describe_use(x, u, p, id, &r);
+    x->is_recorded = gs_fsm_is(&x->fsm, X_DONE);
+    recording_add(x->worker->proxy, &r.row, GS_SLICE_NONE);
     if (p)
-        count_remarks(x, model, u, p);
+        count_remarks(x->worker->proxy, &r.row, u, p);
     stat_add(&m->tokens[TOKENS_INPUT], billed_input(u->exact));
     stat_add(&m->tokens[TOKENS_OUTPUT], u->exact.n[PRICE_OUTPUT]);
     stat_add(&m->tokens[TOKENS_CACHED], u->exact.n[PRICE_CACHED_INPUT]);
@@ -188,6 +199,34 @@ cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m)
     add_square(m, SQUARE_INPUT, billed_input(u->exact));
     add_square(m, SQUARE_OUTPUT, u->exact.n[PRICE_OUTPUT]);
     add_square(m, SQUARE_COST, (cost.exact + NANOS_PER_MILLIONTH - 1) / NANOS_PER_MILLIONTH);
+}
+
+struct call_row *
+cost_copy_row(struct exchange *x, const struct model_use *u)
+{
+    char id[MODEL_NAME_MAX];
+    struct call_record r;
+
+    describe_use(x, u, find_price(x, u), id, &r);
+    return call_row_copy(&r.row);
+}
+
+struct call_row
+cost_correction(struct proxy *proxy, const struct call_row *estimate, const struct price *p,
+                const struct model_use *u)
+{
+    struct call_row row = *estimate;
+
+    set_totals(row.n, u, p);
+    row.n[TOTAL_CALLS] = 0;
+    row.n[TOTAL_CORRECTIONS] = 1;
+    row.n[TOTAL_REPLACED_INPUT] = estimate->n[TOTAL_ESTIMATED_INPUT];
+    row.n[TOTAL_REPLACED_OUTPUT] = estimate->n[TOTAL_ESTIMATED_OUTPUT];
+    row.n[TOTAL_REPLACED_COST] = estimate->n[TOTAL_ESTIMATED_COST];
+    row.n[TOTAL_REPLACED_UNPRICED] = estimate->n[TOTAL_UNPRICED];
+    if (p)
+        count_remarks(proxy, &row, u, p);
+    return row;
 }
 
 /* A path may have an id or a secret, as in /v1/threads/thread_8f3/runs. So each part that does
@@ -214,20 +253,26 @@ cost_count_unknown(struct exchange *x)
 /* ---- for budgets ---- */
 
 struct spending_cost
+cost_at(const struct price *p, const struct model_use *u)
+{
+    struct priced cost = price_of(p, u);
+
+    return (struct spending_cost){ .counted = { billed_sum(u->exact), cost.exact },
+                                   .estimated = { billed_sum(u->estimated), cost.estimated } };
+}
+
+struct spending_cost
 cost_for_budgets(struct exchange *x, const struct model_use *u)
 {
     const struct price_table *t = x->worker->root->prices;
     struct price assumed = { .above = 0 };
     const struct price *p =
         t ? look_up(x->worker, recording_provider_of(x), model_of(x, u), &assumed) : NULL;
-    struct priced cost;
 
     /* Only the response's name counts for the family, because the caller chooses the other. */
     if (t && !p && !u->model[0])
         assumed = t->highest;
-    cost = price_of(p ?: &assumed, u);
-    return (struct spending_cost){ .counted = { billed_sum(u->exact), cost.exact },
-                                   .estimated = { billed_sum(u->estimated), cost.estimated } };
+    return cost_at(p ?: &assumed, u);
 }
 
 /* Before the first attempt no endpoint is chosen, so this assumes the first one of the subset. */

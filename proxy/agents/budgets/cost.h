@@ -5,6 +5,7 @@
  * The prices at the time of the call apply, so a later change does not alter what was spent. */
 #pragma once
 
+#include <gossamer/call_row.h>
 #include <gossamer/prices.h>
 #include <gossamer/spending.h>
 
@@ -17,6 +18,7 @@ struct model_use {
     const char *model; /* as the response names it; may be empty */
     struct billed_tokens exact, estimated;
     struct tier_name tier;
+    bool is_of_images_api;
     unsigned surcharges; /* as in struct tokens */
     uint64_t started_ns; /* 0: with the exchange */
 };
@@ -36,9 +38,16 @@ void cost_on_attempt(struct exchange *x);
 void cost_add(struct exchange *x, const struct model_use *u, struct llm_usage *to);
 /* Adds the tokens and their cost to the metrics, and to the totals of the day. */
 void cost_count(struct exchange *x, const struct model_use *u, struct stat_model *m);
+/* Returns the row that cost_count() would record, for gs_free(). */
+struct call_row *cost_copy_row(struct exchange *x, const struct model_use *u);
+/* Returns the row that replaces such a row's estimate by u, and borrows its texts. It records the
+ * rates that p lacks for u. p is NULL for a model without a price. */
+struct call_row cost_correction(struct proxy *proxy, const struct call_row *estimate,
+                                const struct price *p, const struct model_use *u);
 /* Records in the totals that a call has succeeded on a path that is not in apis.def. */
 void cost_count_unknown(struct exchange *x);
 
+struct spending_cost cost_at(const struct price *p, const struct model_use *u);
 /* What to charge to budgets for this use. For a model without a price, see prices_assume(). */
 struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use *u);
 /* The price that the call will probably have, or NULL. If `model` is NULL, the request's model is

@@ -131,13 +131,13 @@ recording_add_to_totals(struct proxy *p, const struct call_row *row, struct gs_s
 
 /* If the journal falls behind, a row is left out. Its money is in the totals. */
 void
-recording_add(struct proxy *p, const struct call_row *row)
+recording_add(struct proxy *p, const struct call_row *row, struct gs_slice date)
 {
     struct call_row *copy = call_row_copy(row);
     bool fits;
 
     if (totals_changes(row->n) > 0)
-        recording_add_to_totals(p, row, GS_SLICE_NONE);
+        recording_add_to_totals(p, row, date);
     (void)pthread_mutex_lock(&p->spent_lock);
     if ((fits = p->calls.count < JOURNAL_QUEUED_MAX))
         *GS_VEC_PUSH(&p->calls) = copy;
@@ -191,5 +191,5 @@ recording_end(struct exchange *x)
     else
         return;
     x->is_recorded = true;
-    recording_add(x->worker->proxy, &r.row);
+    recording_add(x->worker->proxy, &r.row, GS_SLICE_NONE);
 }

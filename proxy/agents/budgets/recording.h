@@ -27,10 +27,10 @@ struct gs_slice recording_provider_of(const struct exchange *x);
  * nothing. */
 void recording_describe(struct exchange *x, enum call_kind kind, struct gs_slice name,
                         uint64_t started_ns, struct call_record *out);
-/* Adds the row to the journal, and row->n to the totals of today. Any thread. */
-void recording_add(struct proxy *p, const struct call_row *row);
-/* Adds only to the totals, as for a remark (totals.h). `date` is a day as "2026-01-31", or empty
- * for today. Any thread. */
+/* Adds the row to the journal, and row->n to the totals. `date` is their day as "2026-01-31", or
+ * empty for today. Any thread. */
+void recording_add(struct proxy *p, const struct call_row *row, struct gs_slice date);
+/* The same, but it adds only to the totals, as for a remark (totals.h). */
 void recording_add_to_totals(struct proxy *p, const struct call_row *row, struct gs_slice date);
 /* Records a call that has ended and has cost nothing, if it was for a model, a tool or an agent. */
 void recording_end(struct exchange *x);

@@ -6,7 +6,10 @@
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/budgets/background.h"
+#include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/budgets/reservation.h"
+#include "proxy/agents/budgets/unknown_paths.h"
 #include "proxy/agents/models/hide.h"
 #include "proxy/agents/models/outcome.h"
 #include "proxy/agents/models/watch.h"
@@ -85,6 +88,18 @@ watch_form(struct exchange *x)
         x->llm->form = memcpy(gs_arena_alloc(&x->arena, sizeof(f)), &f, sizeof(f));
 }
 
+/* A cancellation returns the stored response too. */
+void
+llm_on_poll(struct exchange *x)
+{
+    if (!api_has_path(API_STORED_PATH, x->head.path) || billing_of(&x->head) != BILLING_FREE ||
+        !exchange_is_in_charge(x))
+        return;
+    x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
+    x->llm->is_poll = true;
+    request_wish(x, REQUEST_UNCOMPRESSED);
+}
+
 void
 llm_on_request(struct exchange *x)
 {
@@ -95,6 +110,8 @@ llm_on_request(struct exchange *x)
      * a caller could disguise the path of a model call. */
     if (x->route.counts_tokens)
         request_wish(x, REQUEST_UNCOMPRESSED);
+    if (path == LLM_PATH_OTHER && gs_slice_ends(h->path, GS_SLICE("/cancel")))
+        llm_on_poll(x);
     if (path == LLM_PATH_OTHER || !may_call_model(x, path))
         return;
     x->llm = gs_arena_zalloc(&x->arena, sizeof(*x->llm));
@@ -123,7 +140,7 @@ llm_on_body(struct exchange *x, struct gs_slice first)
     if (!is_wanted(x) || x->result.status != 0)
         return;
     /* The path has already shown what kind of request this is, so the body does not matter. */
-    if (is_watching(x) && (x->llm->is_model || x->llm->has_no_prompt))
+    if (is_watching(x) && (x->llm->is_model || x->llm->has_no_prompt || x->llm->is_poll))
         return;
     x->body.has_prompt = llm_is_prompt(first);
     if (is_watching(x))
@@ -349,17 +366,11 @@ is_stream_of_provider(const struct exchange *x)
     return serves_models && api_path_of(x->head.path)->operation;
 }
 
-static bool
-runs_in_background(const struct exchange *x, const struct api_path *p)
-{
-    return (p->traits & API_BACKGROUND) && x->body.facts && x->body.facts->is_background;
-}
-
 /* Notices a successful POST to a provider on a path that is in no block of apis.def, which may be a
  * new API. A target may just as well be a payment service. So it counts as a provider only if its
  * configuration or the request suggests that, or if it has answered a call to a model before. */
 static void
-notice_unknown(struct exchange *x, const struct head *h)
+notice_unknown(struct exchange *x)
 {
     const struct api_path *p = api_path_of(x->head.path);
     const struct origin *o = x->attempt.endpoint->origin;
@@ -368,9 +379,6 @@ notice_unknown(struct exchange *x, const struct head *h)
 
     if (p->kind >= LLM_PATH_PROVIDER && is_watching(x) && x->llm->is_model)
         learn_habit(x, has_models);
-    /* The node knows this path, but the usage comes only with a later poll, which it ignores. */
-    if (runs_in_background(x, p) && !head_is_event_stream(h) && !x->attempt.is_inner)
-        cost_count_unknown(x);
     if (p->end.len > 0 || x->call || x->attempt.is_inner ||
         !gs_slice_eq(x->head.method, GS_SLICE("POST")))
         return;
@@ -390,6 +398,11 @@ llm_on_response(struct exchange *x, struct head *h)
     bool is_streamed = h->status == 200 && h->framing >= FRAMING_CHUNKED;
     bool events, is_compressed;
 
+    if (is_watching(x) && x->llm->is_poll) {
+        x->llm->is_unreadable = h->status != 200 || billing_chooses_format(&x->head);
+        x->llm->tokens.events = head_is_event_stream(h);
+        return;
+    }
     /* A model may send its headers at once, and then think for a minute. So for a streamed body, we
      * do not take the arrival of the headers as the time of the answer. */
     if (is_streamed && !x->head.idempotent &&
@@ -400,7 +413,11 @@ llm_on_response(struct exchange *x, struct head *h)
         begin_report(x, h);
     if (h->status / 100 == 2 && is_measured(x) && !x->route.egress &&
         api_holds_for(x->route.service))
-        notice_unknown(x, h);
+        notice_unknown(x);
+    if (x->route.has_turn) {
+        watch(x);
+        x->llm->is_unknown = x->llm->has_no_prompt = true;
+    }
     /* If the node has asked for the usage (x->prompt), it must read the stream to hide that event,
      * even if a reload has turned the metrics off since. */
     if (h->status != 200 || !(is_wanted(x) || x->prompt) || is_replay(&x->head)) {
@@ -610,7 +627,9 @@ llm_on_data(struct exchange *x, struct gs_slice bytes)
     }
     if (!is_watching(x) || x->llm->is_unreadable)
         return true;
-    while (bytes.len > 0)
+    if (x->llm->is_poll)
+        (void)tokens_feed(&x->llm->tokens, bytes);
+    while (bytes.len > 0 && !x->llm->is_poll)
         bytes = gs_slice_from(bytes, read_some(x, bytes));
     return !x->llm->hides_usage;
 }
@@ -685,10 +704,24 @@ estimate_of(const struct exchange *x, enum stat_tokens kind)
     return l->text_events > counted ? l->text_events - counted : 0;
 }
 
+/* Does the provider go on with the response in the background? A stream that is cut shows the same
+ * status as one in the background, so for a stream the request must have asked for that. */
+static bool
+is_pending(const struct exchange *x)
+{
+    const struct llm_watch *l = x->llm;
+    bool has_asked = x->body.facts && x->body.facts->is_background;
+
+    if (!(l->tokens.is_running || has_asked) || l->is_poll || x->result.status != 200 ||
+        l->tokens.has_error || !(api_path_of(x->head.path)->traits & API_BACKGROUND))
+        return false;
+    return l->tokens.is_running ? has_asked || !is_stream(l) : !l->tokens.has_usage;
+}
+
 static bool
 needs_estimate(const struct exchange *x)
 {
-    return x->llm->tokens.has_usage ? is_partial(x) : expects_usage(x);
+    return is_pending(x) || (x->llm->tokens.has_usage ? is_partial(x) : expects_usage(x));
 }
 
 static struct model_use
@@ -698,8 +731,10 @@ use_of(const struct exchange *x)
                            .tier = tokens_tier(&x->llm->tokens),
                            .surcharges = x->llm->tokens.surcharges };
 
-    if (u.exact.extras[EXTRA_IMAGE_OUTPUT] == 0 &&
-        (api_path_of(x->head.path)->traits & API_PICTURES))
+    if (is_pending(x))
+        return (struct model_use){ u.model, .estimated = reservation_tokens(x), .tier = u.tier };
+    u.is_of_images_api = api_path_of(x->head.path)->traits & API_PICTURES;
+    if (u.is_of_images_api && u.exact.extras[EXTRA_IMAGE_OUTPUT] == 0)
         u.exact.extras[EXTRA_IMAGE_OUTPUT] = (uint32_t)u.exact.n[PRICE_OUTPUT];
     if (needs_estimate(x)) {
         u.estimated.n[PRICE_INPUT] = estimate_of(x, TOKENS_INPUT);
@@ -787,6 +822,40 @@ output_by_size(const struct exchange *x)
     return tokens < SPENDING_UNREAD_TOKENS ? tokens : SPENDING_UNREAD_TOKENS;
 }
 
+static bool
+lacks_usage_in_turn(const struct exchange *x)
+{
+    return x->route.has_turn && x->result.status / 100 == 2 &&
+           !(is_watching(x) && tokens_is_whole(&x->llm->tokens));
+}
+
+/* A stream that is cut may have been about to report its usage. */
+void
+llm_end_turn(struct exchange *x)
+{
+    bool is_cut = x->result.is_event_stream && x->result.reason != REASON_NONE;
+
+    unknown_paths_end_turn(x, lacks_usage_in_turn(x) && !is_cut ? UNKNOWN_LACKED_USAGE
+                                                                : UNKNOWN_GO_ON);
+}
+
+void
+llm_note_background(struct exchange *x)
+{
+    const struct tokens *t = &x->llm->tokens;
+    struct model_use u;
+    bool is_final;
+
+    if (!is_watching(x) || t->id == 0 || !(x->llm->is_poll || is_pending(x)))
+        return;
+    u = use_of(x);
+    is_final = t->has_usage && tokens_is_whole(t) && !t->is_running && !t->is_foreground;
+    if (!x->llm->is_poll)
+        background_remember(x, t->id, &u);
+    else if (is_final)
+        background_on_poll(x, t->id, &u);
+}
+
 /* Returns what to charge to the budgets. For a model call, that is the token usage that the
  * provider has reported, or else an estimate. But a caller can keep the node from recognizing a
  * model call, and some providers report no usage that the node can read. So even a request that is
@@ -795,9 +864,13 @@ output_by_size(const struct exchange *x)
 static struct spending_cost
 cost_of_exchange(struct exchange *x, bool is_free)
 {
-    const struct llm_watch *l = is_watching(x) ? x->llm : NULL;
+    const struct llm_watch *l = is_watching(x) && !x->llm->is_poll ? x->llm : NULL;
     struct model_use u = l ? use_of(x) : (struct model_use){ "" };
 
+    if (lacks_usage_in_turn(x)) /* a part of a usage is charged on top */
+        u.estimated = reservation_tokens(x);
+    if (lacks_usage_in_turn(x) || (l && is_pending(x)))
+        return cost_for_budgets(x, &u);
     if (l && l->is_unknown && u.exact.n[PRICE_OUTPUT] == 0)
         u.estimated.n[PRICE_OUTPUT] = l->text_events ?: output_by_size(x);
     if (l && l->tokens.has_usage)
@@ -887,7 +960,7 @@ llm_end(struct exchange *x)
     struct stat_model *m;
     struct model_use u;
 
-    if (!is_watching(x))
+    if (!is_watching(x) || x->llm->is_poll)
         return;
     if (x->llm->marks_end != 0 && tokens_has_ended(t))
         learn_habit(x, x->llm->marks_end);
@@ -912,6 +985,8 @@ llm_end(struct exchange *x)
         count_estimate(x, m, TOKENS_UNKNOWN);
     } else {
         cost_count(x, &u, m);
+        if (is_pending(x))
+            background_on_counted(x, t->id, &u);
         if (needs_estimate(x))
             count_estimate(x, m, is_partial(x) ? TOKENS_PARTIAL : TOKENS_UNKNOWN);
     }

@@ -8,6 +8,8 @@
 
 /* Sets x->llm if the path is that of a language model, and asks for a response that is readable. */
 void llm_on_request(struct exchange *x);
+/* Sets x->llm if the request fetches a stored response, which may have run in the background. */
+void llm_on_poll(struct exchange *x);
 /* Call it with the beginning of a JSON request body. Those bytes decide whether the request is for
  * a model, if its path does not show that. */
 void llm_on_body(struct exchange *x, struct gs_slice first);
@@ -43,6 +45,9 @@ uint64_t llm_content_ns(const struct exchange *x);
 /* The longest time that such a response has gone without content so far. */
 uint64_t llm_longest_wait_ns(const struct exchange *x);
 void llm_end(struct exchange *x); /* needs x->llm; counts the call, and sets x->usage */
+/* Needs x->llm, and must come before llm_settle(). Tells background.h of a call or a poll. */
+void llm_note_background(struct exchange *x);
+void llm_end_turn(struct exchange *x); /* needs x->route.has_turn; after llm_settle() */
 /* Charges the exchange's cost to its budgets. It needs x->route.charge, and must come before
  * llm_end(). If a response is not recognized as a model's and reports no token usage, its cost is
  * normally guessed from the size of the bodies. Set is_free to prevent that guess. */

@@ -8,6 +8,7 @@
 
 #include "proxy/agents/budgets/billing.h"
 #include "proxy/agents/budgets/reservation.h"
+#include "proxy/agents/budgets/unknown_paths.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/read/model_read.h"
@@ -53,7 +54,7 @@ bytes_to_hold(const struct exchange *x)
 
     if (targets_choose_by_model(x) && model_read_bytes(h) > 0)
         return model_read_bytes(h);
-    if (!x->llm || x->route.egress)
+    if (x->route.egress || !(x->llm || (x->route.counts_tokens && billing_needs_turn(x))))
         return 0;
     if (!head_has_body(h) || (h->has_length && h->length > bytes))
         return 0;
@@ -119,6 +120,45 @@ prompt_admit(struct exchange *x)
 {
     return hold_for_body(x, &(struct body_wait){ WAIT_PROMPT_BODY, bytes_to_hold(x), MCP_HOLD_MS,
                                                  hold_has_other_body, on_body });
+}
+
+static struct step_result
+on_turn(struct exchange *x, enum hold_result result GS_UNUSED, void *until_ms)
+{
+    uint64_t now_ms = x->worker->loop->now_ms, end_ms = *(const uint64_t *)until_ms;
+    enum unknown_turn turn = unknown_paths_take_turn(x);
+    const char *budget = spending_forbids(x->route.charge, UNCOUNTED_OTHER);
+
+    if (turn == UNKNOWN_ADMITTED)
+        return step_then(THEN_NEXT);
+    if (turn == UNKNOWN_REFUSED)
+        return step_refuse(REASON_DENIED,
+                           gs_arena_printf(&x->arena,
+                                           "denied: the tokens of this request cannot be counted "
+                                           "for %s; to admit it, add other to allowUncounted of "
+                                           "that limit. An earlier call to an unknown path has "
+                                           "reported no usage",
+                                           budget));
+    if (now_ms >= end_ms) {
+        x->route.retry_after_s = 1;
+        return step_refuse(
+            REASON_RATE_LIMITED,
+            gs_arena_printf(&x->arena, "%s admits one call to an unknown path at a time", budget));
+    }
+    /* prompt_on_wake() ends this hold each time, because the call has not asked for a
+     * reservation. */
+    (void)hold_start(x, WAIT_TURN, end_ms - now_ms, on_turn, until_ms);
+    gs_list_push_back(&x->worker->exchanges.unreserved, &x->hold->link);
+    return step_then(THEN_WAIT);
+}
+
+struct step_result
+prompt_take_turn(struct exchange *x)
+{
+    uint64_t *until_ms = gs_arena_alloc(&x->arena, sizeof(*until_ms));
+
+    *until_ms = x->worker->loop->now_ms + SPENDING_WAIT_MS;
+    return on_turn(x, HOLD_RELEASED, until_ms);
 }
 
 static struct step_result

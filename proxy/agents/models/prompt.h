@@ -21,6 +21,8 @@ prompt_is_wanted(const struct exchange *x)
 /* STEP_PROMPT: reads the request, and lets the budgets admit it. It may first wait for the body. It
  * sets x->prompt if the node has to ask for the usage, and x->model if it has read the model. */
 struct step_result prompt_admit(struct exchange *x);
+/* STEP_TURN: admits a call for which billing_needs_turn() holds, after the caller's earlier one. */
+struct step_result prompt_take_turn(struct exchange *x);
 /* STEP_RESERVE: reserves the call's cost in its budgets, and may wait until they have room. */
 struct step_result prompt_reserve(struct exchange *x);
 void prompt_on_wake(struct worker *w); /* ends the waits that are decided */

@@ -25,6 +25,7 @@ struct llm_watch { /* in the arena of the exchange */
     bool has_no_prompt;
     bool is_unreadable, is_complete;
     bool is_unknown; /* the path is in no block of apis.def, although a provider has accepted it */
+    bool is_poll; /* the request fetches a stored response, whose usage belongs to another call */
     /* The usage that was last recorded with relayed_put(), so that it is not recorded twice. */
     struct relayed_usage announced;
     /* For a model's stream, the habit that its endpoint marks the end on this path. Otherwise 0. */

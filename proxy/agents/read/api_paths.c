@@ -230,6 +230,21 @@ billing_of(const struct head *h)
     return api_path_of(path)->billing;
 }
 
+/* A lenient server may take "/v1/batches/" for a path that the table has, so only a path in the
+ * usual form counts as unknown. */
+bool
+billing_is_unknown(const struct head *h)
+{
+    struct gs_slice path = gs_slice_before(h->path, '?');
+    bool is_post = gs_slice_eq(h->method, GS_SLICE("POST")) && !overrides_method(h) &&
+                   !h->is_grpc && h->upgrade.len == 0;
+    bool is_usual = billing_path_is_plain(path) && !gs_slice_ends(path, GS_SLICE("/")) &&
+                    !gs_slice_contains(path, "//") && gs_slice_find(path, '%') < 0;
+
+    return is_post && is_usual && api_path_of(path)->end.len == 0 &&
+           !api_has_path(API_UNCOUNTED_PATH, path) && api_storage_of(h, true) == STORAGE_NONE;
+}
+
 /* The paths of a provider or a model server show which calls are free. But another service might be
  * an agent or a gateway, whose paths can mean anything. So for such a service, only the handshake
  * of a model's WebSocket is exempt. Its path needs a prefix such as /v1, because ordinary

@@ -95,7 +95,9 @@ enum api_role {
     API_STORED_PATH, /* names an object that only one target has */
     API_HOME_PATH,   /* a POST that goes to the first target, even if that is ejected */
     API_FILE_PATH,   /* the same, unless the path also names an object */
-    API_SDK_AGENT,   /* the User-Agent of a vendor's SDK */
+    /* A POST without a PATH line that is billed without a usage, or that hands out credentials. */
+    API_UNCOUNTED_PATH,
+    API_SDK_AGENT, /* the User-Agent of a vendor's SDK */
     API_ROLES,
 };
 
@@ -151,6 +153,8 @@ enum billing {
 };
 /* Returns an enum billing or an enum uncounted. It has no side effects. */
 unsigned billing_of(const struct head *request);
+/* Is the request a POST about whose path the table says nothing? Its response may have a usage. */
+bool billing_is_unknown(const struct head *request);
 /* Is this request exempt from the token budgets of the service `to`? An exempt request is charged
  * nothing, and passes even if the budgets are used up. */
 bool billing_is_exempt(const struct head *request, const struct service *to);
