@@ -145,6 +145,7 @@ const char *cli_hint_sudo(struct gs_arena *arena, gs_err e, const char *path);
 struct cli_config {
     const char *file, *node;
     struct cli_texts sets;
+    bool starts; /* see config_opts.starts */
 };
 
 /* clang-format off */

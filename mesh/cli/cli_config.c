@@ -45,6 +45,7 @@ cli_config_opts(const struct cli_config *o, struct gs_arena *arena, struct confi
         .uid = geteuid(),
         .env = environ,
         .flags = flags,
+        .starts = o->starts,
     };
     return collect(o, arena, flags, &out->flag_count, problems);
 }

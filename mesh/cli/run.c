@@ -231,6 +231,7 @@ run_node(struct config *c, const struct cli_config *options, struct node_run_opt
     (void)cli_config_opts(options, &arena, &source, &ignored);
     gs_log_setup(c->log.level, c->log.format);
     listeners_add_activated(&sockets, notify_init(&notify));
+    source.starts = false; /* it is for reloads */
     o.features = all_features;
     o.source = &source;
     o.notify = &notify;
@@ -294,6 +295,7 @@ run(struct invocation *in GS_UNUSED)
     cli_ignore_signals();
     if (o.has_parent)
         code = attach_to_parent();
+    given.config.starts = !o.take_over;
     if (code == CLI_GO_ON)
         code = cli_config_need(&given.config, &c);
     if (code == CLI_REFUSED && o.take_over)

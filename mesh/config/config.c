@@ -255,7 +255,9 @@ gs_err
 config_load(const struct config_opts *opts, struct config **out, struct gs_problems *problems)
 {
     struct config *c = gs_zalloc(sizeof(*c));
-    struct config_apply a = { .arena = &c->arena, .problems = problems, .reload = opts->reload };
+    struct config_apply a = {
+        .arena = &c->arena, .problems = problems, .reload = opts->reload, .starts = opts->starts
+    };
     size_t errors_before = problems->errors;
     struct config_paths paths;
 

@@ -82,6 +82,7 @@ struct config_target {
     const struct header_value *headers; /* the content of headers_file; secret */
     uint32_t header_count;
     uint64_t written_ns; /* when that file was last written */
+    bool has_wrong_key; /* it has no headers, because its key cannot work: see config_opts.starts */
 };
 
 struct config_targets {
@@ -288,6 +289,9 @@ struct config_opts {
     /* A running node is reloading. The file must then be a regular one, because reading a pipe
      * could block. */
     bool reload;
+    /* A node starts, and replaces no process. A key that cannot work is then only a warning: see
+     * key_hosts_check_start(). */
+    bool starts;
 };
 
 /* "KEY=VALUE" -> flag; the texts are copied into the arena. */

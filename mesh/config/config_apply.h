@@ -13,6 +13,7 @@ struct config_apply {
     struct gs_arena *arena; /* of the config */
     struct gs_problems *problems;
     bool reload;      /* a running node is reloading; copied from config_opts.reload */
+    bool starts;      /* likewise */
     const char *file; /* the one that is being read */
     /* The defaults that schema.def calls @hostname, @state and @socket. NULL: unknown. */
     const char *hostname;

@@ -23,7 +23,7 @@ is_key_name(struct gs_slice name)
 static bool
 is_unexpanded(struct gs_slice key)
 {
-    const char *name = "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_";
+    const char *name = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
 
     if (key.ptr[0] == '$')
         return GS_ALL(i, key.len - 1, strchr(name, key.ptr[i + 1])) ||
@@ -40,20 +40,26 @@ static const char *
 check_key(struct gs_slice name, struct gs_slice value)
 {
     struct gs_slice scheme = gs_slice_before(value, ' '), key = value;
+    bool is_login = gs_slice_ends(name, GS_SLICE("authorization"));
+    /* Other schemes have parameters, and a secret may be a passphrase. */
+    bool is_token = gs_slice_eq_nocase(scheme, GS_SLICE("bearer")) ||
+                    !(is_login || gs_slice_ends(name, GS_SLICE("secret")));
 
-    if (gs_slice_among_nocase(scheme, gs_slice_ends(name, GS_SLICE("authorization"))
+    if (gs_slice_among_nocase(scheme, is_login || scheme.len < value.len
                                           ? "bearer basic token key apikey api-key"
                                           : "bearer"))
         key = gs_slice_trim(gs_slice_from(value, scheme.len));
-    if (key.len == 0 || gs_slice_among(key, "null None undefined"))
+    if (key.len == 0 || gs_slice_among(key, "null nil None undefined"))
         return "the key is missing; the variable or the command that gives it was empty";
     if (is_unexpanded(key))
         return "write the key itself, without quotes, brackets or the name of a variable";
     if (gs_slice_printable(key).len < key.len)
         return "the key has a character that is not ASCII, such as a curly quote or a special "
                "blank";
-    if (gs_slice_eq_nocase(scheme, GS_SLICE("bearer")) && gs_slice_find(key, ' ') >= 0)
-        return "the key has blanks, so it may be an error message";
+    if (is_token && gs_slice_find(key, ' ') >= 0)
+        return "the key has blanks, so it may be an error message, or have a comment";
+    if (is_token && GS_ANY(i, key.len, strchr("\"'{}<>", key.ptr[i])))
+        return "the key has quotes or brackets, so it may be an error message";
     return NULL;
 }
 
@@ -111,8 +117,12 @@ parse_file(const struct config_apply *a, struct gs_slice rest, struct config_tar
         if (t->header_count < POLICY_HEADERS_MAX)
             wrong = parse_line(line, a->arena, &headers[t->header_count++]);
         if (wrong) {
-            gs_problems_add(a->problems, GS_SEV_ERROR, CODE_CONFIG_VALUE, t->headers_file, number,
-                            1, NULL, "%s", wrong);
+            const struct header_value *last = &headers[t->header_count - 1];
+
+            t->has_wrong_key = a->starts && last->name.len > 0 && is_key_name(last->name);
+            t->header_count = 0;
+            gs_problems_add(a->problems, t->has_wrong_key ? GS_SEV_WARNING : GS_SEV_ERROR,
+                            CODE_CONFIG_VALUE, t->headers_file, number, 1, NULL, "%s", wrong);
             return;
         }
     }

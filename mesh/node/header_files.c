@@ -80,15 +80,21 @@ newest_file(const struct header_files *h, const struct config_target *t)
 }
 
 static bool
-is_withheld(const struct header_files *h, const struct config_target *t)
+has_lost_key(struct header_files *h, const struct config_target *t)
 {
-    return t->headers_file && !key_hosts_allow(&h->hosts, t);
+    return key_hosts_has_lost_key(&h->hosts, h->node->config, newest_file(h, t));
+}
+
+static bool
+is_withheld(struct header_files *h, const struct config_target *t)
+{
+    return t->headers_file && (has_lost_key(h, t) || !key_hosts_allow(&h->hosts, t));
 }
 
 static const struct config_target *
 newest_target(const struct node *n, const struct config_target *t)
 {
-    const struct header_files *h = feature_state(n, NAME);
+    struct header_files *h = feature_state(n, NAME);
 
     return is_withheld(h, t) ? NULL : newest_file(h, t);
 }
@@ -102,12 +108,14 @@ note_hosts(struct header_files *h)
     bool has_new;
 
     for (size_t at[2] = { 0 }; (t = config_next_headers_file(c, at));) {
-        key_hosts_note(&h->hosts, c, t, newest_file(h, t));
+        if (!has_lost_key(h, t))
+            key_hosts_note(&h->hosts, c, t, newest_file(h, t));
         if (is_withheld(h, t))
-            LOG_WARN("headers_file.withheld",
-                     "file=%s host=%s port=%u why=\"it was written for another host; write this "
-                     "host's key into it\"",
-                     t->headers_file, t->host, t->port);
+            LOG_WARN(
+                "headers_file.withheld",
+                "file=%s host=%s port=%u why=\"it has lost its key, or was written for another "
+                "host; write this host's key into it\"",
+                t->headers_file, t->host, t->port);
     }
     has_new = h->hosts.is_changed;
     key_hosts_save(&h->hosts, c);
@@ -343,4 +351,5 @@ const struct feature header_files_feature = {
     .stop = stop,
     .on_drained = on_drained,
     .free = destroy,
+    .before_start = key_hosts_check_start,
 };

@@ -129,22 +129,43 @@ key_hosts_fini(struct key_hosts *k)
     gs_free(k->all.items);
 }
 
+bool
+key_hosts_has_lost_key(struct key_hosts *k, const struct config *c,
+                       const struct config_target *file)
+{
+    uint64_t path = path_of(file);
+
+    if (!k->is_loaded)
+        load(k, c);
+    return !config_has_key(file) &&
+           GS_ANY(i, k->all.count, k->all.items[i].path == path && k->all.items[i].has_key);
+}
+
 gs_err
 key_hosts_check(const struct config *c, struct gs_why *why)
 {
     struct key_hosts k GS_CLEANUP(key_hosts_fini) = { .is_loaded = false };
     const struct config_target *t;
 
-    load(&k, c);
     for (size_t at[2] = { 0 }; (t = config_next_headers_file(c, at));) {
-        uint64_t path = path_of(t);
-
-        if (!config_has_key(t) &&
-            GS_ANY(i, k.all.count, k.all.items[i].path == path && k.all.items[i].has_key))
+        if (key_hosts_has_lost_key(&k, c, t))
             return gs_refuse(why, GS_E_INVALID,
                              "%.120s has no key any more; write it again, or remove that "
                              "headers_file from the configuration",
                              t->headers_file);
+    }
+    return GS_E_OK;
+}
+
+gs_err
+key_hosts_check_start(const struct config *c, struct gs_why *why)
+{
+    struct key_hosts k GS_CLEANUP(key_hosts_fini) = { .is_loaded = false };
+    const struct config_target *t;
+
+    for (size_t at[2] = { 0 }; (t = config_next_headers_file(c, at));) {
+        if (t->has_wrong_key && !key_hosts_has_lost_key(&k, c, t))
+            return gs_refuse(why, GS_E_INVALID, "%.120s has no key that can work", t->headers_file);
     }
     return GS_E_OK;
 }

@@ -33,9 +33,15 @@ void key_hosts_note(struct key_hosts *k, const struct config *c, const struct co
                     const struct config_target *file);
 /* May the target get the headers of its file? That file must have been noted. */
 bool key_hosts_allow(const struct key_hosts *k, const struct config_target *t);
+/* Does the file lack the key that an earlier version of it had? */
+bool key_hosts_has_lost_key(struct key_hosts *k, const struct config *c,
+                            const struct config_target *file);
 void key_hosts_save(struct key_hosts *k, const struct config *c); /* if the table has changed */
 void key_hosts_fini(struct key_hosts *k);
 
 /* For a reload to c, which must not replace a key by nothing: returns GS_E_INVALID if a file has no
  * key, but had one by the saved table. It blocks; any thread. */
 gs_err key_hosts_check(const struct config *c, struct gs_why *why) GS_MUST_CHECK;
+/* For a start. A script that renews a key may have failed, which must not take the node's other
+ * services down. So this refuses a key that cannot work only if its file never had a good one. */
+gs_err key_hosts_check_start(const struct config *c, struct gs_why *why) GS_MUST_CHECK;

@@ -46,6 +46,27 @@ is_own_origin(const struct route_query *q, const struct route_decision *d, struc
     return named.service == d->to.service && named.vhost == d->to.vhost;
 }
 
+/* A browser sends no Origin with the GET of an image or a link. It says where that comes from only
+ * to a host that it trusts, and a page can turn its Referer off. So every GET of a browser counts
+ * as a page's, unless the user has typed it. PowerShell also calls itself Mozilla, but names no
+ * language. */
+static struct gs_slice
+origin_of_browser(const struct head *h)
+{
+    struct gs_slice referer = head_value(h, GS_SLICE("referer"));
+    const char *slashes = referer.len > 0 ? memmem(referer.ptr, referer.len, "://", 3) : NULL;
+    size_t start = slashes ? (size_t)(slashes - referer.ptr) + 3 : 0;
+
+    if (!gs_slice_starts(head_value(h, GS_SLICE("user-agent")), GS_SLICE("Mozilla/")) ||
+        !head_find(h, GS_SLICE("accept-language")))
+        return GS_SLICE_NONE;
+    if (gs_slice_among(head_value(h, GS_SLICE("sec-fetch-site")), "none same-origin"))
+        return GS_SLICE_NONE;
+    if (!slashes)
+        return GS_SLICE("null");
+    return gs_slice_head(referer, start + gs_slice_before(gs_slice_from(referer, start), '/').len);
+}
+
 /* A page that has pointed its own name at a forwarded port sends no Origin with a GET. That name is
  * in the Host, so it stands for the origin. `text` is the room for that. */
 static struct gs_slice
@@ -55,8 +76,10 @@ origin_of(const struct head *h, const struct exchange_route *route, struct gs_bu
 
     if (f)
         return f->value.len > 0 ? f->value : GS_SLICE("null");
-    if (!h->idempotent || route->source.remote || !origin_host_may_be_public(route->client_host))
+    if (!h->idempotent)
         return GS_SLICE_NONE;
+    if (route->source.remote || !origin_host_may_be_public(route->client_host))
+        return origin_of_browser(h);
     (void)gs_buf_printf(text, "http://%.*s", GS_SLICE_FMT(route->client_host));
     return gs_buf_slice(text);
 }

@@ -553,13 +553,16 @@ looks_random(struct gs_slice value)
     return run >= 12 && has_digit;
 }
 
-/* The id of a project, or the name of an application, also occurs in good responses, and a client
+/* The id of an account, or the name of an application, also occurs in good responses, and a client
  * may need it there. */
 static bool
 is_only_key(const struct header_value *header)
 {
     return key_in(header).len >= LONG_KEY_BYTES &&
            !api_has_word(API_ACCOUNT_HEADER, header->name) &&
+           !gs_slice_ends_among_nocase(
+               header->name, "-id _id clientid appid tenantid account tenant project workspace "
+                             "organization -org user username email host region version") &&
            (secrets_is_in_header(header->name, header->value) ||
             secrets_has_secret_name(header->name) || looks_random(key_in(header)));
 }

@@ -143,7 +143,12 @@ def test_a_web_page_gets_no_key(mesh, shared):
     assert [status(o) for o in ("https://llm.default.mesh:8443", "http://llm.localhost")] == [200, 200]
     assert status("http://llm.default", f"http://llm{CHAT}") == 200  # its client resolves that name here too
     assert [forwarded(host) for host in ("localhost:5002", "127.0.0.1", "llm")] == [200] * 3
+    browser = [("User-Agent", "Mozilla/5.0"), ("Accept-Language", "en")]
+    assert forwarded("llm", browser[0]) == forwarded("localhost", *browser, ("Sec-Fetch-Site", "none")) == 200
+    assert forwarded("llm", *browser, ("Referer", "http://llm/docs")) == 200
     app.requests.clear()
+    for fields in [], [("Sec-Fetch-Site", "cross-site")], [("Referer", "http://ads.example/llm")]:
+        assert forwarded("llm", *browser, *fields) == 403
     for origin in "http://ads.example", "null", "", "http://localhost:3000", "http://llm.default", "llm":
         assert status(origin) == 403, origin
     assert forwarded("rebound.example:5002") == 403
@@ -211,6 +216,20 @@ def test_a_file_that_has_lost_its_key_replaces_none(mesh):
     assert app.requests[-1].get("Authorization") == f"Bearer {KEY}"
 
 
+@pytest.mark.parametrize("text", ["Authorization: Bearer \n", ""])
+def test_a_node_starts_without_the_target_whose_file_has_lost_its_key(mesh, text):
+    a, spare = mesh.app("a"), mesh.app("spare")
+    n = mesh.node(external=llm(target(a, headers_file(mesh, "X-Api-Key: null\n")), target(spare)), start=False)
+    assert "the key is missing" in "".join(cli("run", "-c", str(n.file), code=1))
+    headers_file(mesh)
+    n.start().stop()
+    headers_file(mesh, text)
+    assert n.start().ask(host="llm").body == b"spare" and a.requests == []
+    assert "the key is missing" in n.cli("check", code=1)[0]
+    headers_file(mesh)
+    wait_for("the key", lambda: n.ask(host="llm").body == b"a")
+
+
 @pytest.mark.parametrize(
     ("text", "cause"),
     [
@@ -222,6 +241,10 @@ def test_a_file_that_has_lost_its_key_replaces_none(mesh):
         ('Authorization: Bearer "sk-1"\n', "without quotes"),
         ("Authorization: Bearer \u201csk-1\u201d\n", "not ASCII"),
         ("Authorization: Bearer ERROR: not logged in\n", "has blanks"),
+        ("x-api-key: Error: not logged in\n", "has blanks"),
+        ("x-api-key: sk-ant-1 # prod\n", "has blanks"),
+        ('Authorization: Bearer {"error":"invalid_grant"}\n', "quotes or brackets"),
+        ("Authorization: Bearer $openai_key\n", "name of a variable"),
         ("Authorization: Bearer a\r\n".encode("utf-16"), "UTF-16"),
         ("Authorization: Bearer a\r\n".encode("utf-16-be"), "UTF-16"),
         ("A: b\n# Schl\u00fcssel\n".encode("cp1252"), ":2:7: error GS0013: the file is not in UTF-8"),
@@ -249,6 +272,9 @@ def test_a_key_is_masked_in_a_good_response_but_a_project_is_not(mesh):
         "X-Goog-User-Project": "my-project-1234567890123",
         "X-Title": "The Name Of An Application",
         "Api-Key": "ollama",
+        "Stripe-Account": "acct_1032D82eZvKYlo2C",
+        "X-Client-Id": "3f2b8c1e9a7d4e6f8b0c",
+        "X-Auth-Email": "someone@example.org",
     }
     masked = {"Authorization": f"Bearer {KEY}", "X-Acme": "0123456789abcdef0123"}
     file = headers_file(mesh, "".join(f"{k}: {v}\n" for k, v in (kept | masked).items()))

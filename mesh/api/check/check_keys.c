@@ -19,7 +19,7 @@ check_keys_put(struct check_lines *l, const struct node *n)
         check_put(l, "security", "key-withheld", CHECK_ERROR,
                   "write the host's key into the file; if the key is the same, touch the file, or "
                   "on Kubernetes use another key of the Secret",
-                  "no calls go to %s, because the key was written for another host",
+                  "no calls go to %s, because the key is missing, or was written for another host",
                   check_names_text(&withheld));
     if (header_files_ignored(n))
         check_put(l, "security", "headers-file", CHECK_WARNING,

@@ -104,6 +104,20 @@ in_path(const struct authz_value *v, bool blocks)
     return NULL;
 }
 
+/* Other issuers have paths of their own, so this knows only usual slips, such as default/web. */
+static bool
+is_no_principal(struct gs_slice text)
+{
+    struct gs_slice domain = gs_slice_before(text, '/');
+
+    if (gs_slice_ends(text, GS_SLICE("/")) || gs_slice_eq(domain, GS_SLICE("ns")))
+        return true;
+    if (gs_slice_starts(gs_slice_from(text, domain.len), GS_SLICE("/ns/")))
+        return !gs_slice_contains(text, "/sa/");
+    return domain.len == text.len ||
+           (!has_any(domain, ".") && gs_slice_rfind(text, '/') == (ptrdiff_t)domain.len);
+}
+
 static const char *
 in_identity(enum authz_key key, const struct authz_value *v)
 {
@@ -111,7 +125,7 @@ in_identity(enum authz_key key, const struct authz_value *v)
         return SEVERAL;
     if (has_any(v->text, "\"'") || has_range(v->text, 0x80, 0xff))
         return "no caller has a name with quotes, or with characters outside ASCII";
-    if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && !has_any(v->text, "/"))
+    if (key == AUTHZ_PRINCIPAL && v->form == AUTHZ_EXACT && is_no_principal(v->text))
         return "no caller has this principal: write cluster.local/ns/NAMESPACE/sa/SERVICE";
     if (key == AUTHZ_NAMESPACE && (!has_only(v->text, "-._*") || has_range(v->text, 'A', 'Z')))
         return "no caller has this namespace: write only its name, in lower case";

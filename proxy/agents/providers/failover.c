@@ -20,6 +20,8 @@
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/providers/preview.h"
 #include "proxy/agents/providers/targets.h"
+#include "proxy/agents/read/lexer.h"
+#include "proxy/agents/read/model_read.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/inner.h"
@@ -64,21 +66,48 @@ is_for_model(const struct head *h)
             gs_slice_contains(gs_slice_before(h->path, '?'), "/messages"));
 }
 
-/* Other APIs have some of the paths of models too, such as /v1/messages for sending a text. On
- * those, the targets, the SDK or the body must also point to a model. */
+/* Is it a JSON object with a model? A prompt will do as well, unless needs_model is set. */
+static bool
+names_model(struct gs_slice body, bool needs_model)
+{
+    enum { MODEL = 1, PROMPT };
+    static const struct lexer_field fields[] = {
+        LEXER_FIELD(".model", MODEL),
+        LEXER_FIELD(".messages", PROMPT),
+        LEXER_FIELD(".prompt", PROMPT),
+        { .id = 0 },
+    };
+    struct lexer_token t;
+    struct lexer l;
+
+    lexer_init(&l, fields, "", LEXER_DOCUMENTS);
+    while (lexer_next(&l, &body, &t) && t.kind != LEXER_END) {
+        if (t.id == MODEL ? t.kind == LEXER_STRING : t.id == PROMPT && !needs_model)
+            return true;
+    }
+    return false;
+}
+
+/* Other APIs have many of the endings of models too, such as /payments/7/completions, or
+ * /v1/messages for sending a text. So for most of them, the targets, the SDK, the path or the body
+ * must also point to a model. A request that only counts its tokens changes nothing either. */
 bool
 failover_calls_model(const struct exchange *x)
 {
-    enum llm_path kind = api_path_of(x->head.path)->kind;
-    struct gs_slice body = gs_buf_slice(&x->body.kept);
+    const struct api_path *p = api_path_of(x->head.path);
+    bool only_counts = p->billing == BILLING_FREE && p->end.len > 0 &&
+                       (gs_slice_contains(p->end, "token") || gs_slice_contains(p->end, "Token"));
+    GS_ARENA_LOCAL(arena, 512);
 
-    if (kind == LLM_PATH_OTHER || (x->failover && x->failover->storage != STORAGE_NONE))
+    if (!(p->operation || only_counts) || (x->failover && x->failover->storage != STORAGE_NONE))
         return false;
-    if (kind != LLM_PATH_MAYBE && (!gs_slice_contains(x->head.path, "/messages") ||
-                                   (body.len > 0 && gs_slice_contains(body, "\"model\""))))
+    if (p->traits & (API_COMMON | API_UNNAMED) || p->end.ptr[0] == ':' ||
+        targets_are_for_models(x->route.service) ||
+        head_find(&x->head, GS_SLICE("anthropic-version")))
         return true;
-    return targets_are_for_models(x->route.service) ||
-           head_find(&x->head, GS_SLICE("anthropic-version")) || llm_is_prompt(body);
+    return model_read_path(x->head.path, &arena).len > 0 ||
+           names_model(gs_buf_slice(&x->body.kept),
+                       p->kind == LLM_PATH_MAYBE || gs_slice_ends(p->end, GS_SLICE("/messages")));
 }
 
 const char *
