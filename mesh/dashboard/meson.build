@@ -1,5 +1,6 @@
 # The files of the dashboard, which embed.py puts into the binary.
 page = files(
+    'page/amounts.js',
     'page/api.js',
     'page/attempts.js',
     'page/charts.js',

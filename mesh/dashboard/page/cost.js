@@ -1,5 +1,6 @@
 // What the mesh has spent on models: by day, caller, model and user, and the budgets.
 
+import { cachedShare, costOf, costText, sizeIn, tokensOf } from './amounts.js';
 import { Feed, api, now } from './api.js';
 import { destroyCharts, drawBars, hasCharts } from './charts.js';
 import { h, patch } from './dom.js';
@@ -12,15 +13,6 @@ const POLL_MS = 15000; // each poll asks all nodes
 const ROWS_MAX = 10;
 const BUDGETS_MAX = 50;
 const DAY_MS = 86400e3;
-
-const tokensOf = (r) => r.input_tokens + r.output_tokens + r.estimated_input_tokens + r.estimated_output_tokens;
-const costOf = (r) => r.cost + r.estimated_cost;
-const cachedShare = (r) => (r.input_tokens > 0 ? percent(r.cached_tokens / r.input_tokens) : null);
-
-function costText(row, currency) {
-  if (costOf(row) === 0 && row.unpriced_tokens > 0) return 'no price';
-  return `${row.estimated_cost > 0 ? '~' : ''}${money(costOf(row), currency)}`;
-}
 
 // On the page of a service, twenty callers with room to spare would push everything else out of
 // sight. So `brief` shows only the budgets that are nearly used up, and a link to all.
@@ -47,9 +39,6 @@ export function budgetPanel({ limits, currency }, { brief = false } = {}) {
     budgets.length < limits.length && h('p.more', budgets.length === 0 && 'None is nearly used up. ',
       h('a', { href: here({ budgets: 'all' }) }, `Show all (${limits.length})`)));
 }
-
-// A mesh without prices still has tokens, so those take the place of money.
-const sizeIn = (total) => (costOf(total) > 0 ? costOf : tokensOf);
 
 function largestPanel(title, { cost: rows, total, currency }, first, note) {
   const size = sizeIn(total);
