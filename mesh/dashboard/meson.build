@@ -18,6 +18,8 @@ page = files(
     'page/requests.js',
     'page/rollout.js',
     'page/route.js',
+    'page/run.js',
+    'page/runs.js',
     'page/service.js',
     'page/services.js',
     'page/shapes.js',

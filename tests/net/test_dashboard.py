@@ -81,6 +81,12 @@ def test_other_origins_and_rebound_names_are_refused(board):
             assert r.status == 403 and "Access-Control-Allow-Origin" not in r.headers
 
 
+def test_the_page_may_read_a_run(board, node):
+    path = "run?id=" + "a" * 32
+    assert json.load(board.open("/api/v1/" + path)) == node.api("GET", path)
+    assert board.status("/api/v1/cost-journal") == 403
+
+
 def test_only_the_routes_of_the_page_are_forwarded(board, node):
     for path in (
         "keys/export",

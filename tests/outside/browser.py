@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import re
+import shlex
 import signal
 import sys
 import time
@@ -19,8 +20,11 @@ from lib.dashboard import Dashboard
 from lib.gossamer import Mesh, cli, manifest, routes, service, subsets, write_key
 from lib.wait import shifted_clock, wait_for
 from test_cost import LARGE, SMALL, ask, billing, budgets, in_currency, pricing
+from test_journal import CHEAP, DEAR, in_run
+from test_providers import response
 
 MARKUP = "<img/src=x/onerror=alert(1)>"
+PROVIDERS = [("acme", "small"), ("globex", "large")]
 UNITS = {"": 1, "k": 1000, "ms": 1, "s": 1000, "%": 0.01}
 
 
@@ -257,6 +261,143 @@ def test_a_gap_in_cost_is_a_remark_and_no_missing_node(page, mesh):
         page.go("#/cost?days=30d")
         page.wait(".gaps", "Node n2 has sent no final report")
         page.wait("#notices:empty")
+
+
+def with_runs(mesh):
+    """Returns two nodes. In the run DEAR, a tool returns 40 kB nine times, through both of them."""
+    tools = mesh.app("tools")
+    targets = [{"url": f"http://{billing(mesh).address}", "name": name, "serves": [model]} for name, model in PROVIDERS]
+    a, b = (mesh.node(external=[{"name": "llm", "targets": targets}]) for _ in range(2))
+    mesh.node([service("tools", v1=tools)])
+    mesh.wait_endpoints("tools", {tools.address: "healthy"})
+    mesh.apply(a, in_currency("USD", pricing(SMALL, LARGE)))
+    for node, size in [(a, 10), *[(a, 40000)] * 3, *[(b, 40000)] * 6]:
+        tools.raw = response({"jsonrpc": "2.0", "id": 1, "result": {"content": [{"type": "text", "text": "x" * size}]}})
+        assert node.call_tool("search", {}, in_run(DEAR, "ann")).status == 200
+        assert ask(node, "large", *in_run(DEAR, "ann")).status == 200
+    assert ask(b, "small", *in_run(CHEAP, "bob")).status == 200
+    return a, b
+
+
+def search(page, text):
+    page.wait(".search")
+    page.evaluate("document.querySelector('.search').select()")
+    page.call("Input.insertText", text=text)
+    page.settle()
+
+
+def listed_runs(page):
+    return page.each(".runs tbody tr", "e.dataset.key")
+
+
+def test_an_expensive_run_shows_its_cause(page, mesh):
+    a, b = with_runs(mesh)
+    with dashboard_of(a, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/cost?days=30d")
+        page.wait(".runs .journal", "The journal of calls begins at 20")
+        assert listed_runs(page) == [DEAR, CHEAP] and page.texts(".runs td:nth-child(2)") == ["1.20 USD", "0.0050 USD"]
+        page.click(".runs a", DEAR[:8])
+        page.wait(".finding")
+        assert page.evaluate("location.hash") == f"#/run/{DEAR}"
+        assert page.texts(".finding") == ["The tool search of tools returned 40.1 kB × 9, 361 kB in all."]
+        assert page.texts("tr.large td:nth-child(2)") == ["× 3", "× 6"]
+        assert page.texts("[data-key=Cost] dd") == ["1.20 USD"] and page.texts(".notice") == []
+        page.click("nav.group a", "Each call")
+        wait_for("each call", lambda: len(page.texts("tr.large")) == 9)
+        assert "40.1 kB × 9" in page.texts(".finding")[0]
+        assert page.texts(".command code") == [f"gossamer why {DEAR} -o wide"]
+
+        b.stop()
+        page.click("button", "Refresh")
+        page.wait(".journal", f"Calls may be missing: node {b.name} ")
+        page.wait(".finding", "40.1 kB × 3")
+        page.go("#/cost?days=30d")
+        page.wait(".runs .journal", f"Calls may be missing: node {b.name} ")
+        page.go(f"#/run/{'c' * 32}")
+        page.wait(".empty", "No node has a call of this run")
+        page.go("#/run/nonsense")
+        page.wait(".empty", "not the id of a run")
+
+
+def test_the_calls_of_an_agent_are_below_the_call_to_it(page, mesh):
+    """The test puts a call to an agent above the real calls, because only the drawing is in question."""
+    a, _ = with_runs(mesh)
+    with dashboard_of(a, page) as dashboard:
+        page.open(dashboard.url)
+        edit_responses(
+            page,
+            """if (data.run) {
+                const [tool, model] = ['tool', 'model'].map((kind) => data.calls.find((c) => c.kind === kind));
+                const agent = { ...tool, kind: 'agent', service: 'default/research', name: 'message/send' };
+                const refused = { ...tool, status: 429, reason: 'budget used up' };
+                data.calls = [agent, { ...agent, depth: 1 }, { ...model, depth: 2 }, { ...refused, depth: 1 },
+                    data.calls.findLast((c) => c.kind === 'model')];
+            }""",
+        )
+        page.go(f"#/run/{DEAR}")
+        left = page.each(".call", "e.getBoundingClientRect().left")
+        assert left[0] == left[4] < left[1] == left[3] < left[2]
+        assert page.texts(".tree td:nth-child(5)") == ["40%", "40%", "40%", "–", "60%"]
+        assert page.texts(".tree td:nth-child(6)")[3] == "429 budget used up"
+
+
+def test_providers_runs_and_small_users_can_be_found(page, mesh):
+    """The daily totals of a node name only its 100 largest users, and the list has only 50 runs."""
+    a, b = with_runs(mesh)
+    for i in range(120):
+        assert ask(b, "large", *in_run(f"{i + 1:032x}", f"user-{i}")).status == 200
+    with dashboard_of(a, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/cost?days=30d")
+        page.click(".runs a", "Show 40 more")
+        page.wait(".runs", "Only the 50 most expensive runs")
+        assert len(listed_runs(page)) == 50 and CHEAP not in listed_runs(page)
+        page.wait("[data-key=Users]", "of 122")
+        asked = len([url for url in page.urls if re.search("by=(run|user)", url)])
+        search(page, "ANN")
+        assert listed_runs(page) == [DEAR] and page.texts("[data-key=Users] tbody a") == ["ann"]
+        assert len([url for url in page.urls if re.search("by=(run|user)", url)]) == asked
+        for text in CHEAP.upper(), in_run(CHEAP)[0][1]:
+            search(page, text)
+            assert listed_runs(page) == [CHEAP]
+        search(page, "bo")
+        page.click("[data-key=Users] a", "bob")
+        wait_for("the user's models", lambda: page.texts("[data-key=Models] tbody a") == ["small-2026"])
+        wait_for("the user's runs", lambda: listed_runs(page) == [CHEAP])
+
+        page.click(".filter", "bob")
+        page.wait("[data-key=Providers] a", "globex")
+        page.click("[data-key=Providers] a", "acme")
+        page.wait(".command code", "--provider acme")
+        page.wait("[data-key=Cost] dd", "0.0050 USD")
+        wait_for("the provider's runs", lambda: listed_runs(page) == [CHEAP])
+
+        b.stop()
+        page.go("#/cost?days=30d&user=bob")
+        page.wait(".others", "Calls of this user may be missing")
+
+
+@pytest.mark.parametrize("user", [MARKUP, "Zoë  O'Neil & 李+1 #%41?by=x/..,=", "語" * 42 + "ab"])
+def test_the_name_of_a_user_stays_text(page, mesh, user):
+    node = mesh.node(external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}])
+    mesh.apply(node, pricing(SMALL, LARGE))
+    assert ask(node, "small", *in_run(CHEAP, urllib.parse.quote(user, safe=""))).status == 200
+    assert ask(node, "large", *in_run(DEAR, "ann")).status == 200
+    page.resize(420, 720)
+    try:
+        with dashboard_of(node, page) as dashboard:
+            page.open(dashboard.url)
+            page.go(f"#/run/{CHEAP}")
+            assert page.texts(".toolbar bdi") == [user]
+            page.press("Enter", on=".toolbar .note a")
+            page.wait("[data-key=Users] a", user)
+            page.wait(".runs td", user)
+            assert page.texts(".filter bdi") == [user] and listed_runs(page) == [CHEAP]
+            assert shlex.split(page.texts(".command code")[0]) == ["gossamer", "cost", "--user", user]
+            assert page.texts("#view img") == [] and page.each("#view", "e.scrollWidth - e.clientWidth") == [0]
+    finally:
+        page.resize(1280, 720)
 
 
 def edit_responses(page, script):

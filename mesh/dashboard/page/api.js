@@ -83,7 +83,7 @@ export class Feed {
 
   get #rest() {
     const isPast = this.#wanted.includes('until=') && period()?.until < this.received - 20;
-    const interval = this.error ? Math.min(this.everyMs, 2000) : isPast ? PAST_MS : this.everyMs;
+    const interval = this.error ? Math.min(this.everyMs, 2000) : isPast ? Math.max(this.everyMs, PAST_MS) : this.everyMs;
     return Math.max(interval, this.error ? 0 : REST_FACTOR * (this.#ended - this.#started));
   }
 

@@ -1,18 +1,22 @@
-// What the mesh has spent on models: by day, caller, model and user, and the budgets.
+// What the mesh has spent on models: by day, run, caller, model, provider and user, and the budgets.
 
-import { cachedShare, costOf, costText, sizeIn, tokensOf } from './amounts.js';
+import { cachedShare, costOf, costText, inputOf, outputOf, shareMeter, sizeIn, tokensOf } from './amounts.js';
 import { Feed, api, now } from './api.js';
 import { destroyCharts, drawBars, hasCharts } from './charts.js';
 import { h, patch } from './dom.js';
-import { NONE, command, count, duration, list, money, percent, short } from './format.js';
+import { command, count, duration, list, money, percent, short } from './format.js';
 import { here, link, route, serviceLink } from './route.js';
+import { JOURNAL_POLL_MS, runsOf } from './runs.js';
 import { callerService } from './traffic.js';
-import { choice, empty, leftOut, loading, panel, status, table } from './widgets.js';
+import { choice, empty, figure, leftOut, loading, matchesSearch, panel, refreshButton, searchBox, status, table }
+  from './widgets.js';
 
 const POLL_MS = 15000; // each poll asks all nodes
 const ROWS_MAX = 10;
 const BUDGETS_MAX = 50;
 const DAY_MS = 86400e3;
+const ONLY_LARGEST_USERS = 'On days for which a node has no journal, only its largest users have names.';
+const FILTERS = ['caller', 'model', 'provider', 'user'];
 
 // On the page of a service, twenty callers with room to spare would push everything else out of
 // sight. So `brief` shows only the budgets that are nearly used up, and a link to all.
@@ -29,7 +33,7 @@ export function budgetPanel({ limits, currency }, { brief = false } = {}) {
       !brief && { title: 'Service', cell: (b) => h('a.strong', { href: serviceLink(b) }, b.service) },
       { title: 'Budget', cell: (b) => h('strong', b.limit) },
       { title: 'Caller', cell: (b) => b.caller },
-      { title: 'User', optional: true, cell: (b) => b.value },
+      { title: 'User', class: 'name', optional: true, cell: (b) => b.value && h('bdi', b.value) },
       { title: 'Share', cell: (b) => status(level(b), percent(share(b))) },
       { title: 'Used', number: true, cell: (b) => `${amount(b, b.used)} of ${amount(b, b.allowed)}${unit(b)}` },
       { title: 'Estimated', number: true, optional: true, cell: (b) => (b.estimated ? amount(b, b.estimated) + unit(b) : null) },
@@ -41,12 +45,9 @@ export function budgetPanel({ limits, currency }, { brief = false } = {}) {
 }
 
 function largestPanel(title, { cost: rows, total, currency }, first, note) {
-  const size = sizeIn(total);
-  const meter = (row) => h('span.meter',
-    h('span', h('i', { style: `width: ${(100 * size(row)) / size(total)}%` })), percent(size(row) / size(total)));
   return panel(title, { note }, table([
     first,
-    size(total) > 0 && { title: 'Share', number: true, cell: meter },
+    sizeIn(total)(total) > 0 && { title: 'Share', number: true, cell: (row) => shareMeter(row, total) },
     { title: 'Tokens', number: true, cell: (row) => short(tokensOf(row)) },
     { title: 'Cached', number: true, cell: cachedShare },
     { title: 'Cost', number: true, cell: (row) => costText(row, currency) },
@@ -57,7 +58,7 @@ function largestPanel(title, { cost: rows, total, currency }, first, note) {
 // A click on a name narrows the page to it.
 function nameColumn(title, key, none) {
   const cell = (row) => (row[key] && row[key] !== '(others)'
-    ? h('a.strong', { href: link(['cost'], { ...route.params, [key]: row[key] }) }, row[key])
+    ? h('a.strong', { href: here({ [key]: row[key], q: null }) }, h('bdi', row[key]))
     : h('span.muted', row[key] || none));
   return { title, cell, class: 'name' };
 }
@@ -78,8 +79,18 @@ function periods() {
 }
 
 function question() {
-  const { days, caller, model, user } = route.params;
-  return { since: days, until: days?.includes('-') ? days : undefined, caller, model, user };
+  const { days, caller, model, provider, user } = route.params;
+  return { since: days, until: days?.includes('-') ? days : undefined, caller, model, provider, user };
+}
+
+function userPanel(data) {
+  const isSearch = Boolean(route.params.q?.trim());
+  const rows = isSearch ? data.cost.filter((row) => matchesSearch(row.user)) : data.cost;
+  if (rows.some((row) => row.user)) {
+    return largestPanel('Users', { ...data, cost: rows }, nameColumn('User', 'user', 'no user'));
+  }
+  return isSearch && panel('Users', {}, empty('No user matches the search',
+    data.has_other_users ? ONLY_LARGEST_USERS : 'It covers the selected period and filters.'));
 }
 
 function bannedPanel({ banned: rows, currency }) {
@@ -106,15 +117,18 @@ function gapRemark({ missing }) {
   return gaps.length > 0 && h('p.more.gaps', `${list(gaps, 3)}.`);
 }
 
+function userRemark({ has_other_users: hasOthers }) {
+  return route.params.user && hasOthers && h('p.more.others', `Calls of this user may be missing. ${ONLY_LARGEST_USERS}`);
+}
+
 function figureRow({ total, cost: days, currency }) {
-  const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
   return h('dl.figures',
     figure('Cost', costText(total, currency)),
     figure('On a day with calls', costOf(total) > 0 && money(costOf(total) / days.length, currency)),
     figure('Calls', short(total.calls)),
-    figure('Input', `${short(total.input_tokens + total.estimated_input_tokens)} tokens`),
+    figure('Input', `${short(inputOf(total))} tokens`),
     figure('Of that, cached', cachedShare(total)),
-    figure('Output', `${short(total.output_tokens + total.estimated_output_tokens)} tokens`),
+    figure('Output', `${short(outputOf(total))} tokens`),
     total.estimated_cost > 0 && figure('Estimated (~)', money(total.estimated_cost, currency)),
     total.unpriced_tokens > 0 && figure('Without a price', status('degraded', `${short(total.unpriced_tokens)} tokens`)));
 }
@@ -128,36 +142,52 @@ function drawDays(canvas, { since, until, cost: rows, total, currency }) {
 }
 
 export function costView() {
-  const days = new Feed(POLL_MS, () => api('cost', { ...question(), by: 'day' }), () => largest.refresh());
+  // A small user may be only in the journals, so a question about one user goes to all of them.
+  const days = new Feed(POLL_MS, () => api('cost', { ...question(), by: 'day' }), () => {
+    days.everyMs = route.params.user ? JOURNAL_POLL_MS : POLL_MS;
+    largest.refresh();
+  });
   // The first feed has made the node fetch the newest totals.
   const largest = new Feed(Infinity, () => days.current
-    && ['caller', 'model', 'user'].map((by) => api('cost', { ...question(), by, stored: true })));
+    && ['caller', 'model', 'provider'].map((by) => api('cost', { ...question(), by, stored: !route.params.user })));
+  const users = new Feed(JOURNAL_POLL_MS, () => days.current && days.data.cost.length > 0
+    && api('cost', { ...question(), by: 'user' }));
+  const runPanel = runsOf(question);
   const budgets = new Feed(5000, () => api('limits'));
   let charted = [];
 
-  const filters = () => ['caller', 'model', 'user'].filter((key) => route.params[key]).map((key) => h('a.button',
-    { href: link(['cost'], { ...route.params, [key]: '' }), title: 'Remove this filter' }, `${key} ${route.params[key]} ✕`));
+  const filters = () => FILTERS.filter((key) => route.params[key]).map((key) => h('a.button.filter',
+    { href: here({ [key]: null }), title: 'Remove this filter' }, `${key} `, h('bdi', route.params[key]), ' ✕'));
+
+  function searchPanels() {
+    if (!days.data) return loading();
+    const data = days.data.cost.length > 0 ? users.data : days.data;
+    return [data ? userPanel(data) : loading(), runPanel()];
+  }
 
   function spentPanels() {
     if (!days.data) return loading();
     if (days.data.cost.length === 0) {
-      return h('section.panel', empty('No calls to models in this period',
+      return [h('section.panel', empty('No calls to models in this period',
         days.data.unknown?.length > 0 ? unknownText(days.data) : 'Only calls that pass through a node are counted.'),
-      gapRemark(days.data));
+      gapRemark(days.data), userRemark(days.data)), runPanel()];
     }
-    const [callers, models, users] = largest.data ?? [];
+    const [callers, models, providers] = largest.data ?? [];
     const title = costOf(days.data.total) > 0 ? 'Cost by day' : 'Tokens by day';
     return [
       h('section.panel', { 'data-key': 'figures' }, figureRow(days.data),
         days.data.unknown?.length > 0 && h('p.more', unknownText(days.data)),
         days.data.tiers?.length > 0 && h('p.more', tierText(days.data)),
-        gapRemark(days.data)),
+        gapRemark(days.data), userRemark(days.data)),
       panel(title, { note: 'Days are in UTC' }, !hasCharts ? leftOut('charts', 'Chart.js') :
         h('div.charts.days', h('figure', h('div', h('canvas', { role: 'img', 'aria-label': `Chart: ${title}` }))))),
+      runPanel(),
       largest.data && h('div.columns', { 'data-key': 'largest' },
         largestPanel('Callers', callers, nameColumn('Caller', 'caller', 'unknown')),
         largestPanel('Models', models, nameColumn('Model', 'model', 'unknown')),
-        users.cost.some((row) => row.user) && largestPanel('Users', users, nameColumn('User', 'user', 'no user'))),
+        providers.cost.some((row) => row.provider)
+          && largestPanel('Providers', providers, nameColumn('Provider', 'provider', 'unknown')),
+        users.data && userPanel(users.data)),
     ];
   }
 
@@ -167,10 +197,12 @@ export function costView() {
       h('div.toolbar', h('h1', 'Cost'),
         h('span.note', days.data && `Calls to models from ${days.data.since} to ${days.data.until}`),
         agent && h('a.button', { href: serviceLink(agent) }, 'Show the service'),
-        filters(), choice('days', 'Period', periods())),
-      spentPanels(),
-      days.data?.banned?.length > 0 && bannedPanel(days.data),
-      budgets.data?.limits.length > 0 && budgetPanel(budgets.data));
+        filters(), searchBox('Find a user or a run'), choice('days', 'Period', periods()), refreshButton()),
+      route.params.q?.trim() ? searchPanels() : [
+        spentPanels(),
+        days.data?.banned?.length > 0 && bannedPanel(days.data),
+        budgets.data?.limits.length > 0 && budgetPanel(budgets.data),
+      ]);
     const canvas = root.querySelector('canvas');
     const from = [canvas, days.data, document.documentElement.dataset.theme];
     if (!canvas || from.every((value, i) => value === charted[i])) return;

@@ -62,6 +62,10 @@ export function minute(time) {
   return clock(time).slice(0, 5);
 }
 
+export function dateTime(time) {
+  return `${new Date(time * 1000).toLocaleDateString('sv-SE')} ${clock(time)}`; // Sweden writes 2026-01-31
+}
+
 export function ago(time, now) {
   const seconds = Math.max(now - time, 0);
   const [size, unit] = [[86400, 'd'], [3600, 'h'], [60, 'min']].find(([s]) => seconds >= s) ?? [1, 's'];

@@ -8,6 +8,7 @@ import { graphView } from './graph.js';
 import { nodesView } from './nodes.js';
 import { requestsView } from './requests.js';
 import { link, readRoute, route } from './route.js';
+import { runView } from './run.js';
 import { serviceView } from './service.js';
 import { servicesView } from './services.js';
 import { drawTimeline } from './timeline.js';
@@ -22,6 +23,7 @@ const VIEWS = new Map([
   ['service', { tab: 'services', open: serviceView }],
   ['requests', { title: 'Requests', open: requestsView }],
   ['cost', { title: 'Cost', open: costView }],
+  ['run', { tab: 'cost', open: runView }],
   ['nodes', { title: 'Nodes', open: nodesView }],
 ]);
 const TICK_MS = 200;
@@ -94,6 +96,7 @@ function missingNodes() {
   const missing = new Map();
   const responses = [...feeds].filter((f) => f.current).flatMap((f) => f.data ?? []);
   // The totals of cost do include the nodes that are missing; see gapRemark() in cost.js.
+  // The list of runs names its own gaps.
   const surveys = responses.filter((r) => !Array.isArray(r.cost));
   for (const m of surveys.flatMap((r) => r.missing ?? [])) if (m.node) missing.set(m.node, m.why);
   for (const m of currentMembers()) if (m.state === 'dead') missing.set(m.name, 'is dead');

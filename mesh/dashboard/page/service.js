@@ -6,7 +6,7 @@ import { chartLegend, destroyCharts, drawChart, hasCharts } from './charts.js';
 import { budgetPanel, spendingOf } from './cost.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
-import { NONE, bytes, clock, command, count, duration, latency, percent, rate, short } from './format.js';
+import { bytes, clock, command, count, duration, latency, percent, rate, short } from './format.js';
 import { keyOf, policyList, policyOf } from './policy.js';
 import { rolloutPanel } from './rollout.js';
 import { NO_PERIOD, here, link, period, periodOptions, route, serviceLink } from './route.js';
@@ -15,7 +15,7 @@ import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
 import { OLDER_EVERY_MS, byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, idOf,
   isTrouble, limitedShare, olderFigures, providerName, serviceHealth, services, sinceOf, success, sum, sumBy,
   withQuiet } from './traffic.js';
-import { empty, healthStatus, icon, leftOut, limitNote, loading, panel, periodText, status, table, trafficColumns }
+import { empty, figure, healthStatus, icon, leftOut, limitNote, loading, panel, periodText, status, table, trafficColumns }
   from './widgets.js';
 
 const ROWS_MAX = 50;
@@ -32,7 +32,6 @@ function chartWindow() {
 }
 
 function figureRow(total, service) {
-  const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
   const timed = total?.requests > 0 && total;
   const noun = service.protocol === 'tcp' ? 'connection' : 'request';
   return h('dl.figures',

@@ -1,5 +1,6 @@
 // The parts that several views use.
 
+import { feeds } from './api.js';
 import { h, svg } from './dom.js';
 import { NONE, count, latency, rate } from './format.js';
 import { period, route, setParams } from './route.js';
@@ -44,6 +45,14 @@ export const loading = () => h('div.empty', h('p', 'Loading…'));
 export function panel(title, options, ...content) {
   return h('section.panel', { class: options.class, 'data-key': title },
     h('header', h('h2', title), options.note && h('span.note', options.note)), content);
+}
+
+// An item of a dl.figures.
+export const figure = (name, value) => h('div', { 'data-key': name }, h('dt', name), h('dd', value || NONE));
+
+// For a view that polls rarely.
+export function refreshButton() {
+  return h('button', { onclick: () => { for (const feed of feeds) feed.refresh(); } }, 'Refresh');
 }
 
 // columns: [{ title, cell(item), number, optional }]. An optional column is left out if it is empty.
