@@ -16,6 +16,8 @@
 #define LINE_EVENT 7
 #define EVENT_ERROR "event:error"
 
+#define MODALITY_OTHER UINT8_MAX /* in tokens_document.modality: text, or not known yet */
+
 enum state { IN_SPACE, IN_STRING, IN_ESCAPE, IN_NUMBER };
 enum scope {
     SCOPE_OTHER,
@@ -23,7 +25,6 @@ enum scope {
     SCOPE_MESSAGE,
     SCOPE_USAGE,
     SCOPE_DETAILS,
-    SCOPE_ERROR,
     SCOPE_CHOICES,
     SCOPE_CHOICE,
     SCOPE_ITERATIONS,
@@ -32,6 +33,7 @@ enum scope {
     SCOPE_CACHED,
     SCOPE_OUTPUTS,
     SCOPE_TIER,
+    SCOPE_ERROR, /* this one and the next must be last; see needs_each_string() */
     SCOPE_SEARCHES,
 };
 enum key {
@@ -147,6 +149,7 @@ count_media(struct tokens *t, enum price_extra input, enum scope in, uint32_t co
 static uint16_t *
 uses_of(struct tokens_document *d, enum price_extra tool)
 {
+    d->has_tools = true;
     return &d->uses[tool - EXTRA_FIRST_TOOL];
 }
 
@@ -156,7 +159,7 @@ static void
 end_document(struct tokens *t)
 {
     t->has_error = t->has_error || (t->doc.has_error && !t->doc.is_rpc);
-    for (enum price_extra tool = EXTRA_FIRST_TOOL; tool < PRICE_EXTRAS; tool++)
+    for (enum price_extra tool = EXTRA_FIRST_TOOL; t->doc.has_tools && tool < PRICE_EXTRAS; tool++)
         raise_rated(t, tool, *uses_of(&t->doc, tool));
 }
 
@@ -236,6 +239,17 @@ leave_iteration(struct tokens *t)
     d->is_extra = d->is_for_hour = false;
 }
 
+static void
+leave_modality(struct tokens *t)
+{
+    struct tokens_document *d = &t->doc;
+
+    if (d->modality != MODALITY_OTHER)
+        count_media(t, d->modality - 1U, outer_scope_of(d), d->amount);
+    d->modality = 0;
+    d->amount = 0;
+}
+
 /* An object or an array ends. If it is a usage, its counts replace the earlier ones, because each
  * event reports the totals so far. Counts that it leaves out keep their value. */
 static void
@@ -256,9 +270,7 @@ leave(struct tokens *t)
     if (scope_of(d) == SCOPE_ITERATION)
         leave_iteration(t);
     if (d->modality > 0)
-        count_media(t, d->modality - 1U, outer_scope_of(d), d->amount);
-    d->modality = 0;
-    d->amount = 0;
+        leave_modality(t);
     d->depth -= d->depth > 0;
     if (d->depth > 0)
         return;
@@ -456,13 +468,15 @@ count_rated(struct tokens *t, uint32_t count)
 {
     struct tokens_document *d = &t->doc;
 
-    if (d->key == KEY_WEB_SEARCHES)
+    if (d->key == KEY_WEB_SEARCHES) {
         raise_rated(t, EXTRA_WEB_SEARCH, count);
-    else if (d->key == KEY_AMOUNT)
+    } else if (d->key == KEY_AMOUNT) {
         d->amount = count;
-    else
+        d->modality = d->modality ?: MODALITY_OTHER;
+    } else {
         count_media(t, d->key == KEY_AUDIO ? EXTRA_AUDIO_INPUT : EXTRA_IMAGE_INPUT, scope_of(d),
                     count);
+    }
 }
 
 static void
@@ -575,7 +589,7 @@ shortened(struct gs_slice text)
 static bool
 needs_each_string(const struct tokens_document *d)
 {
-    return scope_of(d) == SCOPE_ERROR || scope_of(d) == SCOPE_SEARCHES;
+    return scope_of(d) >= SCOPE_ERROR;
 }
 
 /* Reads keys and values up to the next generated text, and returns where it has stopped. Whole

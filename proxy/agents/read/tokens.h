@@ -93,9 +93,10 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         uint32_t step[PRICE_KINDS], extra[PRICE_KINDS];
         bool is_extra, is_for_hour;
         /* The current item of a list by modality: its count, and its enum price_extra for input,
-         * plus 1. */
+         * plus 1, or else MODALITY_OTHER. */
         uint32_t amount;
         uint8_t modality;
+        bool has_tools;
         uint16_t uses[PRICE_EXTRAS - EXTRA_FIRST_TOOL]; /* of the tools that the document lists */
         uint8_t scopes[6];                              /* the scope at each depth */
         uint8_t state, key, len;
