@@ -161,6 +161,21 @@ each_part_of_a_compaction_has_its_price(void **state)
 }
 
 static void
+a_cached_beginning_hides_no_tier(void **state)
+{
+    static const char *const events[] = { "data: {\"service_tier\":\"flex\",\"delta\":\"a\"}\n\n",
+                                          "data: {\"service_tier\":\"default\"}\n\n" };
+    struct tokens_prefix prefix = { .len = 0 };
+    struct tokens t = { .events = true, .prefix = &prefix };
+
+    (void)state;
+    for (size_t i = 0; i < 3; i++) {
+        (void)tokens_feed(&t, gs_slice_str(events[i % 2]));
+        assert_string_equal(tokens_tier(&t).text, i % 2 ? "" : "flex");
+    }
+}
+
+static void
 errors_are_found(void **state)
 {
     static const struct {
@@ -378,6 +393,7 @@ main(void)
                                         cmocka_unit_test(each_part_of_a_compaction_has_its_price),
                                         cmocka_unit_test(errors_are_found),
                                         cmocka_unit_test(surcharges_are_found),
+                                        cmocka_unit_test(a_cached_beginning_hides_no_tier),
                                         cmocka_unit_test(what_has_a_rate_of_its_own_is_counted),
                                         cmocka_unit_test(text_begins_with_its_first_byte),
                                         cmocka_unit_test(an_error_is_open_from_its_brace_on),

@@ -376,6 +376,17 @@ read_surcharge(struct tokens *t, struct gs_slice text)
     }
 }
 
+/* The last value of these counts. The cached beginning of an event may have an earlier one, which
+ * would be skipped if it came again. */
+static void
+set_state(struct tokens *t, bool is_running, struct tier_name tier)
+{
+    if (t->prefix && (is_running != t->is_running || strcmp(tier.text, t->tier.text) != 0))
+        t->prefix->len = 0;
+    t->is_running = is_running;
+    t->tier = tier;
+}
+
 static void
 end_string(struct tokens *t, struct gs_slice text)
 {
@@ -409,11 +420,11 @@ end_string(struct tokens *t, struct gs_slice text)
     if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
         t->id = gs_hash(text.ptr, text.len, 0) | 1;
     if (d->key == KEY_STATUS && is_at_top(d))
-        t->is_running = gs_slice_among(text, "queued in_progress");
+        set_state(t, gs_slice_among(text, "queued in_progress"), t->tier);
     /* A response may begin with the tier that was requested, so the last one counts. */
     if ((d->key == KEY_TIER && (is_at_top(d) || scope_of(d) == SCOPE_USAGE)) ||
         (d->key == KEY_TYPE && scope_of(d) == SCOPE_TIER))
-        t->tier = prices_tier_named(text);
+        set_state(t, t->is_running, prices_tier_named(text));
     if (d->key != KEY_MODEL || !is_at_top(d))
         return;
     t->has_model = true;
