@@ -12,7 +12,7 @@
 
 enum mcp_key { MCP_METHOD, MCP_NAME, MCP_MODEL, MCP_KEYS };
 /* Bits that select what must be read from a request's body. Each bit has its own reader. */
-enum body_reading { READS_MCP = 1, READS_MODEL = 2, READS_USER = 4 };
+enum body_reading { READS_MCP = 1, READS_MODEL = 2, READS_USER = 4, READS_RUN = 8 };
 
 struct named_model { /* the model that a request asks for; proxy/agents/read/model_read.h */
     /* The ptr is NULL if the request is unreadable, or names no model, as when it lists files. */
@@ -49,6 +49,7 @@ struct mcp_call {
     struct gs_slice model_id;
     /* The end user that the body of a model call names. It stands in for USER_MEMBER. */
     struct gs_slice user;
+    const char *run; /* if the body was read for a limit by run: the request's run, or NULL */
 };
 
 /* The key that a header name stands for, or MCP_KEYS for any other header. */

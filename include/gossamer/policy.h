@@ -376,7 +376,7 @@ struct http_route {
 
 struct rl_per { /* who gets an allowance of their own */
     struct policy_place place;
-    struct policy_bool caller;
+    struct policy_bool caller, run;
     /* Each value of this header, or of this baggage member, gets its own allowance. */
     struct policy_text header, baggage;
 };

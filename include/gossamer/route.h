@@ -135,5 +135,5 @@ bool rate_applies(const struct rate_limit *l, const struct caller *from,
 /* A limit with `per.header` has a separate allowance for each value of that header. Writes the
  * request's value to `out` and returns it. Returns NULL if the request uses the common allowance
  * instead. */
-const char *rate_value(const struct rate_limit *l, const struct head *h,
+const char *rate_value(const struct rate_limit *l, const struct caller *from, const struct head *h,
                        char out[static SPENDING_VALUE_MAX + 1]);

@@ -590,7 +590,8 @@ struct route_table {        /* the rules of one policy object */
     bool for_connections;
 };
 
-enum budget_reset { BUDGET_HOURLY, BUDGET_DAILY, BUDGET_MONTHLY }; /* resets in UTC */
+/* Budgets reset in UTC, and weeks begin on Monday. Other nodes get these numbers. */
+enum budget_reset { BUDGET_HOURLY, BUDGET_DAILY, BUDGET_MONTHLY, BUDGET_WEEKLY };
 
 /* The kinds of calls to a model's provider whose tokens a node cannot count. For example, a batch
  * is billed hours after its response. See proxy/agents/budgets/billing.h. */
@@ -638,6 +639,7 @@ struct rate_limit {
     const struct route_match *matches;
     uint32_t match_count;
     bool per_caller;
+    bool per_run; /* per_header is then a name that no header has, and its value is the run */
     /* Bits of enum body_reading, if the limit names a tool or a model, so that the request's body
      * must be read. */
     uint8_t reads_body;

@@ -28,6 +28,9 @@
  * SPENDING_OWN_BYTES. Once those are full, all further callers are charged to one common
  * account with this name. */
 #define SPENDING_OTHERS "(others)"
+/* A budget for each run also adds up all runs in an account with this name, to compare them with
+ * the calls without a run. Neither sum has a limit. */
+#define SPENDING_RUNS "(runs)"
 
 struct spending;
 struct invite_bans;

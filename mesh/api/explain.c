@@ -511,9 +511,9 @@ explain_limits(struct report *t, struct host_target to)
              gs_arena_printf(t->a->arena, "%s, %s; further ones get 429", l->text.ptr,
                              l->allowance > 0 ? "in the whole mesh (gossamer budgets)"
                                               : "on each node"));
-        if (l->allowance > 0 &&
-            spending_state(t->node->spending, l, t->from->name, rate_value(l, &t->a->head, value),
-                           t->node->loop->now_ms) >= SPENDING_USED_UP)
+        if (l->allowance > 0 && spending_state(t->node->spending, l, t->from->name,
+                                               rate_value(l, t->from, &t->a->head, value),
+                                               t->node->loop->now_ms) >= SPENDING_USED_UP)
             admits = false;
     }
     return admits || t->decision.action == ROUTE_REFUSE;

@@ -130,6 +130,13 @@ agents_read_body(struct exchange *x, const struct head *h, unsigned reads)
     return mcp_hold_read(x, h, reads);
 }
 
+/* The id of the request's run, which MCP may have in the body, or NULL. */
+static inline const char *
+agents_run_of(const struct exchange *x, char out[static RUN_TEXT])
+{
+    return recording_run_of(x, out);
+}
+
 /* Is one of the charged budgets about tokens or money? `charge` may be NULL. */
 static inline bool
 agents_count_tokens(const struct spending_charge *charge)

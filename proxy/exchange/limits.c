@@ -11,6 +11,7 @@
 #include "proxy/route/per_value.h"
 #include "proxy/route/rate.h"
 #include "proxy/route/rule.h"
+#include "proxy/route/run.h"
 
 static bool
 rewrites_path(const struct route_rule *rule)
@@ -100,7 +101,11 @@ reading_of_route(const struct route_query *q, const struct route_decision *d,
         (api_path_of(q->head->path)->kind < LLM_PATH_NO_PROMPT ||
          per_value_find(q->head, GS_SLICE("baggage"), GS_SLICE(USER_MEMBER)).len > 0))
         reads &= ~(unsigned)READS_USER;
-    return reads;
+    /* Only MCP has its trace in the body, and the header wins. */
+    if ((reads & READS_RUN) && api_path_of(q->head->path)->kind < LLM_PATH_NO_PROMPT &&
+        !run_of(q->head, 0, (char[RUN_TEXT]){ "" }))
+        return reads | READS_MCP;
+    return reads & ~(unsigned)READS_RUN;
 }
 
 /* Applies the limits that depend on the tool or model in `call`. They find it in h->mcp, where h is
@@ -261,6 +266,8 @@ on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
     struct held_limits *held = x->limits;
     struct route_decision d;
     const struct mcp_call *call;
+    struct mcp_call with_run;
+    char run[RUN_TEXT];
 
     if (result == HOLD_TIMED_OUT)
         return step_refuse(REASON_BODY_TIMEOUT, MCP_HOLD_EXPIRED);
@@ -268,7 +275,9 @@ on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
     d = find_limits(x, held);
     x->limits = NULL;
     x->route.counts_tokens = false; /* so far that was only assumed, and limit_call() finds out */
-    limit_call(x->worker, &held->query, &held->head, call, &d, &x->route);
+    with_run = *call;
+    with_run.run = held->reads & READS_RUN ? agents_run_of(x, run) : NULL;
+    limit_call(x->worker, &held->query, &held->head, &with_run, &d, &x->route);
     if (x->route.account)
         x->route.account = gs_arena_strdup(&x->arena, gs_slice_str(x->route.account));
     if (d.action == ROUTE_FORWARD)

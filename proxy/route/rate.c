@@ -19,6 +19,7 @@
 
 #include "proxy/route/match.h"
 #include "proxy/route/per_value.h"
+#include "proxy/route/run.h"
 #include "proxy/state/local.h"
 
 #define WAYS 16           /* buckets that one key may use */
@@ -203,6 +204,13 @@ bucket_of_value(struct rates *r, const struct rate_limit *l, uint64_t key, uint6
     return b;
 }
 
+static const char *
+find_run(const struct caller *from, const struct head *h, char out[static RUN_TEXT])
+{
+    return h->mcp && h->mcp->run ? memcpy(out, h->mcp->run, RUN_TEXT)
+                                 : run_of(h, from->command, out);
+}
+
 /* Returns the bucket that the request counts against, or NULL if `l` is a budget or does not
  * apply. A limit of a tenant also gets none if trusted limits fill its set. */
 static struct bucket *
@@ -212,6 +220,7 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
     struct gs_slice value = GS_SLICE_NONE;
     struct bucket *b = NULL, *set;
     uint64_t key = l->id;
+    char run[RUN_TEXT];
 
     if (l->allowance > 0 || !rate_applies(l, q->from, q->routes, q->head))
         return NULL;
@@ -219,8 +228,11 @@ bucket_of(struct rates *r, const struct rate_limit *l, const struct rate_request
         key = gs_hash(&l->id, sizeof(l->id), r->secret ^ l->owner);
     if (l->per_caller)
         key = gs_hash(caller, strlen(caller), key);
+    if (l->per_run && !find_run(q->from, q->head, run))
+        return NULL;
     if (l->per_header.len > 0)
-        value = per_value_find(q->head, l->per_header, l->per_member);
+        value =
+            l->per_run ? gs_slice_str(run) : per_value_find(q->head, l->per_header, l->per_member);
     /* The user in the body counts only for budgets, also if one of those has had it read. */
     if (value.ptr && !(q->head->mcp && value.ptr == q->head->mcp->user.ptr))
         b = bucket_of_value(r, l, gs_hash(value.ptr, value.len, key ^ r->secret), q->now_ns);
@@ -312,9 +324,11 @@ find_budgets(const struct virtual_host *host, const struct route_table *routes,
 }
 
 const char *
-rate_value(const struct rate_limit *l, const struct head *h,
+rate_value(const struct rate_limit *l, const struct caller *from, const struct head *h,
            char out[static SPENDING_VALUE_MAX + 1])
 {
+    if (l->per_run)
+        return find_run(from, h, out);
     return l->per_header.len > 0 ? per_value_name(h, l->per_header, l->per_member, out) : NULL;
 }
 
@@ -326,13 +340,14 @@ find_values(const struct spending_request *r, const struct rate_request *q)
     struct spending_value *values = NULL, v;
 
     for (uint32_t i = r->count; i-- > 0;) {
-        if (!rate_value(r->budgets[i], q->head, v.text))
+        if (!rate_value(r->budgets[i], q->from, q->head, v.text))
             continue;
         v.is_header =
             r->budgets[i]->per_member.len == 0 && mcp_key_of(r->budgets[i]->per_header) == MCP_KEYS;
         values = values ?: gs_calloc(r->count, sizeof(*values));
         values[i] = v;
-        if (q->value && (v.is_header || !q->value->text[0] || !q->value->is_header))
+        if (q->value && !r->budgets[i]->per_run &&
+            (v.is_header || !q->value->text[0] || !q->value->is_header))
             *q->value = v;
     }
     return values;
@@ -440,7 +455,7 @@ rate_explain(const struct rate_limit *l, const struct rate_request *q,
 {
     uint64_t now_ms = q->now_ns / 1000000, wall_ms;
     char text[SPENDING_VALUE_MAX + 1];
-    const char *value = rate_value(l, q->head, text);
+    const char *value = rate_value(l, q->from, q->head, text);
 
     if (l->allowance == 0) {
         (void)snprintf(details, ROUTE_DETAILS_BYTES, "%.*s", GS_SLICE_FMT(l->text));

@@ -201,6 +201,37 @@ def test_a_user_is_listed_and_reset_by_name(mesh):
     assert ask().status == 200
 
 
+def test_each_run_has_a_budget_and_calls_without_one_pass(mesh):
+    _, n = start(mesh, 1)
+    mesh.apply(n, budget(tokens=100, per={"run": True}, reset="weekly"))
+
+    def ask(*digits):
+        trace = [("traceparent", f"00-{d * 32}-{os.urandom(8).hex()}-01") for d in digits]
+        return n.ask("POST", "/v1/chat/completions", host="llm", fields=JSON + trace, body=b"{}")
+
+    assert [r.status for r in (ask("a"), ask("b"), *(ask() for _ in range(6)))] == [200] * 8
+    assert "100 tokens a week, per run " + "a" * 32 in ask("a").body.decode()
+    wait_for("the share", lambda: re.search(r"\(none\) +720 .* 75%", n.cli("budgets")[0]))
+    findings = json.dumps(n.api("GET", "check"))
+    assert "do not limit it: each of llm for (all) (75 %)" in findings and "used up" not in findings
+    assert not n.logged("budget.used_up", value="")
+
+
+def test_a_limit_by_run_reads_the_trace_of_mcp(mesh):
+    n = mesh.node([service("llm", v1=mesh.app("a"))])
+
+    def ask(digit):
+        meta = {"traceparent": f"00-{digit * 32}-{'1' * 16}-01"} if digit else {}
+        body = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "t", "_meta": meta}}
+        fields = [*JSON, ("Accept", "application/json, text/event-stream")]
+        return b"per run" in n.ask("POST", "/mcp", host="llm", fields=fields, body=json.dumps(body).encode()).body
+
+    rate = {"host": "llm", "limits": [{"requests": 1, "period": "1h", "per": {"run": True}}]}
+    for limit in budget(requests=1, per={"run": True}), manifest("RateLimit", "llm", rate):
+        mesh.apply(n, limit)
+        assert [ask(digit) for digit in ("a", "b", "", "", "a")] == [False, False, False, False, True]
+
+
 def test_a_denied_call_is_free(mesh):
     far, near = mesh.node([service("llm", v1=mesh.app("a"))]), mesh.node()
     mesh.apply(

@@ -376,6 +376,7 @@ items:
     limits:
     - { name: a, requests: 1, period: 2s, burst: 3, per: { caller: true, header: h }, route: a }
     - { name: by-user, requests: 1, per: { baggage: user.id } }
+    - { name: by-run, requests: 1, per: { run: true } }
     - { requests: 1, caller: a, match: [{ method: { exact: GET } }] }
 - metadata: { name: port }
   spec:

@@ -307,7 +307,7 @@ mistakes_are_reported(void **state)
                     "3:48 GS0106 spec.limits[0].tokens\n", "only a budget");
     assert_findings("no name", BUDGETS("{ tokens: 1, reset: daily }"),
                     "3:42 GS0105 spec.limits[0].name\n", NULL);
-    assert_findings("both", BUDGETS("{ name: a, tokens: 1, requests: 1, reset: weekly }"),
+    assert_findings("both", BUDGETS("{ name: a, tokens: 1, requests: 1, reset: yearly }"),
                     "3:61 GS0106 spec.limits[0].tokens\n3:84 GS0106 spec.limits[0].reset\n", NULL);
     assert_findings("large", BUDGETS("{ name: a, tokens: 9000000000000, reset: monthly }"), "",
                     NULL);

@@ -417,12 +417,16 @@ spec:
                             description: "Give each value of this member of the header `baggage` its own allowance, such as `user.id`. The node trusts the value that the caller sends. Default: none."
                             type: string
                             nullable: true
+                          run:
+                            description: "Give each run its own allowance. A run is a trace, or else a command of `gossamer exec`. Requests without one are not limited. It excludes `header` and `baggage`. Default: `false`."
+                            type: boolean
+                            nullable: true
                       tokens:
                         description: "Only for a budget: the model tokens, of input and output together, until the next `reset`. Default: none."
                         type: integer
                         nullable: true
                       reset:
-                        description: "Only for a budget: when its usage returns to 0. Hours, days and months follow the calendar, in UTC. Values: `hourly`, `daily`, `monthly`. Required for a budget."
+                        description: "Only for a budget: when its usage returns to 0. It follows the calendar in UTC, and a week begins on Monday. Values: `hourly`, `daily`, `weekly`, `monthly`. Required for a budget."
                         type: string
                         nullable: true
                       allowUncounted:

@@ -26,7 +26,7 @@ export function budgetPanel({ limits, currency }, { brief = false } = {}) {
   const amount = (b, n) => (b.unit === 'cost' ? money(n, currency) : short(n));
   const unit = (b) => (b.unit === 'cost' ? '' : ` ${b.unit}`);
   const showsAll = route.params.budgets === 'all';
-  const budgets = limits.filter((b) => showsAll || !brief || level(b) !== 'ok')
+  const budgets = limits.filter((b) => b.allowed && (showsAll || !brief || level(b) !== 'ok'))
     .sort((a, b) => share(b) - share(a)).slice(0, showsAll ? Infinity : BUDGETS_MAX);
   return panel('Budgets', { class: 'budgets', note: 'For the whole mesh, in the present window' },
     table([
@@ -40,7 +40,7 @@ export function budgetPanel({ limits, currency }, { brief = false } = {}) {
       { title: 'Refused', number: true, cell: (b) => count(b.refused, 'request') },
       { title: 'Reset in', number: true, cell: (b) => duration(Math.max(b.reset - now(), 1) * 1000) },
     ], budgets, (b) => ({ class: level(b) })),
-    budgets.length < limits.length && h('p.more', budgets.length === 0 && 'None is nearly used up. ',
+    budgets.length < limits.filter((b) => b.allowed).length && h('p.more', budgets.length === 0 && 'None is nearly used up. ',
       h('a', { href: here({ budgets: 'all' }) }, `Show all (${limits.length})`)));
 }
 

@@ -36,6 +36,7 @@
 #define CONFIRM_WAIT_MS 1000
 #define CONFIRM_PAUSE_MS 100
 #define CLOCK_ERROR_MAX_MS 60000
+#define RUNLESS_SHARE 0.01 /* of a budget's usage, from which `check` names calls without a run */
 #define GROUP "budgets"
 
 /* ---- the accounts of the budgets that are in effect ---- */
@@ -45,6 +46,8 @@ struct listed {
     struct gs_slice service, ns;
     struct spending_window window;
     struct spending_row row;
+    /* For the calls without a run: their part of what all calls under the budget have cost. */
+    double share;
 };
 
 struct listing {
@@ -124,23 +127,30 @@ list_values(const struct node *n, struct listed l, struct listing *out)
 static void
 list_budget(const struct node *n, struct listed l, struct listing *out)
 {
-    size_t at = 0, count = 0;
+    size_t at = 0, count = 0, first;
+    uint64_t all = 0;
 
     /* A limit without an allowance is only a rate limit, not a budget. */
     GS_ASSERT(l.budget->allowance > 0);
     l.window = spending_window(l.budget->reset, out->wall_ms);
     if (out->value.ptr && l.budget->per_header.len > 0)
         list_values(n, l, out);
+    first = out->rows.count;
     /* A limited node can invent an account that no request uses. It is left out, because it could
      * have the same labels as a real one. */
     for (struct listed next = l;
          spending_next(n->spending, l.budget->id, l.window, false, &next.row, &at);) {
+        all += next.row.charged;
+        if (strcmp(next.row.caller, SPENDING_RUNS) == 0)
+            continue;
         if (next.row.caller[0] ? !l.budget->per_caller
                                : l.budget->per_caller && l.budget->caller.len > 0)
             continue;
         *GS_VEC_PUSH(&out->rows) = next;
         count++;
     }
+    for (size_t i = first; all > 0 && i < out->rows.count; i++)
+        out->rows.items[i].share = (double)out->rows.items[i].row.charged / (double)all;
     if (count == 0)
         *GS_VEC_PUSH(&out->rows) = l;
 }
@@ -215,6 +225,13 @@ caller_of(const struct listed *l)
     return l->budget->per_caller ? GS_SLICE("(each)") : GS_SLICE("(all)");
 }
 
+/* Is this the sum of the calls that a budget for each run does not limit? */
+static bool
+lacks_run(const struct listed *l)
+{
+    return l->budget->per_run && !l->row.value[0];
+}
+
 static void
 put_row(const struct listed *l, struct json_out *j)
 {
@@ -228,7 +245,10 @@ put_row(const struct listed *l, struct json_out *j)
         json_kslice(j, "value", value_of(&l->row).len > 0 ? value_of(&l->row) : GS_SLICE("(none)"));
     json_kstr(j, "unit", budgets_unit(l->budget));
     put_amount(j, "used", l, l->row.used);
-    put_amount(j, "allowed", l, l->budget->allowance);
+    if (lacks_run(l))
+        json_kdouble(j, "without_run", l->share);
+    else
+        put_amount(j, "allowed", l, l->budget->allowance);
     put_amount(j, "estimated", l, l->row.estimated);
     json_ku64(j, "refused", l->row.refused);
     json_ku64(j, "since", l->window.start_ms / 1000);
@@ -411,7 +431,7 @@ api_cleared(struct node *n, struct admin_call *c, const struct admin_request *r)
     uint64_t id, reset;
 
     if (!read_number(r, "budget", &id) || !read_number(r, "reset", &reset) ||
-        reset > BUDGET_MONTHLY) {
+        reset > BUDGET_WEEKLY) {
         admin_error(c, 400, "GS0400", NULL, "the parameters are budget= and reset=");
         return;
     }
@@ -609,15 +629,22 @@ put_findings(struct check_lines *lines, const struct node *n)
     const struct budgets *b = feature_state(n, GROUP);
     struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE, false);
     struct spending_counters now = spending_counters(n->spending);
-    struct check_names nearly = { .count = 0 }, used_up = { .count = 0 };
+    struct check_names nearly = { .count = 0 }, used_up = { .count = 0 }, runless = { .count = 0 };
     int64_t error_ms = mesh_clock_error_ms(&b->clock);
 
     for (const struct listed *l = all.rows.items; l && l < all.rows.items + all.rows.count; l++) {
-        if (l->row.used >= l->budget->allowance - l->budget->allowance / 5)
-            check_names_add(l->row.used >= l->budget->allowance ? &used_up : &nearly,
+        /* Reservations alone are no reason to warn, because most of them are given back. */
+        uint64_t used = l->budget->counts_tokens ? l->row.charged : l->row.used;
+
+        if (lacks_run(l) && l->share >= RUNLESS_SHARE)
+            check_names_add(&runless, "%.*s of %.*s for %.*s (%.0f %%)",
+                            GS_SLICE_FMT(l->budget->name), GS_SLICE_FMT(l->service),
+                            GS_SLICE_FMT(caller_of(l)), 100 * l->share);
+        if (!lacks_run(l) && used >= l->budget->allowance - l->budget->allowance / 5)
+            check_names_add(used >= l->budget->allowance ? &used_up : &nearly,
                             "%.*s of %.*s for %.*s (%" PRIu64 " %%)", GS_SLICE_FMT(l->budget->name),
                             GS_SLICE_FMT(l->service), GS_SLICE_FMT(caller_of(l)),
-                            (uint64_t)(100.0 * (double)l->row.used / (double)l->budget->allowance));
+                            (uint64_t)(100.0 * (double)used / (double)l->budget->allowance));
     }
     gs_free(all.rows.items);
     if (used_up.count > 0)
@@ -627,6 +654,11 @@ put_findings(struct check_lines *lines, const struct node *n)
     if (nearly.count > 0)
         check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
                   "at least 80 %% of these budgets is used: %s", check_names_text(&nearly));
+    if (runless.count > 0)
+        check_put(lines, GROUP, "budget-runs", CHECK_WARNING,
+                  "make these callers send traceparent, or start them with gossamer exec",
+                  "a part of the usage has no run, so these budgets do not limit it: %s",
+                  check_names_text(&runless));
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
         check_put(lines, GROUP, "budget-room", CHECK_WARNING,
                   "use fewer budgets with per: caller, a shorter window, or trusted_namespaces",
@@ -634,7 +666,8 @@ put_findings(struct check_lines *lines, const struct node *n)
                   "not counted, or a tenant's calls are refused");
     if (now.pooled_values > b->swept.pooled_values)
         check_put(lines, GROUP, "budget-values", CHECK_WARNING, "use a shorter window",
-                  "a budget has too many values on this node, so new ones share one account");
+                  "a budget has too many values on this node, so new users share one account, and "
+                  "new runs have no limit");
     if (now.accounts > 0 && b->clock.is_compared && llabs(error_ms) > CLOCK_ERROR_MAX_MS)
         check_put(lines, GROUP, "budget-clock", CHECK_WARNING, "timedatectl",
                   "this node's clock is %" PRId64 " s %s; its budgets use the time of other nodes",
@@ -669,9 +702,10 @@ put_metrics(const struct node *n, struct gs_buf *o)
         put_series(o, "gossamer_budget_used", &all.rows.items[i], all.rows.items[i].row.used);
     metrics_family(o, "gossamer_budget_allowed", "gauge",
                    "Money, tokens or requests that a budget allows in each window.");
-    for (size_t i = 0; i < all.rows.count; i++)
-        put_series(o, "gossamer_budget_allowed", &all.rows.items[i],
-                   all.rows.items[i].budget->allowance);
+    GS_VEC_EACH(const struct listed, l, &all.rows) {
+        if (!lacks_run(l))
+            put_series(o, "gossamer_budget_allowed", l, l->budget->allowance);
+    }
     gs_free(all.rows.items);
     metrics_value(o, "gossamer_budget_shares_dropped_total", "counter",
                   "Times that the usage of a process did not fit into memory or into a record.",

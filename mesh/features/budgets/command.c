@@ -7,7 +7,8 @@ static const char *only_ns, *only_value;
 
 static const struct cli_option options[] = {
     { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "namespace of the service" },
-    { 0, "value", CLI_TEXT, &only_value, "VALUE", "show this user instead of the largest ones" },
+    { 0, "value", CLI_TEXT, &only_value, "VALUE",
+      "show this user or run instead of the largest ones" },
 };
 
 static int
@@ -24,6 +25,7 @@ show(struct invocation *in)
         { "ALLOWED", "allowed", LIST_AMOUNT },
         { "UNIT", "unit" },
         { "ESTIMATED", "estimated", LIST_AMOUNT, LIST_IF_ANY },
+        { "WITHOUT RUN", "without_run", LIST_SHARE, LIST_IF_PRESENT },
         { "REFUSED", "refused" },
         { "RESET IN", "reset", LIST_UNTIL },
     };

@@ -82,7 +82,8 @@ record(struct budgets *b, const struct rate_limit *l, struct spending_window w, 
         journal_text("caller", caller),
         journal_text("value", gs_slice_str(row->value)),
         journal_text("unit", gs_slice_str(budgets_unit(l))),
-        journal_text("used", gs_slice_str(budgets_amount_text(l, row->used, used))),
+        journal_text("used", gs_slice_str(budgets_amount_text(
+                                 l, l->counts_tokens ? row->charged : row->used, used))),
         journal_text("allowed", gs_slice_str(budgets_amount_text(l, l->allowance, allowed))),
         journal_text("reset", gs_slice_str(gs_time_text(w.end_ms, reset))),
         journal_text("id", gs_slice_str(id)),
@@ -98,13 +99,16 @@ examine(struct budgets *b, const struct rate_limit *l, struct spending_window w,
         const struct spending_row *row)
 {
     static const struct spending_row all = { "" };
-    enum level level = row->used >= l->allowance ? USED_UP : NEARLY_USED;
+    uint64_t used = l->counts_tokens ? row->charged : row->used;
+    enum level level = used >= l->allowance ? USED_UP : NEARLY_USED;
     bool is_user = strchr(row->caller, '=');
     uint64_t users_id = ~id_of(l, w, level, &all);
     uint32_t users;
 
+    if (l->per_run && !is_user) /* such a sum has no limit */
+        return;
     /* Requests in flight may have reserved the rest, but most of that will be given back. */
-    if ((l->counts_tokens ? row->charged : row->used) < l->allowance - l->allowance / 5)
+    if (used < l->allowance - l->allowance / 5)
         return;
     users = is_user ? recorded(&b->events, users_id, w)->count : 0;
     if (users > SPENDING_EVENTS_MAX ||

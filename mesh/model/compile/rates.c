@@ -14,6 +14,8 @@ per_text(struct gs_arena *a, const struct rl_per *per)
 {
     struct gs_slice value = per->baggage.place.given ? per->baggage.text : per->header.text;
 
+    if (per->run.yes)
+        value = GS_SLICE("run");
     return gs_arena_printf(a, "%s%s%.*s", per->caller.yes ? ", per caller" : "",
                            value.len > 0 ? ", per " : "", GS_SLICE_FMT(value));
 }
@@ -72,7 +74,7 @@ static void
 build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *from,
              struct rate_limit *out)
 {
-    static const char *const windows[] = { "an hour", "a day", "a month" };
+    static const char *const windows[] = { "an hour", "a day", "a month", "a week" };
     const char *unit = unit_of(from);
     const char *id;
 
@@ -84,6 +86,8 @@ build_budget(struct gs_arena *a, const struct object *o, const struct rl_limit *
         out->reset = BUDGET_HOURLY;
     else if (gs_slice_among(from->reset.text, "daily"))
         out->reset = BUDGET_DAILY;
+    else if (gs_slice_among(from->reset.text, "weekly"))
+        out->reset = BUDGET_WEEKLY;
     else
         out->reset = BUDGET_MONTHLY;
     for (size_t i = 0; i < from->uncounted.count; i++)
@@ -118,6 +122,8 @@ build_limit(struct gs_arena *a, const struct object *o, size_t index, uint16_t p
         out.owner = gs_hash(o->ns.ptr, o->ns.len, 0) | 1;
     if (out.per_member.len > 0)
         out.per_header = GS_SLICE("baggage");
+    if ((out.per_run = from->per.run.yes))
+        out.per_header = GS_SLICE(":run");
     if (from->reset.place.given)
         build_budget(a, o, from, &out);
     else
@@ -158,6 +164,8 @@ reads_body(const struct rate_limit *l)
 
     if (l->allowance > 0 && gs_slice_eq(l->per_member, GS_SLICE(USER_MEMBER)))
         reads |= READS_USER;
+    if (l->per_run)
+        reads |= READS_RUN;
 
     for (const struct route_match *m = l->matches; m < l->matches + l->match_count; m++) {
         for (uint32_t i = 0; i < m->field_count; i++)

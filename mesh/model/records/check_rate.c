@@ -67,13 +67,14 @@ refuse_in_budget(struct reader *r, const struct rl_limit *l, const char *field,
 {
     if (at.given) {
         reader_error(r, field, CODE_POLICY_UNSUPPORTED, at, "is not supported with scope: mesh");
-        gs_problem_hint(r->problems,
-                        l->reset.place.given
-                            ? "remove it: `reset` sets the time of a budget. To limit the rate "
-                              "too, add a RateLimit with scope: node"
-                            : "for a budget, write reset: hourly, daily or monthly; for a rate, "
-                              "write scope: node, and divide `requests` by the number of calling "
-                              "nodes");
+        gs_problem_hint(
+            r->problems,
+            l->reset.place.given
+                ? "remove it: `reset` sets the time of a budget. To limit the rate "
+                  "too, add a RateLimit with scope: node"
+                : "for a budget, write reset: hourly, daily, weekly or monthly; for a rate, "
+                  "write scope: node, and divide `requests` by the number of calling "
+                  "nodes");
     }
 }
 
@@ -107,10 +108,11 @@ check_budget(struct reader *r, const struct rl_limit *l)
                              "a budget needs a name, under which its usage is kept");
     check_allowance(r, l);
     if (!l->reset.place.given && !l->period.place.given)
-        (void)reader_missing(r, "reset", l->reset.place, "hourly, daily or monthly is required");
-    else if (l->reset.place.given && !gs_slice_among(l->reset.text, "hourly daily monthly"))
+        (void)reader_missing(r, "reset", l->reset.place,
+                             "hourly, daily, weekly or monthly is required");
+    else if (l->reset.place.given && !gs_slice_among(l->reset.text, "hourly daily weekly monthly"))
         reader_error(r, "reset", CODE_POLICY_VALUE, l->reset.place,
-                     "must be hourly, daily or monthly");
+                     "must be hourly, daily, weekly or monthly");
 }
 
 static void
@@ -149,6 +151,9 @@ check_limit(struct reader *r, const struct rl_limit *l, bool is_budget)
     else if (l->per.baggage.place.given && l->per.header.place.given)
         reader_error(r, "per.baggage", CODE_POLICY_VALUE, l->per.baggage.place,
                      "a limit has only one of per.header and per.baggage; write two limits");
+    if (l->per.run.yes && (l->per.header.place.given || l->per.baggage.place.given))
+        reader_error(r, "per.run", CODE_POLICY_VALUE, l->per.run.place,
+                     "excludes per.header and per.baggage; write two limits");
 }
 
 static void

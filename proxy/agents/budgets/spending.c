@@ -14,6 +14,8 @@
 
 #include "proxy/agents/budgets/accounts.h"
 
+#define UNLIMITED (UINT64_MAX / 2) /* an allowance */
+
 /* ---- windows ---- */
 
 static uint64_t
@@ -33,6 +35,11 @@ spending_window(enum budget_reset reset, uint64_t wall_ms)
     uint64_t start_ms = wall_ms - wall_ms % unit_ms;
     struct tm tm = { .tm_mday = 1 };
 
+    if (reset == BUDGET_WEEKLY) { /* 1970 began on a Thursday */
+        uint64_t end_ms = start_ms + (7 - (start_ms / unit_ms + 3) % 7) * unit_ms;
+
+        return (struct spending_window){ minus(end_ms, 7 * unit_ms), end_ms };
+    }
     if (reset != BUDGET_MONTHLY)
         return (struct spending_window){ start_ms, start_ms + unit_ms };
     (void)gmtime_r(&(time_t){ (time_t)(wall_ms / 1000) }, &tm);
@@ -160,6 +167,17 @@ must_pool(struct spending *s, const struct account *a, struct gs_slice key,
     return !a || accounts_used(a) < l->allowance;
 }
 
+/* Counts the account for the tenant that owns the budget, if there is one. Returns `a`. */
+static struct account *
+own(struct spending *s, struct account *a, const struct rate_limit *l)
+{
+    if (a->owner == 0 && l->owner != 0) {
+        a->owner = l->owner;
+        (void)accounts_count_owned(s, a->owner, (int)accounts_entry_bytes(a->key));
+    }
+    return a;
+}
+
 static const char *
 value_in(const struct spending_request *r, uint32_t index)
 {
@@ -193,12 +211,7 @@ account_for(struct spending *s, const struct spending_request *r, uint32_t index
         s->dropped++;
         return NULL;
     }
-    a = a ?: accounts_add(s, key);
-    if (a->owner == 0 && l->owner != 0) {
-        a->owner = l->owner;
-        (void)accounts_count_owned(s, a->owner, (int)accounts_entry_bytes(key));
-    }
-    return a;
+    return own(s, a ?: accounts_add(s, key), l);
 }
 
 static uint64_t
@@ -220,15 +233,18 @@ static struct spending_charge *
 new_charge(struct spending *s, const struct spending_request *r)
 {
     struct spending_charge *c;
-    size_t bytes = sizeof(*c) + r->count * sizeof(c->items[0]);
+    size_t bytes, items = r->count;
     char *text;
 
+    for (uint32_t i = 0; i < r->count; i++)
+        items += r->budgets[i]->per_run;
+    bytes = sizeof(*c) + items * sizeof(c->items[0]);
     for (uint32_t i = 0; i < r->count; i++)
         bytes += r->budgets[i]->text.len + strlen(value_in(r, i)) + 2;
     c = gs_alloc(bytes);
     *c = (struct spending_charge){ s };
     gs_list_init(&c->link);
-    text = (char *)(c->items + r->count);
+    text = (char *)(c->items + items);
     for (uint32_t i = 0; i < r->count; i++) {
         const struct rate_limit *l = r->budgets[i];
 
@@ -265,6 +281,23 @@ is_pooled(const struct account *a, const char *value)
            gs_slice_eq(gs_slice_from(a->key, PREFIX_BYTES), GS_SLICE(SPENDING_OTHERS));
 }
 
+static void
+add_sum_of_runs(struct spending_charge *c, const struct rate_limit *l,
+                const struct reservation *run)
+{
+    char bytes[KEY_BYTES_MAX];
+    struct gs_slice key = gs_slice(bytes, PREFIX_BYTES + strlen(SPENDING_RUNS));
+    struct account *a;
+
+    (void)gs_slice_copy(mempcpy(bytes, run->account->bytes, PREFIX_BYTES), GS_SLICE(SPENDING_RUNS));
+    a = accounts_find(c->of, key);
+    if (lacks_room(c->of, l, a, SPENDING_TENANT_BYTES))
+        return;
+    c->items[c->count] = *run;
+    c->items[c->count].account = own(c->of, a ?: accounts_add(c->of, key), l);
+    c->items[c->count++].allowance = UNLIMITED;
+}
+
 const struct rate_limit *
 spending_take(struct spending *s, const struct spending_request *r, struct spending_charge **charge)
 {
@@ -282,6 +315,8 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
             empty = empty ?: l;
             continue;
         }
+        if (l->per_run && !a->has_value)
+            c->items[i].allowance = UNLIMITED;
         c->items[i].is_pooled = is_pooled(a, c->items[i].value);
         c->items[c->count++] = c->items[i];
         if (!empty && is_full(&c->items[i], r)) {
@@ -289,6 +324,10 @@ spending_take(struct spending *s, const struct spending_request *r, struct spend
             accounts_charge(s, a, REFUSED, 1);
             accounts_note_news(s, a, 0, l->allowance);
         }
+    }
+    for (uint32_t i = 0; i < r->count && c->count >= r->count; i++) {
+        if (r->budgets[i]->per_run && c->items[i].account->has_value)
+            add_sum_of_runs(c, r->budgets[i], &c->items[i]);
     }
     *charge = !empty || r->in_flight > 0 ? c : NULL;
     for (struct reservation *item = c->items; item < c->items + c->count && *charge; item++) {
@@ -321,8 +360,10 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
         key = accounts_key(l->id, w, SPENDING_OTHERS, bytes);
         a = accounts_find(s, key);
     }
-    if (a && accounts_used(a) >= l->allowance && l->counts_tokens &&
-        accounts_since_reset(a, CHARGED) < l->allowance)
+    if (l->per_run && a && !a->has_value)
+        state = SPENDING_LEFT;
+    else if (a && accounts_used(a) >= l->allowance && l->counts_tokens &&
+             accounts_since_reset(a, CHARGED) < l->allowance)
         state = SPENDING_RESERVED;
     else if (a && accounts_used(a) >= l->allowance)
         state = is_pooled(a, value) ? SPENDING_POOL_USED_UP : SPENDING_USED_UP;

@@ -192,7 +192,8 @@ entry_fits(const struct entry *e, const struct terms *t, const struct gs_id *nod
 {
     struct gs_slice caller = gs_slice_before(gs_slice_from(e->key, PREFIX_BYTES), '=');
     bool is_own_source = accounts_tag_of(e->share.source) == accounts_tag_of(spending_source(t, 0));
-    bool names_caller = caller.len > 0 && !gs_slice_eq(caller, GS_SLICE(SPENDING_OTHERS));
+    bool names_caller =
+        caller.len > 0 && !gs_slice_among(caller, SPENDING_OTHERS " " SPENDING_RUNS);
 
     return is_own_source && e->share.n[RELEASED] <= e->share.n[RESERVED] &&
            (!names_caller || terms_allow_caller(t, node, caller));
