@@ -13,7 +13,7 @@ Without a name, it compares CPU and memory with HAProxy and nginx, which takes t
   instructions   instructions and system calls per request, against HAProxy; --jwt: with a token
   tokens         CPU or instructions for each streamed token, against HAProxy
   bodies         CPU for large prompts, embeddings and results of tools, against HAProxy
-  models         a small model call with many prices; --litellm: against LiteLLM; --holder
+  models         a small model call with many prices; --litellm: against LiteLLM; --holder; --journal
   idle           memory for each idle connection, against HAProxy and nginx
   handshake      CPU for a mutual TLS handshake, against HAProxy
   captured       instructions of a captured request, against one through the proxy port

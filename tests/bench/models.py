@@ -5,7 +5,9 @@ The node has a rule by model and a budget of money, and calls a provider with TL
 With --litellm, it compares CPU time and memory with LiteLLM's proxy instead, on the same calls. LiteLLM gets the easier
 job: it has one worker and a master key, but no database, and so no budgets. The first run installs packages with pip.
 With --holder, it compares a call through a holder with one from the holder's own node, in CPU time and latency.
-With --against, it compares the instructions of a small call with those of another build."""
+With --against, it compares the instructions of a small call with those of another build.
+With --journal, it measures CPU time at 1,000 calls a second, also --against another build, and then asks about runs
+among a million calls."""
 
 import http.client
 import json
@@ -19,6 +21,7 @@ import time
 
 import bodies
 import harness
+import journal
 import provider
 
 sys.path.insert(0, str(harness.HERE.parent / "outside"))
@@ -199,15 +202,18 @@ def compare_builds(args):
 def main():
     args = harness.start(
         __doc__,
-        lambda args: args.holder or args.against or python(args),
+        lambda args: args.holder or args.journal or args.against or python(args),
         calls=(300, "measured calls for each model"),
         litellm=(False, "compare with LiteLLM's proxy"),
         holder=(False, "measure calls through a holder"),
+        journal=(False, "measure the call journal"),
         against=("", "the program of another build"),
     )
     provider.serve()
     if args.holder:
         compare_holder(args)
+    elif args.journal:
+        journal.measure(small_call("large-1"), args.against)
     elif args.against:
         compare_builds(args)
     else:
