@@ -78,7 +78,7 @@ optional_field(const char *name, const char *value)
 }
 
 struct gs_slice
-agent_ask(struct agent_message *m, struct gs_loop *loop, const char *service,
+agent_ask(struct agent_message *m, struct gs_rng *rng, const char *service,
           const struct agent_context *context)
 {
     *m = (struct agent_message){
@@ -95,7 +95,7 @@ agent_ask(struct agent_message *m, struct gs_loop *loop, const char *service,
     (void)snprintf(m->body, sizeof(m->body),
                    "{\"message\":{\"messageId\":\"%016llx\",\"role\":\"ROLE_USER\","
                    "\"parts\":[{\"text\":\"Where is my refund?\"}]}}",
-                   (unsigned long long)gs_rng_next(&loop->rng));
+                   (unsigned long long)gs_rng_next(rng));
     return gs_slice_str(m->body);
 }
 
@@ -152,7 +152,7 @@ start_request(struct calls *c, enum kind k, const char *service)
     struct agent_message message;
 
     if (k == KIND_A2A) {
-        o.body = agent_ask(&message, o.loop, service, &c->context);
+        o.body = agent_ask(&message, &o.loop->rng, service, &c->context);
         o.request = message.head;
     } else if (k == KIND_GRPC) {
         o.request.path = GS_SLICE("/demo.Search/Find");

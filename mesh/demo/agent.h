@@ -47,7 +47,7 @@ struct agent_message {
 };
 
 /* Fills *m with the question that all agents ask. Returns its body. *m points into *context. */
-struct gs_slice agent_ask(struct agent_message *m, struct gs_loop *loop, const char *service,
+struct gs_slice agent_ask(struct agent_message *m, struct gs_rng *rng, const char *service,
                           const struct agent_context *context);
 
 void agent_start(struct calls *c); /* set o, done and context first */

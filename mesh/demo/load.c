@@ -80,8 +80,9 @@ choose_user(struct gs_rng *rng)
 {
     static const char *const users[] = { "alice", "alice", "alice", "alice", "bob",
                                          "bob",   "bob",   "carol", "carol", "dave" };
-    struct agent_context context = { .traceparent = "" };
+    struct agent_context context = { "00-tttttttttttttttttttttttttttttttt-0000000000000001-00" };
 
+    gs_rng_hex(rng, context.traceparent + 3, 32); /* each request begins a run */
     (void)snprintf(context.baggage, sizeof(context.baggage), "user.id=%s",
                    users[gs_rng_below(rng, GS_COUNT(users))]);
     return context;
@@ -96,7 +97,7 @@ ask(const struct load_client *c, bool *backup, char *failure, size_t size)
     struct gs_why why = { "" };
     struct agent_context context = choose_user(&c->loop->rng);
     struct agent_message m;
-    struct gs_slice question = agent_ask(&m, c->loop, "triage", &context);
+    struct gs_slice question = agent_ask(&m, &c->loop->rng, "triage", &context);
     struct cli_answer answer;
     const char *body;
     int version = 0;

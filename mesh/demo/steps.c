@@ -5,6 +5,7 @@
 
 #include <gossamer/head.h>
 
+#include "mesh/demo/agent.h"
 #include "mesh/demo/query.h"
 #include "mesh/model/records/codes.h"
 
@@ -790,6 +791,16 @@ static const char budget[] = "apiVersion: gossamer.dev/v1\n"
                              "  limits:\n"
                              "  - { name: triage, caller: triage, tokens: 20000, reset: daily }\n";
 
+static const struct cluster_process *
+find_triage(const struct tour *t)
+{
+    const struct cluster_process *p = &t->cluster.processes[t->cluster.nodes];
+
+    while (strcmp(p->app->service, "triage") != 0)
+        p++;
+    return p;
+}
+
 /* Calls the model again and again through the outbound port of the agent p, so that the calls count
  * as that agent's. It stops at the first failure or after COUNTED calls, and returns the last
  * status. */
@@ -821,11 +832,9 @@ stop_loop(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
 {
     struct change change;
     struct load_count c;
-    const struct cluster_process *triage = &t->cluster.processes[t->cluster.nodes];
+    const struct cluster_process *triage = find_triage(t);
     unsigned calls, status;
 
-    while (strcmp(triage->app->service, "triage") != 0)
-        triage++;
     write_manifest(t, "budget.yaml", budget);
     tour_command(t, EDITOR, "apply -f budget.yaml    # triage may use 20,000 tokens a day");
     post(t, EDITOR, "/api/v1/apply?name=budget.yaml&wait=30s", budget, r, &change);
@@ -842,6 +851,95 @@ stop_loop(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     tour_command(t, triage->node, "budgets model");
     tour_command(t, triage->node, "budgets reset model triage");
     post(t, triage->node, "/api/v1/limits/reset?service=model&limit=triage", "", r, &change);
+}
+
+/* ---- a run that loops ---- */
+
+#define LOOPING_RUN "5ca1ab1e5ca1ab1e5ca1ab1e5ca1ab1e"
+
+static const char run_budget[] =
+    "apiVersion: gossamer.dev/v1\n"
+    "kind: RateLimit\n"
+    "metadata: { name: model }\n"
+    "spec:\n"
+    "  host: model\n"
+    "  scope: mesh\n"
+    "  limits:\n"
+    "  - { name: triage, caller: triage, tokens: 20000, reset: daily }\n"
+    "  - { name: each-run, cost: 0.05, reset: daily, per: { run: true } }\n";
+
+/* Asks the specialist the same question as triage, in one run, until a task fails. Returns how many
+ * have completed. */
+static unsigned
+loop_in_run(struct tour *t)
+{
+    const struct agent_context context = { "00-" LOOPING_RUN "-0000000000000001-00",
+                                           "user.id=dave" };
+    const struct cluster_process *triage = find_triage(t);
+    struct gs_addr port = addresses_get(&t->cluster.addresses, triage->node, triage->app->outbound);
+    bool is_complete = true;
+    unsigned completed = 0;
+    struct gs_rng rng;
+
+    gs_rng_init(&rng, t->o->seed);
+    while (is_complete && completed < COUNTED && t->error == GS_E_OK) {
+        struct agent_message m;
+        struct gs_slice question = agent_ask(&m, &rng, "specialist", &context);
+        struct cli_answer answer;
+
+        if (cli_http_tcp(NULL, &port, &m.head, question, LIMIT_MS, &answer,
+                         &(struct gs_why){ "" }) != GS_E_OK)
+            break;
+        is_complete = strstr(gs_buf_cstr(&answer.body), AGENT_COMPLETED);
+        completed += is_complete;
+        gs_buf_fini(&answer.body);
+    }
+    return completed;
+}
+
+/* Counts what `gossamer why` shows about the run, and prints that. */
+static void
+explain_run(struct tour *t, struct result *r)
+{
+    double messages = 0, refused = 0;
+    struct gs_why why = { "" };
+    struct ask a;
+
+    tour_command(t, EDITOR, "cost --by run");
+    tour_command(t, EDITOR, "why " LOOPING_RUN);
+    if (!query(&a, &t->cluster, EDITOR, "GET", "/api/v1/run?id=" LOOPING_RUN, GS_SLICE_NONE, &why))
+        (void)snprintf(r->failure, sizeof(r->failure), "%s", why.text);
+    GS_VEC_EACH_POINTER(const struct tree, line, tree_list(a.root, "calls")) {
+        messages += tree_is(line, "kind", "agent") ? tree_number(line, "count") : 0;
+        refused += tree_is(line, "status", "429") ? tree_number(line, "count") : 0;
+    }
+    report_add(r, "shown_messages", messages, AT_LEAST, 3);
+    report_add(r, "shown_refusals", refused, AT_LEAST, 1);
+    tour_print(t,
+               "  The cause: triage sent the specialist %.0f messages in this run, for %.3f USD.\n",
+               messages, tree_number(tree_find(a.root, "total"), "cost"));
+    (void)ask_close(&a, CLI_GOOD);
+}
+
+static void
+stop_run(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
+{
+    struct change change;
+    struct load_count c;
+    unsigned completed;
+
+    write_manifest(t, "budget.yaml", run_budget);
+    tour_command(t, EDITOR, "apply -f budget.yaml    # each run may cost 0.05 USD");
+    post(t, EDITOR, "/api/v1/apply?name=budget.yaml&wait=30s", run_budget, r, &change);
+    load_start(&t->load, RATE);
+    completed = loop_in_run(t);
+    load_stop(&t->load, &c);
+    report_add(r, "loop_tasks", completed, AT_MOST, COUNTED - 1);
+    tour_print(
+        t, "  One run of triage looped, and was stopped after %u tasks. Its other runs went on.\n",
+        completed);
+    add_load(t, r, &c);
+    explain_run(t, r);
 }
 
 /* ---- a provider that is rate limited ---- */
@@ -897,5 +995,6 @@ const struct step steps[TOUR_STEPS] = {
     { "release-good", "Both faults are fixed, and the next release is promoted", release_good, 0 },
     { "preview", "A preview shows which calls a policy would deny", preview, 0 },
     { "budget", "An agent loops, and its budget stops it", stop_loop, 0 },
+    { "run", "One run loops, and is stopped while the others go on", stop_run, 0 },
     { "provider", "The first model provider starts to respond 429", limit_provider, 0 },
 };

@@ -6,7 +6,7 @@
 #include "mesh/demo/load.h"
 #include "mesh/demo/report.h"
 
-#define TOUR_STEPS 15
+#define TOUR_STEPS 16
 
 struct tour_options {
     struct gs_addr dashboard; /* where it listens */
