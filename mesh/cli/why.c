@@ -596,14 +596,16 @@ run(struct invocation *in)
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list = tree_list(a->root, "why");
-    if (its_run) {
+    if (its_run) { /* the tree comes last, so that it does not scroll away */
+        if (list->count > 0) {
+            take_notes(tree_find(a->root, "why"), given.service);
+            print_one(a, id, list);
+            (void)printf("\n");
+        }
         command_run_print(a, its_run);
-        if (list->count == 0)
-            return code;
-        (void)printf("\n");
-    } else {
-        list_print_missing(a->root);
+        return code;
     }
+    list_print_missing(a->root);
     if (!id && !given.slow && !given.open) {
         struct traffic_refused refused =
             traffic_fetch_refused(a, given.service, given.ns,

@@ -11,6 +11,7 @@
 #include "proxy/exchange/limits.h"
 #include "proxy/exchange/request.h"
 #include "proxy/route/rule.h"
+#include "proxy/route/run.h"
 #include "proxy/telemetry/trace.h"
 
 /* Returns true if the caller has the name of the service that it calls. That happens when an
@@ -75,16 +76,21 @@ sample(struct exchange *x)
 
 /* Gives a request without trace headers a traceparent, so that the access log has a trace id. The
  * request is not sampled and nobody records its trace, hence the flag 00 (W3C Trace Context
- * 3.2). */
+ * 3.2).
+ *
+ * A command's POST to a service gets the command's run as its trace, so that the calls of an agent
+ * join that run. Unless the node samples, the flag then leaves the agent's own tracing on. */
 static void
 begin_trace(struct exchange *x)
 {
     static const char shape[] = "00-tttttttttttttttttttttttttttttttt-pppppppppppppppp-00";
     struct gs_rng *rng = &x->worker->loop->rng;
     struct head *h = &x->head;
-    char *value;
+    bool passes_run = x->command != 0 && !h->idempotent && x->route.service->kind == SERVICE_MESH;
+    char *value, run[RUN_TEXT];
 
-    if (x->worker->root->settings.access_format == ACCESS_OFF || x->route.inbound || x->trace)
+    if ((x->worker->root->settings.access_format == ACCESS_OFF && !passes_run) ||
+        x->route.inbound || x->trace)
         return;
     if (head_find(h, GS_SLICE("traceparent")) || head_find(h, GS_SLICE("b3")) ||
         head_find(h, GS_SLICE("x-b3-traceid")))
@@ -93,6 +99,10 @@ begin_trace(struct exchange *x)
     gs_rng_hex(rng, value + 3, 32);
     gs_rng_hex(rng, value + 36, 16);
     h->has_node_trace = true;
+    if (passes_run) {
+        memcpy(value + 3, run_of(h, x->command, run), RUN_DIGITS);
+        value[sizeof(shape) - 2] = x->worker->root->settings.traces ? '0' : '1';
+    }
     h->fields[h->count++] = (struct field){ .name = GS_SLICE("traceparent"),
                                             .value = gs_slice(value, sizeof(shape) - 1) };
 }

@@ -1,10 +1,16 @@
 /* run.c - takes the id of a run from a request's trace headers, or from its command. */
 #include "proxy/route/run.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "proxy/telemetry/trace_context.h"
+
+void
+run_id_of_command(uint64_t command, uint8_t out[static RUN_DIGITS / 2])
+{
+    const uint64_t halves[] = { command, gs_hash(&command, sizeof(command), 0) };
+
+    for (size_t i = 0; i < RUN_DIGITS / 2; i++)
+        out[i] = (uint8_t)(halves[i / 8] >> i % 8 * 8);
+}
 
 const char *
 run_of(const struct head *h, uint64_t command, char out[static RUN_TEXT])
@@ -13,11 +19,9 @@ run_of(const struct head *h, uint64_t command, char out[static RUN_TEXT])
 
     if (!h->has_node_trace && trace_context_is_likely(h))
         trace_context_read(h, &c);
-    if (c.formats)
-        return trace_context_hex(c.trace, sizeof(c.trace), out);
-    if (command == 0)
+    if (!c.formats && command == 0)
         return NULL;
-    (void)snprintf(out, RUN_TEXT, "%016" PRIx64 "%016" PRIx64, command,
-                   gs_hash(&command, sizeof(command), 0));
-    return out;
+    if (!c.formats)
+        run_id_of_command(command, c.trace);
+    return trace_context_hex(c.trace, sizeof(c.trace), out);
 }

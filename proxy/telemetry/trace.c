@@ -11,6 +11,7 @@
 #include "proxy/agents/calls/call.h"
 #include "proxy/agents/models/llm.h"
 #include "proxy/agents/inference/placement.h"
+#include "proxy/route/run.h"
 #include "proxy/telemetry/details.h"
 #include "proxy/telemetry/trace_context.h"
 
@@ -435,6 +436,8 @@ trace_begin(struct exchange *x)
         make_id(x, c.trace);
         make_id(x, c.trace + 8);
         x->head.has_node_trace = true;
+        if (x->command != 0 && !x->head.idempotent)
+            run_id_of_command(x->command, c.trace);
     }
     t->context = c;
     x->caller_span = t->context.span;

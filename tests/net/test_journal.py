@@ -109,6 +109,15 @@ def test_a_holder_records_the_runs_of_its_callers_and_invents_none(mesh):
     assert lines(n, DEAR) == {("model", "small-2026", 1, 200), ("model", None, 2, 429)}
 
 
+def test_a_command_passes_its_run_on_to_an_agent(mesh):
+    agent = mesh.app("agent")
+    n = external(mesh, billing(mesh), services=[service("agent", v1=agent)])
+    script = CALL_A_MODEL + '\nurllib.request.urlopen("http://agent/echo", b"{}")'
+    cli("exec", "--socket", n.socket, "--as", "script", "--", sys.executable, "-c", script)
+    ((run, *_),) = runs(n)
+    assert agent.requests[-1].get("traceparent").startswith(f"00-{run}-")
+
+
 def test_the_rows_of_a_limited_node_count_only_for_its_own_callers(mesh):
     app = billing(mesh)
     full = mesh.node()

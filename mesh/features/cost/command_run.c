@@ -134,6 +134,10 @@ command_run_print(struct ask *a, const struct tree *run)
     for (size_t i = 0; i < lines->count; i++) {
         struct tree *line = rows[i] = lines->items[i];
 
+        for (size_t k = 0; !tree_is(line, "kind", "model") && k < line->count; k++) {
+            if (gs_slice_ends(line->pairs[k].key, GS_SLICE("_tokens")))
+                line->pairs[k].value->text = GS_SLICE("");
+        }
         add_text(arena, line, "call", call_text(arena, line));
         add_text(arena, line, "at",
                  gs_arena_printf(arena, "%.1f s", tree_number(line, "start_ms") / 1000));
@@ -148,6 +152,8 @@ command_run_print(struct ask *a, const struct tree *run)
                  list_ms_text(arena, tree_number(run, "duration_ms")));
     list_use_currency(run);
     list_print(columns, GS_COUNT(columns), rows, lines->count + 1, a->format);
-    command_run_print_extent(a, run);
+    (void)fflush(stdout);
+    if (tree_is(run, "journal_has_deleted", "true"))
+        command_run_print_extent(a, run);
     list_print_missing(run);
 }

@@ -215,6 +215,8 @@ inquiry_put_gaps(const struct inquiry *q, uint64_t since_ms, struct json_out *j)
 
     if (begins_ms(q) > 0)
         json_ku64(j, "journal_begins_ms", begins_ms(q));
+    if (GS_ANY(i, q->answers.count, q->answers.items[i].extent.has_deleted))
+        json_kbool(j, "journal_has_deleted", true);
     json_karr(j, "missing");
     if (q->own.error.text[0])
         survey_put_missing(
