@@ -82,6 +82,7 @@ proxy_sources = files(
     'agents/calls/mcp_filter.c',
     'agents/calls/mcp_hold.c',
     'agents/calls/mcp_list.c',
+    'agents/calls/mcp_values.c',
     'agents/calls/siblings.c',
     'agents/calls/work.c',
     'agents/models/habits.c',

@@ -19,7 +19,7 @@ import tempfile
 # shrinks. To stay below one, move the shared code down into a file that calls none of its users.
 LIMITS = {
     "gossip": 8,
-    "proxy": 25,  # an exchange and its features; proxy/exchange/README.md says why
+    "proxy": 23,  # an exchange and its features; proxy/exchange/README.md says why
     "mesh": 8,
     "mesh/base": 3,
     "mesh/demo": 2,

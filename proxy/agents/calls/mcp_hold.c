@@ -30,39 +30,6 @@ mcp_hold_bytes(const struct head *h, unsigned reads)
     return for_mcp > for_model ? for_mcp : for_model;
 }
 
-/* Reads the MCP tool, the model or both from the request, as the bits of `reads` demand. `facts` is
- * NULL if the body is incomplete. If the request asks for the list of models, a policy's conditions
- * on the model are ignored. The list in the response is filtered instead, so that a caller who may
- * use only one model can still find that model. */
-static struct mcp_call
-read_call(const struct head *h, unsigned reads, struct gs_slice body,
-          const struct mcp_outline *outline, const struct prompt_facts *facts,
-          struct gs_arena *arena)
-{
-    struct mcp_call c = { .unreadable = NULL };
-    struct named_model m;
-
-    if (reads & READS_MCP)
-        c = mcp_read(h, mcp_read_bytes(h) > 0 ? body : GS_SLICE_NONE, outline, arena);
-    c.unread = (READS_MCP | READS_MODEL) & ~reads;
-    c.user = facts && (reads & READS_USER) ? facts->user : GS_SLICE_NONE;
-    if (!(reads & READS_MODEL))
-        return c;
-    m = model_read(h, facts, arena);
-    c.values[MCP_MODEL] = m.name;
-    if (m.name.ptr)
-        c.model_id = serving_model_id(m.name, gs_arena_bytes(arena, m.name.len));
-    c.model_unreadable = m.unreadable;
-    c.ignored = model_read_is_list(h) ? READS_MODEL : 0;
-    return c;
-}
-
-struct mcp_call
-mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena)
-{
-    return read_call(h, reads, GS_SLICE_NONE, NULL, NULL, arena);
-}
-
 bool
 mcp_hold_lacks_body(const struct exchange *x, const struct head *h, unsigned reads)
 {
@@ -94,8 +61,8 @@ mcp_hold_read(struct exchange *x, const struct head *h, unsigned reads)
         else if (hold_has_other_body(x))
             facts = &no_json;
     }
-    return keep(
-        x, read_call(h, reads, gs_buf_slice(&x->body.kept), x->body.outline, facts, &x->arena));
+    return keep(x, mcp_values_read(h, reads, gs_buf_slice(&x->body.kept), x->body.outline, facts,
+                                   &x->arena));
 }
 
 /* Reads the call for a policy that has arrived while the request was in flight. By then the server

@@ -5,6 +5,7 @@
  * body_reading that it needs. Results are in the arena of the exchange. */
 #pragma once
 
+#include "proxy/agents/calls/mcp_values.h"
 #include "proxy/agents/read/mcp_read.h"
 #include "proxy/exchange/hold.h"
 
@@ -13,7 +14,12 @@
 /* How much of the body to wait for: until it has ended, or has more than this many bytes. 0: the
  * head is enough. */
 size_t mcp_hold_bytes(const struct head *h, unsigned reads);
-struct mcp_call mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena);
+
+static inline struct mcp_call
+mcp_hold_read_head(const struct head *h, unsigned reads, struct gs_arena *arena)
+{
+    return mcp_values_read(h, reads, GS_SLICE_NONE, NULL, NULL, arena);
+}
 
 /* Does the request have to wait for more of its body? No part of that may have been sent yet. */
 bool mcp_hold_lacks_body(const struct exchange *x, const struct head *h, unsigned reads);
