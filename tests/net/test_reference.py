@@ -20,11 +20,13 @@ from lib.wait import ROOT, wait_for
 
 RESPONSES = ROOT / "tests/net/responses.json"
 IS_RECORDING = bool(os.environ.get("GOSSAMER_RECORD"))
+RUN = "4bf92f3577b34da6a3ce929d0e0e4736"
 NOTES = {
     "POST /api/v1/takeover": "There is no HTTP response: the connection then carries the protocol between the two processes.",
     "POST /api/v1/capture": "There is no HTTP response: the connection then carries the messages between the two processes.",
     "POST /api/v1/takeover/failed": "The response is 200, without a body.",
     "GET /api/v1/cost-totals": "The response is binary.",
+    "GET /api/v1/cost-journal": "The response is binary.",
     "GET /api/v1/cost-days": "The response is binary.",
     "POST /api/v1/background-usage": "The response is 200, with an empty object.",
     "POST /api/v1/cost-copy": "The response is 200, without a body.",
@@ -54,6 +56,7 @@ def send_traffic(a, provider):
                 "POST",
                 "/raw",
                 "llm",
+                fields=[("traceparent", f"00-{RUN}-00f067aa0ba902b7-01")],
                 body=json.dumps(
                     {"model": model, "stream": True, "messages": [{"role": "user", "content": "Say two words."}]}
                 ).encode(),
@@ -159,7 +162,7 @@ def examples(mesh):
         "members events journal capture refused services endpoints?service=web unhealthy load stat?service=web edges?service=web "
         "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
         "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
-        f"issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}",
+        f"run?id={RUN} issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}",
     )
     yield from get(b, "failed-checks own-load own-outages decisions seen caller?from=web")
     yield (
