@@ -287,9 +287,9 @@ bursts_stay_within_the_bound(struct mesh *m)
         if (fault == 0 && process_count(n->machine) == 1)
             (void)whole_take_over(n);
         while (fault == 1 && world.open > 0)
-            run_for(m, SECOND);
+            run_for(m, 10 * MS);
         if (fault == 1) {
-            run_for(m, 25 * SECOND);
+            run_for(m, 200 * MS); /* what a kill may lose */
             node_kill(n);
             node_start(n);
             converge_within(m, 20 * SECOND);
@@ -737,8 +737,8 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.a_call_waits_for_reservations", a_call_waits_for_reservations, ON(1) },
     { "spending.reservations_end_with_their_process", reservations_end_with_their_process, ON(3) },
     { "spending.reloads_take_no_room", reloads_take_no_room, ON(2) },
-    { "spending.bursts_on_1", bursts_stay_within_the_bound, ON(1) },
-    { "spending.bursts_on_3", bursts_stay_within_the_bound, ON(3) },
+    { "spending.bursts_on_1", bursts_stay_within_the_bound, ON(1), .seeds = 40 },
+    { "spending.bursts_on_3", bursts_stay_within_the_bound, ON(3), .seeds = 10 },
     { "spending.old_processes_are_counted", old_processes_are_counted, ON(1) },
     { "spending.each_event_comes_once_in_a_window", each_event_comes_once_in_a_window, ON(3) },
     { "spending.the_events_of_users_have_a_cap", the_events_of_users_have_a_cap, ON(2) },
