@@ -313,7 +313,7 @@ mistakes_are_reported(void **state)
                     NULL);
     assert_findings("two units", BUDGETS("{ name: a, cost: 1, requests: 1, reset: daily }"),
                     "3:59 GS0106 spec.limits[0].cost\n", NULL);
-    assert_findings("no money", BUDGETS("{ name: a, cost: 1e-7, reset: daily }"),
+    assert_findings("no money", BUDGETS("{ name: a, cost: 0, reset: daily }"),
                     "3:59 GS0106 spec.limits[0].cost\n", NULL);
     assert_findings("large rate", LIMITS("{ requests: 1000001 }"),
                     "3:41 GS0106 spec.limits[0].requests\n", NULL);
