@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import http.client
 import os
+import pathlib
 import sqlite3
 import statistics
 import time
@@ -68,14 +69,14 @@ def time_question(node, path):
 def measure(call, against):
     nodes = [provider.start_node("127.0.1.1")]
     if against:
-        nodes.append(provider.start_node("127.0.1.2", program=os.path.abspath(against)))
+        nodes.append(provider.start_node("127.0.1.2", program=pathlib.Path(against).resolve()))
     rounds = [[send_paced(node, call, 2) for node in nodes] for _ in range(7)]
     ours, rate = (statistics.median(r[0][i] for r in rounds) for i in (0, 1))
     print(f"{ours:.0f} µs of CPU for a call, at {rate:.0f} calls a second")
     if against:
         print(f"that is {statistics.median(a[0] / b[0] for a, b in rounds):.2f} of the other build")
 
-    (file,) = harness.folder.glob(f"*{nodes[0].ip}*/calls.db")
+    file = harness.folder / nodes[0].name / "calls.db"
     run = multiply(file)
     print(f"a million calls take {file.stat().st_size / 2**20:.0f} MiB")
     for name, path in {
