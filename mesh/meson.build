@@ -162,6 +162,7 @@ mesh_sources = files(
     'demo/serve.c',
     'demo/steps.c',
     'demo/tour.c',
+    'demo/view.c',
     'features/features.c',
     'fetch/fetch.c',
     'history/examples.c',

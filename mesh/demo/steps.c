@@ -7,6 +7,7 @@
 
 #include "mesh/demo/agent.h"
 #include "mesh/demo/query.h"
+#include "mesh/demo/view.h"
 #include "mesh/model/records/codes.h"
 
 #define EDITOR 1 /* The number of the node to which the demo sends its changes of the policy. */
@@ -23,93 +24,6 @@
 
 /* The longest wait for a condition. If it does not hold by then, the step fails. */
 #define LIMIT_MS 120000
-
-/* ---- conditions ---- */
-
-static bool
-all_alive(struct tour *t, unsigned arg GS_UNUSED)
-{
-    unsigned running = cluster_running(&t->cluster);
-
-    for (unsigned i = 1; i <= t->cluster.nodes; i++) {
-        if (cluster_node(&t->cluster, i)->pid > 0 &&
-            query_count(&t->cluster, i, "members", "members", "state", "alive", NULL) != running)
-            return false;
-    }
-    return true;
-}
-
-bool
-steps_ready(struct tour *t, unsigned unused)
-{
-    const struct cluster *c = &t->cluster;
-
-    if (!all_alive(t, unused))
-        return false;
-    /* Count the endpoints that are healthy, ejected or cooling in a single query. With one query
-     * for each state, an endpoint could change its state between two of them. */
-    for (unsigned i = 1; i <= c->nodes; i++) {
-        if (query_count(c, i, "endpoints", "endpoints", "state", "healthy ejected cooling", NULL) !=
-            c->count - c->nodes)
-            return false;
-    }
-    return true;
-}
-
-static bool
-known_dead(const struct cluster *c, unsigned observer, unsigned node)
-{
-    char name[8];
-
-    (void)snprintf(name, sizeof(name), "n%u", node);
-    return query_count(c, observer, "members", "members", "name", name, "state", "dead", NULL) == 1;
-}
-
-static bool
-dead_to_all(struct tour *t, unsigned node)
-{
-    for (unsigned i = 1; i <= t->cluster.nodes; i++) {
-        if (i != node && !known_dead(&t->cluster, i, node))
-            return false;
-    }
-    return true;
-}
-
-/* Do all nodes before `first` list all nodes from `first` on as dead? */
-static bool
-cut_off(struct tour *t, unsigned first)
-{
-    for (unsigned i = 1; i < first; i++) {
-        for (unsigned k = first; k <= t->cluster.nodes; k++) {
-            if (!known_dead(&t->cluster, i, k))
-                return false;
-        }
-    }
-    return true;
-}
-
-/* On how many nodes, from `first` to `last`, is this version of the route in effect? */
-static unsigned
-active_on(const struct cluster *c, const char *version, unsigned first, unsigned last)
-{
-    char its[QUERY_VERSION_BYTES];
-    unsigned count = 0;
-
-    for (unsigned i = first; i <= last; i++) {
-        query_version(c, i, its);
-        count += its[0] && strcmp(its, version) == 0;
-    }
-    return count;
-}
-
-static bool
-agreed(struct tour *t, unsigned arg GS_UNUSED)
-{
-    char version[QUERY_VERSION_BYTES];
-
-    query_version(&t->cluster, 1, version);
-    return active_on(&t->cluster, version, 1, t->cluster.nodes) == t->cluster.nodes;
-}
 
 static bool
 has_offered(struct tour *t, unsigned requests)
@@ -282,7 +196,7 @@ meet(struct tour *t, struct result *r, unsigned unused)
     uint64_t began = cluster_node(&t->cluster, 1)->started_us;
     double met_ms, ready_ms;
 
-    (void)tour_wait(t, all_alive, 0, LIMIT_MS);
+    (void)tour_wait(t, view_all_alive, 0, LIMIT_MS);
     met_ms = (double)(cluster_now_us() - began) / 1000;
     if (tour_wait(t, steps_ready, unused, LIMIT_MS) >= LIMIT_MS && t->error == GS_E_OK)
         tour_fail(t, gs_refuse(&t->why, GS_E_TIMEOUT, "nodes and services were not ready in %d s",
@@ -312,7 +226,7 @@ canary(struct tour *t, struct result *r, unsigned v2_percent)
     else
         split(t, EDITOR, v2_percent, "30s", r, &change);
     load_stop(&t->load, &during);
-    seen = active_on(&t->cluster, change.version, 1, t->cluster.nodes);
+    seen = view_active_on(&t->cluster, change.version, 1, t->cluster.nodes);
     load_start(&t->load, RATE_COUNTED);
     (void)tour_wait(t, has_offered, COUNTED, LIMIT_MS);
     load_stop(&t->load, &c);
@@ -421,11 +335,11 @@ kill_node(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
     cluster_kill(cluster_node(&t->cluster, node));
-    ms = tour_wait(t, dead_to_all, node, LIMIT_MS);
+    ms = tour_wait(t, view_dead_to_all, node, LIMIT_MS);
     tour_sleep(t, AROUND_MS);
     load_stop(&t->load, &c);
     report_add(r, "known_ms", ms, MEASURED, 0);
-    report_add(r, "known", dead_to_all(t, node), IS, 1);
+    report_add(r, "known", view_dead_to_all(t, node), IS, 1);
     tour_print(t, "  All other nodes detected that n%u was dead after %.0f ms.\n", node, ms);
     add_load(t, r, &c);
 }
@@ -449,7 +363,7 @@ return_node(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     load_stop(&t->load, &c);
     report_add(r, "back_ms", ms, MEASURED, 0);
     report_add(r, "back", steps_ready(t, 0), IS, 1);
-    report_add(r, "agreed", agreed(t, 0), IS, 1);
+    report_add(r, "agreed", view_agreed(t, 0), IS, 1);
     tour_print(t, "  n%u and its services were back after %.0f ms, with the current routes.\n",
                node, ms);
     add_load(t, r, &c);
@@ -493,11 +407,11 @@ edit_side(struct tour *t, unsigned first, unsigned last, unsigned v2_percent, st
 
     split(t, last, v2_percent, "0", r, &change);
     while (t->error == GS_E_OK && cluster_now_us() - began < LIMIT_MS * 1000 &&
-           active_on(&t->cluster, change.version, first, last) <= last - first)
+           view_active_on(&t->cluster, change.version, first, last) <= last - first)
         tour_sleep(t, 5);
     ms = (double)(cluster_now_us() - began) / 1000;
     report_add(r, first == 1 ? "edit_near_seen_on" : "edit_far_seen_on",
-               active_on(&t->cluster, change.version, first, last), IS, last - first + 1);
+               view_active_on(&t->cluster, change.version, first, last), IS, last - first + 1);
     return ms;
 }
 
@@ -515,7 +429,7 @@ lost_write_listed_on(const struct cluster *c)
 static bool
 healed(struct tour *t, unsigned unused)
 {
-    return steps_ready(t, unused) && agreed(t, unused) &&
+    return steps_ready(t, unused) && view_agreed(t, unused) &&
            lost_write_listed_on(&t->cluster) == t->cluster.nodes;
 }
 
@@ -562,8 +476,8 @@ partition(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     load_start(&t->load, RATE);
     tour_sleep(t, AROUND_MS);
     block(t, cut, "block", r);
-    cut_ms = tour_wait(t, cut_off, cut, LIMIT_MS);
-    report_add(r, "cut_known", cut_off(t, cut), IS, 1);
+    cut_ms = tour_wait(t, view_cut_off, cut, LIMIT_MS);
+    report_add(r, "cut_known", view_cut_off(t, cut), IS, 1);
     near_ms = edit_side(t, 1, cut - 1, 20, r);
     far_ms = edit_side(t, cut, nodes, 70, r);
     tour_sleep(t, AROUND_MS);
@@ -578,7 +492,7 @@ partition(struct tour *t, struct result *r, unsigned arg GS_UNUSED)
     report_add(r, "edit_near_ms", near_ms, MEASURED, 0);
     report_add(r, "edit_far_ms", far_ms, MEASURED, 0);
     report_add(r, "heal_ms", heal_ms, MEASURED, 0);
-    report_add(r, "agreed", agreed(t, 0), IS, 1);
+    report_add(r, "agreed", view_agreed(t, 0), IS, 1);
     report_add(r, "lost_write_listed_on", lost_write_listed_on(&t->cluster), IS, nodes);
     tour_print(
         t,
