@@ -30,6 +30,7 @@ INSTALLS = r"\./run build|python3 -m venv|\S*pip install"
 OCCUPIES_TERMINAL = "./run.sh"  # the reader goes on in a second terminal
 BEGINS_WITH = {
     "agents/a2a": ("quickstart", "## 3."),
+    "agents/runs": ("quickstart", "## 3."),
     "traffic/experiment": ("quickstart", "## 3."),  # another page, up to this heading
     "agents/budgets": ("agents/providers", "Call the model,"),
     "agents/cost": ("agents/providers", "Call the model,"),
