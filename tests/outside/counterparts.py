@@ -22,6 +22,12 @@ GUEST_PACKAGES = [*PYTHON_PACKAGES, "aiohttp==3.14.5", "httpx==0.29.0", "openai=
 SYSTEM_PACKAGES = (HERE.parents[1] / "examples" / "agents" / "requirements.txt").read_text().split()
 PRICE_PACKAGES = ["genai-prices==0.4.3"]
 BILL_PACKAGES = [*SYSTEM_PACKAGES, "anthropic==2.25.0", "google-genai==3.12.0", *PRICE_PACKAGES]
+OTEL_PACKAGES = [
+    *(package for package in SYSTEM_PACKAGES if not package.startswith("fastmcp=")),
+    "fastmcp==4.2.0",  # later ones need a newer opentelemetry-api than the instrumentation for Starlette allows
+    *(f"opentelemetry-{name}==0.66b1" for name in ("distro", "instrumentation-httpx", "instrumentation-starlette")),
+]
+OTEL_NPM_PACKAGES = ["openai@7.83.0", "@opentelemetry/api@1.10.0", "@opentelemetry/auto-instrumentations-node@0.85.0"]
 LITELLM_PACKAGES = ["litellm[proxy]==1.108.22"]
 A2A_03_PACKAGES = ["a2a-sdk[http-server]==0.3.26", "uvicorn==0.59.1"]
 POOL_PACKAGES = ["psycopg[binary]==3.3.11", "psycopg-pool==3.3.4"]

@@ -2,9 +2,10 @@
 """Installs the SDKs, and runs the other scripts of this folder with them. All parts together take about 25 minutes.
 
     tutorial          the commands of docs/quickstart.md print what that page shows
-    how-tos           the same for the how-tos about providers, budgets, cost, MCP, A2A, limits, authorization and least privilege
+    how-tos           the same for the how-tos about providers, budgets, cost, runs, MCP, A2A, limits, authorization and least privilege
     system            the agents of examples/agents on three nodes: `stat` shows what their callers saw
     system:SCENARIO   one scenario of that part; `system:help` lists them
+    runs              the same agents with OpenTelemetry's instrumentation, also through a holder: each run costs what the provider bills
     bill              Codex, three frameworks and three SDKs: a budget equals the provider's account, and stops each; LiteLLM as a target; needs npm
     bill:holder       the same through a holder
     clients           the same for frameworks in four languages under `gossamer exec`, and for two Ollamas; see ../clients/README.md
@@ -23,6 +24,7 @@
 The parts errors, silence, tokens and conversations need micromamba for llama.cpp. Their first run downloads SmolLM2-135M from huggingface.co.
 """
 
+import contextlib
 import pathlib
 import subprocess
 import sys
@@ -37,6 +39,7 @@ PAGES = {
         "agents/providers",
         "agents/budgets",
         "agents/cost",
+        "agents/runs",
         "agents/mcp",
         "traffic/experiment",
         "agents/a2a",
@@ -60,7 +63,7 @@ def run(packages, script, args, wrapper=()):
 parts, statuses = sys.argv[1:], []
 system = [part for part in parts if part.partition(":")[0] == "system"]
 clients = [part for part in parts if part.partition(":")[0] in ("clients", "--newest")]
-others = [part for part in parts if part not in (*system, *clients, *PAGES, "bill", "bill:holder")]
+others = [part for part in parts if part not in (*system, *clients, *PAGES, "bill", "bill:holder", "runs")]
 if others or not parts:
     statuses.append(run(counterparts.AGENT_PACKAGES, "scenarios.py", others))
 for part in "bill", "bill:holder":
@@ -80,4 +83,8 @@ for part, packages in ("tutorial", counterparts.SYSTEM_PACKAGES), ("how-tos", co
 if system or not parts:
     scenarios = [] if "system" in system else [part.partition(":")[2] for part in system]
     statuses.append(run(counterparts.SYSTEM_PACKAGES, "system.py", scenarios))
+if "runs" in parts or not parts:
+    with contextlib.suppress(counterparts.Missing):  # runs.py reports that, but cannot download anything
+        counterparts.npm(*counterparts.OTEL_NPM_PACKAGES)
+    statuses.append(run(counterparts.OTEL_PACKAGES, "runs.py", [], counterparts.PRIVATE))
 sys.exit(min(filter(None, statuses), default=0))  # a failure wins over a skipped part
