@@ -121,6 +121,34 @@ never_respond(struct server_conn *c)
     (void)c;
 }
 
+/* Only a call that leaves the mesh can have a path that is unknown to a budget. */
+static void
+the_wait_for_an_unknown_path_is_named(struct mesh *m)
+{
+    const struct ask unknown = { "POST", "/new", .text = "{}", .fields = JSON, .leaves_ms = 900 };
+    struct server provider;
+
+    converge_within(m, 10 * SECOND);
+    server_start(&provider, m, 1, 8444, never_respond);
+    expect(m, apply(&m->nodes[0],
+                    "{ apiVersion: networking.istio.io/v1, kind: ServiceEntry, metadata: { name: a "
+                    "}, spec: { hosts: [1.test], resolution: DNS, ports: [{ name: web, number: "
+                    "8444, protocol: HTTP }] } }\n---\n"
+                    "{ apiVersion: networking.istio.io/v1, kind: VirtualService, metadata: { name: "
+                    "b }, spec: { hosts: [tools], http: [{ route: [{ destination: { host: 1.test } "
+                    "}] }] } }\n---\n"
+                    "{ apiVersion: gossamer.dev/v1, kind: RateLimit, metadata: { name: a }, spec: "
+                    "{ host: tools, scope: mesh, limits: [{ name: b, tokens: 999999, reset: daily "
+                    "}] } }") == 200);
+    ask_start(m, &unknown);
+    mesh_run(m, 100 * MS);
+    ask_start(m, &unknown);
+    mesh_run(m, 100 * MS);
+    expect(m, names(&m->nodes[0], "/api/v1/open-requests", WAIT_TURN));
+    mesh_until(m, m->calls_open == 0);
+    server_stop(&provider);
+}
+
 /* A step comes before those below it in steps.def, so this goes from the bottom to the top, and the
  * policies that it has applied may stay. */
 static void
@@ -195,7 +223,7 @@ each_wait_is_named(struct mesh *m)
     hold_for_instances(m);
     hold_for_policies(m);
     for (enum wait w = WAIT_NONE + 1; w < WAITS; w++)
-        expect(m, was_named[w] || w == WAIT_KNOCK);
+        expect(m, was_named[w] || w == WAIT_KNOCK || w == WAIT_TURN);
 }
 
 /* Given  more listening streams than a worker lists, all older than one request that hangs
@@ -292,6 +320,7 @@ an_ended_request_has_its_waits(struct mesh *m)
 
 const struct scenario_of_path wait_scenarios[] = {
     SCENARIO(each_wait_is_named),
+    SCENARIO(the_wait_for_an_unknown_path_is_named),
     SCENARIO(listeners_hide_no_request),
     SCENARIO(long_rows_are_limited),
     SCENARIO(questions_at_once_are_limited),
