@@ -565,7 +565,7 @@ def broken_promises(steps):
 def test_the_demo_keeps_its_promises(demo):
     p = demo("--auto", "--json")
     steps = json.loads(p.communicate()[0])["demo"]
-    assert len(steps) == 15 and all(step["promised"] for step in steps)
+    assert len(steps) == 16 and all(step["promised"] for step in steps)
     assert not broken_promises(steps)
     assert all(step["held"] for step in steps)
     assert p.returncode == 0
@@ -639,7 +639,7 @@ def test_the_demo_serves_its_dashboard_at_the_given_address(demo):
 def test_the_demo_ends_cleanly(demo):
     p = demo("--auto", "--nodes", "3")
     assert p.stdout.readline().startswith("http://127.")
-    assert any("[2/15]" in line for line in p.stdout)
+    assert any("[2/16]" in line for line in p.stdout)
     p.send_signal(signal.SIGINT)
     p.communicate()
     assert p.returncode == 1
