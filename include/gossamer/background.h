@@ -5,11 +5,13 @@
  *
  *     worker: poll ─▶ background_next_poll ─▶ background_correct ─▶ not ours: tell the other nodes
  *
- * Only the process that has charged a call can correct it, and it then forgets the call. So each is
- * corrected once, however often and wherever it is polled. Control thread. */
+ * Only the node that has charged a call can correct it, and it then forgets the call. So each is
+ * corrected once, however often and wherever it is polled. The call journal carries those calls to
+ * the node's next process. Control thread. */
 #pragma once
 
 #include <gossamer/base/loop.h>
+#include <gossamer/call_row.h>
 #include <gossamer/limits/shared.h>
 #include <gossamer/prices.h>
 
@@ -32,3 +34,17 @@ bool background_next_poll(struct proxy *p, struct background_usage *out);
  * does not remember the call. `prices` may be NULL. */
 bool background_correct(struct proxy *p, const struct price_table *prices,
                         const struct background_usage *u);
+
+struct background_call { /* a call that awaits its usage */
+    uint64_t key;
+    uint64_t wall_ms; /* when it was charged */
+    /* Its totals are 0 unless this node has counted it. NULL: the node has forgotten the call. */
+    struct call_row *row;
+    struct gs_slice receipt; /* see spending_receipt(); empty if it had no budget */
+};
+
+/* Visits the calls that were remembered, changed or forgotten since the last time. */
+void background_take_changes(struct proxy *p,
+                             void (*visit)(void *arg, const struct background_call *call),
+                             void *arg);
+void background_restore(struct proxy *p, const struct background_call *call); /* copies it */

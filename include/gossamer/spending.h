@@ -122,7 +122,6 @@ struct spending_request {
     struct spending_value *values;
 };
 
-struct spending_receipt;
 struct spending_charge; /* what is reserved for one request */
 
 struct spending_amount {
@@ -241,12 +240,11 @@ void spending_hear_answer(struct spending *s, struct gs_slice answer);
 /* All keepers that respond have answered the questions up to this position. */
 void spending_confirm(struct spending *s, uint64_t position);
 
-/* Notes to which accounts c is about to be charged this estimate. Free the result with gs_free().
- * It takes no lock, and outlives c. */
-struct spending_receipt *spending_receipt(const struct spending_charge *c,
-                                          struct spending_amount estimated);
+/* Writes a *receipt*: to which accounts c is about to be charged this estimate. */
+void spending_receipt(const struct spending_charge *c, struct spending_amount estimated,
+                      struct gs_buf *out);
 /* Replaces that estimate. An amount that is given back reaches other nodes like a reset. */
-void spending_correct(const struct spending_receipt *receipt, struct spending_amount counted);
+void spending_correct(struct spending *s, struct gs_slice receipt, struct spending_amount counted);
 
 /* ---- records ---- */
 

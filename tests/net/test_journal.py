@@ -9,10 +9,10 @@ import pytest
 from test_cost import LARGE, SMALL, ask, billing, budgets, pricing
 from test_holders import shared_llm
 from test_invites import invited
-from test_providers import response
-from test_usage import external
+from test_providers import JSON, response
+from test_usage import external, provider
 
-from lib.gossamer import cli, service
+from lib.gossamer import cli, manifest, service
 from lib.wait import wait_for
 
 DEAR, CHEAP = "a" * 32, "b" * 32
@@ -109,6 +109,26 @@ def test_a_holder_records_the_runs_of_its_callers_and_invents_none(mesh):
     assert lines(n, DEAR) == {("model", "small-2026", 1, 200), ("model", None, 2, 429)}
 
 
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_a_call_that_times_out_has_one_line_with_its_estimate(mesh, is_shared):
+    app = mesh.app("provider")
+    n = mesh.node(external=[{"name": "llm", "shared": is_shared, "targets": [f"http://{app.address}/silent"]}])
+    n = mesh.node() if is_shared else n
+    rule = {"route": [{"destination": {"host": "llm"}}], "timeout": "1s"}
+    mesh.apply(n, pricing(LARGE), manifest("VirtualService", "llm", {"hosts": ["llm"], "http": [rule]}))
+    wait_for("the timeout", lambda: ask(n, "large").status == 504)
+    assert ask(n, "large", *in_run("c" * 32)).status == 504
+    wait_for("the estimate", lambda: n.api("GET", "run?id=" + "c" * 32)["total"]["estimated_output_tokens"] > 0)
+    assert [(c["count"], "reason" in c) for c in n.api("GET", "run?id=" + "c" * 32)["calls"]] == [(1, True)]
+
+
+def test_an_unknown_path_without_a_usage_shows_what_its_budget_was_charged(mesh):
+    n = external(mesh, provider(mesh, lambda _: response({"done": True})))
+    mesh.apply(n, pricing(LARGE), budgets({"name": "all", "cost": 50}))
+    assert n.ask("POST", "/v1/new", host="llm", fields=[*JSON, *in_run(DEAR)], body=b"{}").status == 200
+    wait_for("the row", lambda: n.api("GET", f"run?id={DEAR}")["total"]["estimated_output_tokens"] == 16384)
+
+
 def test_a_command_passes_its_run_on_to_an_agent(mesh):
     agent = mesh.app("agent")
     n = external(mesh, billing(mesh), services=[service("agent", v1=agent)])
@@ -186,5 +206,6 @@ def test_the_journal_of_a_newer_version_is_left_alone_until_it_is_gone(mesh):
     assert ask(n, "small", *in_run(DEAR)).status == 200
     wait_for("the finding", lambda: "a newer version of gossamer has written it" in findings(n))
     assert stored(n, "PRAGMA user_version") == 999
+    assert "call journal" in n.cli("cost", "--by", "run")[1]
     (n.state / "calls.db").unlink()
     assert runs(n) == [(DEAR, 1, 0.005)] and "call journal" not in findings(n)

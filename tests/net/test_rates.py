@@ -161,6 +161,35 @@ def test_a_background_response_is_corrected_once(mesh, how, output):
     assert (run["calls"], run["cost"], run["estimated_cost"]) == (1, real, 0)
 
 
+@pytest.mark.parametrize("how", ["take_over", "kill"])
+def test_the_next_process_corrects_a_background_response_once(mesh, how):
+    def replace():
+        assert n.json("cost", "--by", "run")["missing"] == []  # a question follows a commit
+        n.take_over() if how == "take_over" else (n.kill(), n.start())
+
+    def charged():
+        total = n.json("cost", "--since", "2d")["total"]
+        return round(total["cost"] + total["estimated_cost"], 3), round(max(used(n)), 3)
+
+    app = scripted(mesh)
+    n = mesh.node(external=[{"name": "llm", "targets": [f"http://{app.address}"]}])
+    mesh.apply(n, pricing(TEXT), budgets({"name": "all", "cost": 10}))
+    for name in "resp_1", "resp_2":
+        app.answer = lambda _, name=name: response(stored("queued", name=name))
+        assert post(n, {"background": True, "max_output_tokens": 500_000}, "/v1/responses").status == 200
+    refused = post(n, {"background": True}, "/v1/responses")
+    assert refused.status == 429 and b"used up" not in refused.body
+    failed = {**stored("failed", name="resp_2"), "error": {"code": "server_error", "message": "Sorry."}}
+    for _ in range(2):
+        replace()
+        for document in stored("completed", 100_000), failed:
+            app.answer = lambda _, document=document: response(document)
+            assert n.ask("GET", f"/v1/responses/{document['id']}", host="llm").status == 200
+        wait_for("the corrections", lambda: charged() == (2, 2))
+    replace()
+    wait_for("the last process", lambda: charged() == (2, 2))
+
+
 def test_a_holder_corrects_what_another_holder_has_charged(mesh):
     app = scripted(mesh)
     shared = [{"name": "llm", "shared": True, "targets": [f"http://{app.address}"]}]

@@ -88,7 +88,7 @@ answer(struct journal_question q, struct journal_extent *extent)
 
     q.filter.last = q.filter.last ?: UINT16_MAX;
     gs_buf_clear(&response);
-    store_answer(writer.database, &q, 1, &response);
+    store_answer(writer.database, &q, false, 1, &response);
     rest = gs_buf_slice(&response);
     assert_true(messages_take_extent(&rest, extent ?: &(struct journal_extent){ 0 }));
     return rest;

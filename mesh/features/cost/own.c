@@ -246,6 +246,18 @@ own_collect_for_journal(void *ledger)
     return !own_awaits_clock(ledger);
 }
 
+static void
+restore_awaited(struct ledger *l)
+{
+    struct gs_slice rest = gs_buf_slice(&l->recovery.awaited);
+    struct call_row row;
+    struct background_call call = { .row = &row };
+
+    while (l->node->proxy && messages_take_awaited(&rest, &call) && call.row)
+        background_restore(l->node->proxy, &call);
+    gs_buf_fini(&l->recovery.awaited);
+}
+
 /* The journal has a block's whole content, and the history may lack its last 10 s. So the journal's
  * copy is reported like any newer one. It stays out of l->own, to which a replaced process may
  * still add its last calls. */
@@ -265,6 +277,7 @@ on_recovered(struct journal_read *r)
         totals_clear(&t);
         keepers_hurry(&l->keepers);
     }
+    restore_awaited(l);
     gs_buf_fini(&r->out);
     gs_free(l->recovery.known.items);
 }
@@ -276,7 +289,9 @@ own_recover(struct ledger *l, void (*read)(struct call_journal *j, struct journa
     l->has_recovered = l->ticks > 0;
     l->recovery = (struct store_recovery){ .seed = l->seed,
                                            .now_ms = l->node->loop->now_ms,
-                                           .spending = l->node->spending };
+                                           .spending = l->node->spending,
+                                           .awaited.max = BLOCKS_BYTES_MAX,
+                                           .last_awaited = l->recovery.last_awaited };
     GS_VEC_EACH(const struct own_day, o, &l->own) {
         struct block *known = GS_VEC_PUSH(&l->recovery.known);
 

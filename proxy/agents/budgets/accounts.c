@@ -273,6 +273,21 @@ sum_share(struct account *a, const struct share *share, int sign)
 }
 
 void
+accounts_note_own_change(struct spending *s, struct account *a)
+{
+    accounts_log(&s->own_changes, &a->own_position, a, s->source);
+    if (s->changed && !s->has_told)
+        s->changed(s->changed_arg);
+    s->has_told = s->changed != NULL;
+}
+
+bool
+accounts_is_used_up(const struct account *a, uint64_t allowance)
+{
+    return minus(accounts_since_reset(a, CHARGED), a->awaited) >= allowance;
+}
+
+void
 accounts_raise(struct spending *s, struct account *a, struct share *share, unsigned which,
                uint64_t n)
 {
@@ -292,12 +307,8 @@ accounts_raise(struct spending *s, struct account *a, struct share *share, unsig
         count_share(s, a, accounts_room_of(share), 1);
     }
     sum_share(a, share, 1);
-    if (share->source == s->source && which != RESERVED && which != RELEASED) {
-        accounts_log(&s->own_changes, &a->own_position, a, share->source);
-        if (s->changed && !s->has_told)
-            s->changed(s->changed_arg);
-        s->has_told = s->changed != NULL;
-    }
+    if (share->source == s->source && which != RESERVED && which != RELEASED)
+        accounts_note_own_change(s, a);
     /* Reservations are not reported. */
     if (a->has_value && (share->source == RESET || (which != RESERVED && which != RELEASED)))
         accounts_log(&s->changes, &share->position, a, share->source);

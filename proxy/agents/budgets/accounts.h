@@ -100,6 +100,7 @@ struct account {
     uint64_t sums[TRUSTED + 1];
     uint64_t voided; /* the sum of CHARGED over the void shares */
     uint64_t unpublished;
+    uint64_t awaited;      /* the estimates of this process that a poll may yet correct */
     uint64_t own_position; /* in spending.own_changes; 0: it is not there */
     uint64_t owner;        /* rate_limit.owner, once this process has used the account */
     uint32_t charges;      /* the open charges that point to this account */
@@ -258,6 +259,10 @@ size_t accounts_count_foldable(const struct spending *s, const struct account *a
 void accounts_fold(struct spending *s, struct account *a, uint64_t source);
 void accounts_raise(struct spending *s, struct account *a, struct share *share, unsigned which,
                     uint64_t n);
+/* Tells the watcher of spending_watch(). This process must have a share in the account. */
+void accounts_note_own_change(struct spending *s, struct account *a);
+/* Is the allowance gone for good, and not just until reservations end or estimates are corrected? */
+bool accounts_is_used_up(const struct account *a, uint64_t allowance);
 /* Adds to a number of this process's share. */
 void accounts_charge(struct spending *s, struct account *a, unsigned which, uint64_t amount);
 /* Call it when the usage has risen or fallen by `change`, so that the control thread publishes

@@ -15,15 +15,15 @@
 #define DAY_MS UINT64_C(86400000)
 
 struct pending {
-    uint64_t key;
-    uint64_t wall_ms;                 /* when it was charged */
-    struct call_row *row;             /* its totals are 0 unless this process has counted it */
-    struct spending_receipt *receipt; /* NULL: it had no budget */
+    struct background_call call; /* it owns the row and the receipt */
+    bool is_saved;
 };
 
 struct background {
     pthread_mutex_t lock;
     GS_VEC(struct pending) pending; /* oldest first */
+    GS_VEC(uint64_t) forgotten;     /* the keys of saved calls, until they are taken as changes */
+    bool has_unsaved;
     GS_VEC(struct background_usage) polls;
     uint64_t polled[BACKGROUND_POLLS_MAX]; /* the keys of recent polls, each at its remainder */
     struct gs_wake *wake;
@@ -39,10 +39,43 @@ background_new(void)
 }
 
 static void
-pending_fini(const struct pending *call)
+call_fini(const struct background_call *call)
 {
     gs_free(call->row);
-    gs_free(call->receipt);
+    gs_free((void *)(uintptr_t)call->receipt.ptr);
+}
+
+static struct gs_slice
+copy_of(struct gs_slice bytes)
+{
+    char *copy = gs_alloc(bytes.len + 1);
+
+    (void)gs_slice_copy(copy, bytes);
+    return gs_slice(copy, bytes.len);
+}
+
+/* These two need the lock. The caller owns the result. */
+static struct background_call
+forget(struct background *b, size_t at)
+{
+    struct background_call call = b->pending.items[at].call;
+
+    if (b->forgotten.count < 2 * (size_t)BACKGROUND_CALLS_MAX)
+        *GS_VEC_PUSH(&b->forgotten) = call.key;
+    GS_VEC_REMOVE(&b->pending, at);
+    return call;
+}
+
+static void
+remember(struct background *b, struct pending p)
+{
+    if (b->pending.count == BACKGROUND_CALLS_MAX) {
+        struct background_call oldest = forget(b, 0);
+
+        call_fini(&oldest);
+    }
+    *GS_VEC_PUSH(&b->pending) = p;
+    b->has_unsaved |= !p.is_saved;
 }
 
 void
@@ -50,8 +83,9 @@ background_free(struct background *b)
 {
     if (!b)
         return;
-    GS_VEC_EACH(const struct pending, call, &b->pending)
-        pending_fini(call);
+    GS_VEC_EACH(const struct pending, p, &b->pending)
+        call_fini(&p->call);
+    gs_free(b->forgotten.items);
     gs_free(b->pending.items);
     gs_free(b->polls.items);
     (void)pthread_mutex_destroy(&b->lock);
@@ -74,7 +108,7 @@ static size_t
 find(const struct background *b, uint64_t key)
 {
     for (size_t i = b->pending.count; i > 0; i--) {
-        if (b->pending.items[i - 1].key == key)
+        if (b->pending.items[i - 1].call.key == key)
             return i - 1;
     }
     return b->pending.count;
@@ -85,19 +119,19 @@ background_remember(struct exchange *x, uint64_t id, const struct model_use *u)
 {
     struct background *b = x->worker->proxy->background;
     const struct spending *clock = x->worker->proxy->opts.spending;
-    struct pending call = { .key = key_of(x, id),
-                            .wall_ms = clock ? spending_wall_ms(clock, x->worker->loop->now_ms) : 0,
-                            .row = cost_copy_row(x, u) };
+    struct background_call call = {
+        .key = key_of(x, id),
+        .wall_ms = clock ? spending_wall_ms(clock, x->worker->loop->now_ms) : 0,
+        .row = cost_copy_row(x, u)
+    };
+    GS_BUF_LOCAL(receipt, SIZE_MAX);
 
     memset(call.row->n, 0, sizeof(call.row->n));
     if (x->route.charge)
-        call.receipt = spending_receipt(x->route.charge, cost_for_budgets(x, u).estimated);
+        spending_receipt(x->route.charge, cost_for_budgets(x, u).estimated, &receipt);
+    call.receipt = copy_of(gs_buf_slice(&receipt));
     (void)pthread_mutex_lock(&b->lock);
-    if (b->pending.count == BACKGROUND_CALLS_MAX) {
-        pending_fini(&b->pending.items[0]);
-        GS_VEC_REMOVE(&b->pending, 0);
-    }
-    *GS_VEC_PUSH(&b->pending) = call;
+    remember(b, (struct pending){ call });
     (void)pthread_mutex_unlock(&b->lock);
 }
 
@@ -110,8 +144,11 @@ background_on_counted(struct exchange *x, uint64_t id, const struct model_use *u
 
     (void)pthread_mutex_lock(&b->lock);
     at = find(b, key_of(x, id));
-    if (at < b->pending.count)
-        memcpy(b->pending.items[at].row->n, row->n, sizeof(row->n));
+    if (at < b->pending.count) {
+        memcpy(b->pending.items[at].call.row->n, row->n, sizeof(row->n));
+        b->pending.items[at].is_saved = false;
+        b->has_unsaved = true;
+    }
     (void)pthread_mutex_unlock(&b->lock);
     gs_free(row);
 }
@@ -165,7 +202,7 @@ background_next_poll(struct proxy *p, struct background_usage *out)
 
 /* The correction belongs to the day of the estimate, which it would otherwise not replace. */
 static void
-correct_totals(struct proxy *p, const struct pending *call, const struct price *price,
+correct_totals(struct proxy *p, const struct background_call *call, const struct price *price,
                const struct model_use *u)
 {
     struct call_row row = cost_correction(p, call->row, price, u);
@@ -180,7 +217,7 @@ background_correct(struct proxy *p, const struct price_table *prices,
 {
     const struct model_use use = { .model = u->model, .exact = u->tokens, .tier = u->tier };
     struct background *b = p->background;
-    struct pending call = { .row = NULL };
+    struct background_call call = { .row = NULL };
     struct price assumed = { .above = 0 };
     const struct price *price;
     struct gs_slice model;
@@ -188,10 +225,8 @@ background_correct(struct proxy *p, const struct price_table *prices,
 
     (void)pthread_mutex_lock(&b->lock);
     at = find(b, u->key);
-    if (at < b->pending.count) {
-        call = b->pending.items[at];
-        GS_VEC_REMOVE(&b->pending, at);
-    }
+    if (at < b->pending.count)
+        call = forget(b, at);
     (void)pthread_mutex_unlock(&b->lock);
     if (!call.row)
         return false;
@@ -201,8 +236,40 @@ background_correct(struct proxy *p, const struct price_table *prices,
         assumed = prices_assume(prices, gs_slice_str(u->model));
     if (call.row->n[TOTAL_CALLS] > 0)
         correct_totals(p, &call, price, &use);
-    if (call.receipt)
-        spending_correct(call.receipt, cost_at(price ?: &assumed, &use).counted);
-    pending_fini(&call);
+    if (call.receipt.len > 0)
+        spending_correct(p->opts.spending, call.receipt, cost_at(price ?: &assumed, &use).counted);
+    call_fini(&call);
     return true;
+}
+
+void
+background_take_changes(struct proxy *p,
+                        void (*visit)(void *arg, const struct background_call *call), void *arg)
+{
+    struct background *b = p->background;
+
+    (void)pthread_mutex_lock(&b->lock);
+    for (size_t i = 0; i < b->forgotten.count; i++)
+        visit(arg, &(struct background_call){ b->forgotten.items[i] });
+    for (size_t i = 0; b->has_unsaved && i < b->pending.count; i++) {
+        if (!b->pending.items[i].is_saved)
+            visit(arg, &b->pending.items[i].call);
+        b->pending.items[i].is_saved = true;
+    }
+    b->forgotten.count = 0;
+    b->has_unsaved = false;
+    (void)pthread_mutex_unlock(&b->lock);
+}
+
+void
+background_restore(struct proxy *p, const struct background_call *call)
+{
+    struct background *b = p->background;
+
+    (void)pthread_mutex_lock(&b->lock);
+    if (find(b, call->key) == b->pending.count)
+        remember(b, (struct pending){ { call->key, call->wall_ms, call_row_copy(call->row),
+                                        copy_of(call->receipt) },
+                                      true });
+    (void)pthread_mutex_unlock(&b->lock);
 }

@@ -120,6 +120,8 @@ describe_use(struct exchange *x, const struct model_use *u, const struct price *
                        u->started_ns ?: x->time.started_ns, out);
     out->row.numbers[CALL_CACHE_WRITTEN] =
         u->exact.n[PRICE_CACHE_WRITE] + u->exact.n[PRICE_HOUR_WRITE];
+    if (u->reason != REASON_NONE)
+        out->row.texts[CALL_REASON] = gs_slice_str(reason_info(u->reason)->name);
     out->row.n[TOTAL_CALLS] = 1;
     set_totals(out->row.n, u, p);
 }

@@ -20,6 +20,7 @@ struct model_use {
     struct tier_name tier;
     bool is_of_images_api;
     unsigned surcharges; /* as in struct tokens */
+    enum reason reason;  /* why the node has given the attempt up, if it has */
     uint64_t started_ns; /* 0: with the exchange */
 };
 

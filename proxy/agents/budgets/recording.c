@@ -163,8 +163,9 @@ static bool
 is_recorded_here(const struct exchange *x)
 {
     bool is_from_node = x->result.is_own_response || x->attempt.node_reason != REASON_NONE;
+    bool is_given_up = x->result.status == 0 || x->result.reason == REASON_RESPONSE_TIMEOUT;
 
-    if (x->attempt.is_inner && x->result.status != 0 && !is_from_node)
+    if (x->attempt.is_inner ? is_given_up || !is_from_node : x->attempt.is_charged)
         return false;
     if (exchange_is_at_holder(x) && (is_from_node || x->result.status == 0))
         return false;

@@ -363,7 +363,7 @@ spending_state(struct spending *s, const struct rate_limit *l, const char *calle
     if (l->per_run && a && !a->has_value)
         state = SPENDING_LEFT;
     else if (a && accounts_used(a) >= l->allowance && l->counts_tokens &&
-             accounts_since_reset(a, CHARGED) < l->allowance)
+             !accounts_is_used_up(a, l->allowance))
         state = SPENDING_RESERVED;
     else if (a && accounts_used(a) >= l->allowance)
         state = is_pooled(a, value) ? SPENDING_POOL_USED_UP : SPENDING_USED_UP;

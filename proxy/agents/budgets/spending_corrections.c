@@ -3,42 +3,30 @@
  * The counters of a share only grow, so an amount is given back as a small reset of the account.
  * Two nodes that give back at the same moment raise the same counter, and only the larger amount
  * counts. So the error is never in the caller's favor. */
-#include <gossamer/base/alloc.h>
+#include <gossamer/base/cursor.h>
 
 #include "proxy/agents/budgets/accounts.h"
 
-struct spending_receipt {
-    struct spending *of;
-    uint32_t count;
-    /* An item has its account's key, because the account may be dropped when its window ends. */
-    struct receipt_item {
-        struct reservation budget; /* without its pointers; `amount` is the estimate */
-        size_t key_len;
-        char key[KEY_BYTES_MAX];
-    } items[];
-};
-
-struct spending_receipt *
-spending_receipt(const struct spending_charge *c, struct spending_amount estimated)
+/* A receipt is saved in the call journal. It has one item for each budget, with its account's key,
+ * because the account may be dropped when its window ends:
+ *
+ *     key length:u16 | key | estimate:u64 | allowance:u64 | is money:u8 */
+void
+spending_receipt(const struct spending_charge *c, struct spending_amount estimated,
+                 struct gs_buf *out)
 {
-    struct spending_receipt *receipt =
-        gs_zalloc(sizeof(*receipt) + (c->count * sizeof(receipt->items[0])));
-
-    receipt->of = c->of;
+    (void)pthread_mutex_lock(&c->of->lock);
     GS_EACH(const struct reservation, r, c->items, c->count) {
-        struct receipt_item *item = &receipt->items[receipt->count];
-
         if (!r->counts_tokens)
             continue;
-        item->budget = (struct reservation){ .amount = amount_for(r, estimated),
-                                             .allowance = r->allowance,
-                                             .is_money = r->is_money };
-        item->key_len = r->account->key.len;
-        GS_ASSERT(item->key_len <= sizeof(item->key));
-        memcpy(item->key, r->account->key.ptr, item->key_len);
-        receipt->count++;
+        r->account->awaited += amount_for(r, estimated);
+        cursor_put_be(out, r->account->key.len, 2);
+        (void)gs_buf_put_slice(out, r->account->key);
+        cursor_put_be(out, amount_for(r, estimated), 8);
+        cursor_put_be(out, r->allowance, 8);
+        cursor_put_be(out, r->is_money, 1);
     }
-    return receipt;
+    (void)pthread_mutex_unlock(&c->of->lock);
 }
 
 /* An operator may have reset the account meanwhile, so no more is given back than it has. */
@@ -56,25 +44,39 @@ give_back(struct spending *s, struct account *a, unsigned which, uint64_t amount
     if (which == CHARGED && is_split && accounts_tag_of(s->source) == 0)
         accounts_raise(s, a, reset, RESET_TRUSTED, (reset->n[RESET_TRUSTED] ?: 1) + amount);
     accounts_raise(s, a, reset, which, reset->n[which] + amount);
+    accounts_note_own_change(s, a);
+}
+
+static void
+correct_item(struct spending *s, struct account *a, const struct reservation *budget,
+             struct spending_amount counted)
+{
+    uint64_t was = budget->amount, is = amount_for(budget, counted);
+
+    a->awaited = minus(a->awaited, was);
+    /* An earlier process may have charged the estimate. */
+    if (!accounts_find_share(a, s->source) && !accounts_have_room(s, a->key, s->source))
+        return;
+    accounts_charge(s, a, CHARGED, minus(is, was));
+    give_back(s, a, CHARGED, minus(was, is));
+    give_back(s, a, ESTIMATED, was);
+    accounts_note_news(s, a, minus(is, was) + minus(was, is), budget->allowance);
+    waiting_serve(s, a);
 }
 
 void
-spending_correct(const struct spending_receipt *receipt, struct spending_amount counted)
+spending_correct(struct spending *s, struct gs_slice receipt, struct spending_amount counted)
 {
-    struct spending *s = receipt->of;
-
     (void)pthread_mutex_lock(&s->lock);
-    GS_EACH(const struct receipt_item, item, receipt->items, receipt->count) {
-        struct account *a = accounts_find(s, gs_slice(item->key, item->key_len));
-        uint64_t was = item->budget.amount, is = amount_for(&item->budget, counted);
+    for (struct cursor c = { receipt }; c.rest.len > 0 && !c.failed;) {
+        struct gs_slice key = cursor_take(&c, cursor_be(&c, 2));
+        struct reservation budget = { .amount = cursor_be(&c, 8) };
+        struct account *a;
 
-        if (!a || !accounts_find_share(a, s->source))
-            continue;
-        accounts_charge(s, a, CHARGED, minus(is, was));
-        give_back(s, a, CHARGED, minus(was, is));
-        give_back(s, a, ESTIMATED, was);
-        accounts_note_news(s, a, minus(is, was) + minus(was, is), item->budget.allowance);
-        waiting_serve(s, a);
+        budget.allowance = cursor_be(&c, 8);
+        budget.is_money = cursor_be(&c, 1);
+        if (!c.failed && key.len >= PREFIX_BYTES && (a = accounts_find(s, key)))
+            correct_item(s, a, &budget, counted);
     }
     (void)pthread_mutex_unlock(&s->lock);
 }

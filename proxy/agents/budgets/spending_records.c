@@ -703,12 +703,15 @@ spending_each_change(struct spending *s, uint64_t *position,
     last = s->own_changes.last;
     while (*position < last && (c = accounts_next_change(&s->own_changes, position))) {
         struct share copy = *accounts_find_share(c->account, c->source);
+        const struct share *reset = accounts_find_share(c->account, RESET);
         struct gs_slice key = c->account->key;
         uint64_t end_ms = accounts_end_ms(key);
 
         copy.n[RESERVED] = copy.n[RELEASED] = 0;
         gs_buf_clear(&entry);
         (void)put_entry(&entry, entry.max, c->account, &copy);
+        if (reset) /* it has what corrections have given back */
+            (void)put_entry(&entry, entry.max, c->account, reset);
         put_name(c->account, &entry);
         pthread_mutex_unlock(&s->lock);
         visit(arg, &(struct spending_saved){ gs_slice(entry.ptr + 2, key.len + 8),
@@ -732,15 +735,22 @@ spending_watch(struct spending *s, void (*changed)(void *arg), void *arg)
 bool
 spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms)
 {
-    struct cursor c = { bytes };
+    struct cursor c = { bytes }, after;
+    struct entry e, reset;
     struct share *share;
-    struct entry e;
+    bool has_reset;
 
     if (!next_entry(&c, &e) || e.share.source == RESET)
         return false;
+    after = c;
+    has_reset = next_entry(&after, &reset) && reset.share.source == RESET;
+    c = has_reset ? after : c;
     pthread_mutex_lock(&s->lock);
-    if (accounts_is_current(s, e.key, now_ms, 0))
+    if (accounts_is_current(s, e.key, now_ms, 0)) {
         merge_entry(s, &e);
+        if (has_reset && gs_slice_eq(reset.key, e.key))
+            merge_entry(s, &reset);
+    }
     if ((share = accounts_find_share(accounts_find(s, e.key), e.share.source))) {
         if (!s->has_restored && s->wake)
             gs_wake_send(s->wake);

@@ -319,6 +319,8 @@ spending_stop_waiting(struct spending_charge *c)
         why = (struct spending_refusal){ r->is_pooled ? SPENDING_POOL_USED_UP : SPENDING_USED_UP,
                                          r->text, r->value, r->has_values,
                                          accounts_end_ms(r->account->key) };
+        if (r->account->awaited > 0 && !accounts_is_used_up(r->account, r->allowance))
+            why.state = SPENDING_RESERVED;
     }
     if (c->verdict == SPENDING_WAITS) {
         why.state = SPENDING_RESERVED;

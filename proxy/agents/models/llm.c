@@ -803,6 +803,9 @@ llm_on_failed_attempt(struct exchange *x, enum reason r)
     if (x->attempt.is_charged || !is_prompt)
         return;
     x->attempt.is_charged = true;
+    u.reason = r;
+    if (r == REASON_RESPONSE_TIMEOUT) /* the provider works on, as when the caller leaves */
+        u.estimated.n[PRICE_OUTPUT] = reservation_unseen_output(x);
     if (x->route.charge)
         spending_add(x->route.charge, cost_for_budgets(x, &u));
     llm_count_response(x, &u, x->attempt.started_ns);
@@ -835,6 +838,9 @@ llm_end_turn(struct exchange *x)
 {
     bool is_cut = x->result.is_event_stream && x->result.reason != REASON_NONE;
 
+    if (lacks_usage_in_turn(x)) /* `cost` and the run show what the budgets were charged */
+        llm_count_response(x, &(struct model_use){ "", .estimated = reservation_tokens(x) },
+                           x->time.started_ns);
     unknown_paths_end_turn(x, lacks_usage_in_turn(x) && !is_cut ? UNKNOWN_LACKED_USAGE
                                                                 : UNKNOWN_GO_ON);
 }
@@ -849,7 +855,9 @@ llm_note_background(struct exchange *x)
     if (!is_watching(x) || t->id == 0 || !(x->llm->is_poll || is_pending(x)))
         return;
     u = use_of(x);
-    is_final = t->has_usage && tokens_is_whole(t) && !t->is_running && !t->is_foreground;
+    /* A response that has failed without a usage has cost nothing. */
+    is_final = (t->has_usage ? tokens_is_whole(t) : t->has_error && x->llm->is_complete) &&
+               !t->is_running && !t->is_foreground;
     if (!x->llm->is_poll)
         background_remember(x, t->id, &u);
     else if (is_final)
@@ -960,7 +968,7 @@ llm_end(struct exchange *x)
     struct stat_model *m;
     struct model_use u;
 
-    if (!is_watching(x) || x->llm->is_poll)
+    if (!is_watching(x) || x->llm->is_poll || x->is_recorded)
         return;
     if (x->llm->marks_end != 0 && tokens_has_ended(t))
         learn_habit(x, x->llm->marks_end);

@@ -67,7 +67,8 @@ clear_batch(struct store_batch *b)
         totals_clear(&b->blocks.items[i].sums);
     gs_free(b->blocks.items);
     gs_buf_fini(&b->shares);
-    *b = (struct store_batch){ .shares.max = BLOCKS_BYTES_MAX };
+    gs_buf_fini(&b->awaited);
+    *b = (struct store_batch){ .shares.max = BLOCKS_BYTES_MAX, .awaited.max = BLOCKS_BYTES_MAX };
 }
 
 static void
@@ -77,8 +78,10 @@ take_news(struct call_journal *j)
     struct node *n = j->o.node;
     struct call_rows calls = { 0 };
 
-    if (n->proxy)
+    if (n->proxy) {
         calls = proxy_take_calls(n->proxy, j->wake, &j->left_out_by_workers);
+        background_take_changes(n->proxy, store_add_awaited, b);
+    }
     if (!j->o.collect(j->o.arg) && j->wake)
         gs_loop_arm(n->loop, &j->timer, COMMIT_MS);
     for (size_t i = 0; i < calls.count; i++) {
@@ -124,7 +127,8 @@ try_commit(struct call_journal *j)
     c->error.text[0] = '\0';
     gs_buf_clear(&c->batch.shares);
     spending_each_change(j->o.node->spending, &position, store_add_share, &c->batch);
-    if (c->batch.calls.count + c->batch.blocks.count + c->batch.shares.len == 0)
+    if (c->batch.calls.count + c->batch.blocks.count + c->batch.shares.len + c->batch.awaited.len ==
+        0)
         return true;
     if (c->writer.database && database_has_moved(c->writer.database))
         close_writer(j, false);
@@ -164,12 +168,12 @@ run_read(struct gs_work *w)
 
     if (!gs_file_exists(r->journal->path)) {
         if (r->question)
-            messages_put_extent((struct journal_extent){ 0 }, &r->out);
+            messages_put_extent((struct journal_extent){ .is_behind = r->is_behind }, &r->out);
         return;
     }
     d = database_open(r->journal->path);
     if (r->question)
-        store_answer(d, r->question, r->journal->o.seed, &r->out);
+        store_answer(d, r->question, r->is_behind, r->journal->o.seed, &r->out);
     else
         store_recover(d, r->recovery, &r->out);
     if (database_error(d)) {
@@ -230,6 +234,8 @@ on_committed(struct gs_work *w)
     j->error = j->commit.error;
     j->has_damaged_file = j->commit.has_damaged_file;
     j->is_committing = false;
+    GS_LIST_EACH_ENTRY(struct journal_read, r, &j->covered, link)
+        r->is_behind = j->error.text[0];
     move_reads(&j->reading, &j->covered);
     if (!is_reading)
         start_first_read(j);

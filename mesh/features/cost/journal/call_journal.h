@@ -41,7 +41,7 @@ struct journal_read { /* embedded by the caller, who sets the first three member
     struct call_journal *journal;
     struct gs_work work;
     struct gs_list link;
-    bool is_damaged;
+    bool is_damaged, is_behind;
 };
 
 /* Commits the calls that have ended, reads, and then calls r->done() from the loop. */

@@ -34,7 +34,10 @@ static const char *const migrations[] = {
     " WITHOUT ROWID;"
     /* The usage of budgets: struct spending_saved. */
     "CREATE TABLE shares (process INTEGER, end_ms INTEGER, key BLOB, share BLOB,"
-    " PRIMARY KEY (process, end_ms, key)) WITHOUT ROWID;",
+    " PRIMARY KEY (process, end_ms, key)) WITHOUT ROWID;"
+    /* The background responses that await their usage: messages_put_awaited(). */
+    "CREATE TABLE awaited (id INTEGER PRIMARY KEY AUTOINCREMENT, key INTEGER UNIQUE,"
+    " token INTEGER, day INTEGER, call BLOB);",
 };
 
 /* A commit survives the process without a sync. After a power failure, the last ones may be

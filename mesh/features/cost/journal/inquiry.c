@@ -222,6 +222,11 @@ inquiry_put_gaps(const struct inquiry *q, uint64_t since_ms, struct json_out *j)
         survey_put_missing(
             j, gs_slice_str(n->config->node),
             gs_arena_printf(&arena, "cannot read its call journal: %s", q->own.error.text));
+    GS_VEC_EACH(const struct inquiry_answer, a, &q->answers) {
+        if (a->extent.is_behind)
+            survey_put_missing(j, gs_slice_str(a->node),
+                               "cannot write its call journal, so its last calls are missing");
+    }
     if (q->is_cut_short)
         survey_put_missing(j, gs_slice_str(n->config->node), "is stopping, and asks no other node");
     survey_put_failed(q->survey, j);

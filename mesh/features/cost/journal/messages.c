@@ -96,17 +96,17 @@ messages_read_question(struct gs_slice bytes, struct journal_question *out)
 void
 messages_put_extent(struct journal_extent e, struct gs_buf *out)
 {
-    put_number_list((uint64_t[]){ e.begins_ms, e.has_deleted }, 2, out);
+    put_number_list((uint64_t[]){ e.begins_ms, e.has_deleted, e.is_behind }, 3, out);
 }
 
 bool
 messages_take_extent(struct gs_slice *rest, struct journal_extent *out)
 {
-    uint64_t n[2];
+    uint64_t n[3];
 
     if (!take_number_list(rest, n, GS_COUNT(n)))
         return false;
-    *out = (struct journal_extent){ n[0], n[1] != 0 };
+    *out = (struct journal_extent){ n[0], n[1] != 0, n[2] != 0 };
     return true;
 }
 
@@ -124,4 +124,29 @@ messages_take_row(struct gs_slice *rest, struct call_row *out)
     return take_text_list(rest, out->texts, CALL_TEXTS) &&
            take_number_list(rest, out->numbers, CALL_NUMBERS) &&
            take_number_list(rest, out->n, TOTALS) && out->numbers[CALL_KIND] < CALL_KINDS;
+}
+
+void
+messages_put_awaited(const struct background_call *call, struct gs_buf *out)
+{
+    const uint64_t numbers[] = { call->key >> 32, call->key & UINT32_MAX, call->wall_ms,
+                                 call->row != NULL };
+
+    put_number_list(numbers, GS_COUNT(numbers), out);
+    tally_put_bytes(out, call->receipt);
+    if (call->row)
+        messages_put_row(call->row, out);
+}
+
+bool
+messages_take_awaited(struct gs_slice *rest, struct background_call *call)
+{
+    uint64_t n[4];
+
+    if (!take_number_list(rest, n, GS_COUNT(n)) || !tally_take_bytes(rest, &call->receipt))
+        return false;
+    call->key = n[0] << 32 | n[1];
+    call->wall_ms = GS_MIN(n[2], UINT16_MAX * DAY_MS);
+    call->row = n[3] ? call->row : NULL;
+    return !call->row || messages_take_row(rest, call->row);
 }

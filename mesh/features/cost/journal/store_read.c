@@ -100,7 +100,7 @@ put_users(struct database *d, const struct days_question *q, uint64_t seed, stru
 }
 
 void
-store_recover(struct database *d, const struct store_recovery *r, struct gs_buf *out)
+store_recover(struct database *d, struct store_recovery *r, struct gs_buf *out)
 {
     struct statement *s = database_start(
         d, "SELECT " BLOCK_COLUMNS " FROM blocks AS b WHERE process IN"
@@ -127,6 +127,13 @@ store_recover(struct database *d, const struct store_recovery *r, struct gs_buf 
     statement_put_number(s, r->token);
     while (statement_next(s))
         (void)spending_restore(r->spending, statement_bytes(s), r->now_ms);
+    s = database_start(d, "SELECT id, call FROM awaited WHERE id > ? AND token != ? ORDER BY id");
+    statement_put_number(s, r->last_awaited);
+    statement_put_number(s, r->token);
+    while (statement_next(s)) {
+        r->last_awaited = statement_number(s);
+        (void)gs_buf_put_slice(&r->awaited, statement_bytes(s));
+    }
 }
 
 /* ---- runs ---- */
@@ -320,10 +327,10 @@ put_calls(struct database *d, struct gs_slice run, uint64_t seed, struct gs_buf 
 }
 
 void
-store_answer(struct database *d, const struct journal_question *q, uint64_t seed,
+store_answer(struct database *d, const struct journal_question *q, bool is_behind, uint64_t seed,
              struct gs_buf *out)
 {
-    struct journal_extent extent;
+    struct journal_extent extent = { .is_behind = is_behind };
 
     (void)DATABASE_RUN(d, "BEGIN");
     extent.begins_ms =

@@ -164,6 +164,39 @@ add_shares(const struct store_writer *w, struct gs_slice rest)
     }
 }
 
+/* ---- background responses ---- */
+
+void
+store_add_awaited(void *batch, const struct background_call *call)
+{
+    struct gs_buf *out = &((struct store_batch *)batch)->awaited;
+
+    if (!call->row || out->len < JOURNAL_RESPONSE_BYTES) /* it grows only while the disk fails */
+        messages_put_awaited(call, out);
+}
+
+static void
+add_awaited(const struct store_writer *w, struct gs_slice rest)
+{
+    struct call_row row;
+    struct background_call call = { .row = &row };
+
+    for (const char *start = rest.ptr; messages_take_awaited(&rest, &call); start = rest.ptr) {
+        struct statement *s =
+            database_start(w->database, call.row ? "REPLACE INTO awaited VALUES (NULL, ?, ?, ?, ?)"
+                                                 : "DELETE FROM awaited WHERE key = ?");
+
+        statement_put_number(s, call.key);
+        if (call.row) {
+            statement_put_number(s, w->token);
+            statement_put_number(s, call.wall_ms / DAY_MS);
+            statement_put_bytes(s, gs_slice(start, (size_t)(rest.ptr - start)));
+        }
+        (void)statement_next(s);
+        call.row = &row;
+    }
+}
+
 /* ---- deleting ---- */
 
 static bool
@@ -208,6 +241,7 @@ trim_step(const struct store_writer *w)
 
     delete_sums_before(d, day);
     (void)DATABASE_RUN(d, "DELETE FROM days WHERE day < ?", day);
+    (void)DATABASE_RUN(d, "DELETE FROM awaited WHERE day < ?", day);
     if (first < kept)
         delete_calls_before(d, GS_MIN(kept, first + TRIM_STEP_ROWS));
     else if (!is_too_large(w))
@@ -271,6 +305,7 @@ store_write(struct store_writer *w, const struct store_batch *b, uint64_t today)
     GS_VEC_EACH(const struct block_sums, block, &b->blocks)
         add_block(w, block, &room);
     add_shares(w, gs_buf_slice(&b->shares));
+    add_awaited(w, gs_buf_slice(&b->awaited));
     w->until_trim -= GS_MIN(w->until_trim, (uint64_t)b->calls.count + 1);
     if (w->until_trim == 0)
         trim(w, today);
