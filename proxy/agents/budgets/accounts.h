@@ -261,7 +261,7 @@ void accounts_raise(struct spending *s, struct account *a, struct share *share, 
                     uint64_t n);
 /* Tells the watcher of spending_watch(). This process must have a share in the account. */
 void accounts_note_own_change(struct spending *s, struct account *a);
-/* Is the allowance gone for good, and not just until reservations end or estimates are corrected? */
+/* Is the allowance gone for good, and not just until reservations or estimates end? */
 bool accounts_is_used_up(const struct account *a, uint64_t allowance);
 /* Adds to a number of this process's share. */
 void accounts_charge(struct spending *s, struct account *a, unsigned which, uint64_t amount);
