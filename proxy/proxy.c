@@ -361,6 +361,17 @@ proxy_take_spent(struct proxy *p, struct gs_wake *next)
     return spent;
 }
 
+bool
+proxy_has_batch_of_calls(struct proxy *p)
+{
+    bool has_batch;
+
+    (void)pthread_mutex_lock(&p->spent_lock);
+    has_batch = p->calls.count >= JOURNAL_BATCH_ROWS;
+    (void)pthread_mutex_unlock(&p->spent_lock);
+    return has_batch;
+}
+
 struct call_rows
 proxy_take_calls(struct proxy *p, struct gs_wake *next, uint64_t *left_out)
 {
@@ -370,7 +381,7 @@ proxy_take_calls(struct proxy *p, struct gs_wake *next, uint64_t *left_out)
     calls = p->calls;
     *left_out = p->calls_left_out;
     p->calls = (struct call_rows){ 0 };
-    p->calls_wake = next;
+    p->calls_wake = p->calls_batch_wake = next;
     (void)pthread_mutex_unlock(&p->spent_lock);
     return calls;
 }

@@ -236,6 +236,7 @@ struct totals proxy_take_spent(struct proxy *p, struct gs_wake *next);
 /* Likewise takes the rows for the journal, for call_rows_clear(). The next row, or the next change
  * of the totals, wakes `next`. *left_out gets the number of rows that have ever found no room. */
 struct call_rows proxy_take_calls(struct proxy *p, struct gs_wake *next, uint64_t *left_out);
+bool proxy_has_batch_of_calls(struct proxy *p); /* when that becomes true, `next` is woken again */
 
 struct tap_filter { /* which requests a tap shows; an empty member matches any */
     char service[256], ns[64], caller[CALLER_NAME_MAX + 1], method[32];

@@ -2,6 +2,7 @@
  * rate: each client waits for the next free time, sends a request, and counts the response. */
 #include "mesh/demo/load.h"
 
+#include <stdlib.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -82,7 +83,10 @@ choose_user(struct gs_rng *rng)
                                          "bob",   "bob",   "carol", "carol", "dave" };
     struct agent_context context = { "00-tttttttttttttttttttttttttttttttt-0000000000000001-00" };
 
-    gs_rng_hex(rng, context.traceparent + 3, 32); /* each request begins a run */
+    /* Each request begins a run. If the nodes export traces, they do that, and sample. */
+    gs_rng_hex(rng, context.traceparent + 3, 32);
+    if (getenv("OTEL_EXPORTER_OTLP_ENDPOINT") || getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"))
+        context.traceparent[0] = '\0';
     (void)snprintf(context.baggage, sizeof(context.baggage), "user.id=%s",
                    users[gs_rng_below(rng, GS_COUNT(users))]);
     return context;

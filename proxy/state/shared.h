@@ -117,9 +117,9 @@ struct proxy {
     pthread_mutex_t spent_lock;
     struct totals spent;        /* what was spent on models since the last proxy_take_spent() */
     struct gs_wake *spent_wake; /* see proxy_take_spent() */
-    struct call_rows calls;     /* spent_lock also protects these three; see proxy_take_calls() */
+    struct call_rows calls;     /* spent_lock also protects these; see proxy_take_calls() */
     uint64_t calls_left_out;
-    struct gs_wake *calls_wake;
+    struct gs_wake *calls_wake, *calls_batch_wake;
     /* The pairs of endpoint and model that reject a request in which the node asks for token usage
      * (agents/models/prompt.c). Each item packs the upper half of the pair's hash, and the second
      * at which the item expires. */

@@ -687,6 +687,7 @@ def test_the_messages_of_a_socket_leave_no_memory_behind(mesh):
             for _ in range(32):
                 app.socket.sendall(frame(billed) * 300)
                 assert [read_frame(c) for _ in range(300)][-1] == billed
+                n.api("GET", "run?id=" + "1" * 32)  # then no row waits for the journal
             sizes.append(n.counter("process_resident_memory_bytes"))
     assert sizes[-1] - sizes[0] < 1 << 20  # the names alone would take 3 MB
     wait_for("the calls of that tier", lambda: n.json("cost", "--since", "2d")["tiers"])

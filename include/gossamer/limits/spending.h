@@ -120,6 +120,7 @@
 #define JOURNAL_TABLES_BYTES (232u << 20)
 /* Calls that may wait for the journal's next commit. Further ones are only in the totals. */
 #define JOURNAL_QUEUED_MAX 16384
+#define JOURNAL_BATCH_ROWS 256 /* so many waiting calls are committed at once, to save memory */
 #define JOURNAL_PROCESSES 16   /* earlier processes of a node whose spending the journal restores */
 #define JOURNAL_RUNS_LISTED 50 /* runs that `cost --by run` lists */
 #define JOURNAL_CANDIDATES 128 /* runs that each node proposes for that list */

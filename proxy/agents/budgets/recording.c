@@ -142,6 +142,8 @@ recording_add(struct proxy *p, const struct call_row *row, struct gs_slice date)
     if ((fits = p->calls.count < JOURNAL_QUEUED_MAX))
         *GS_VEC_PUSH(&p->calls) = copy;
     p->calls_left_out += !fits;
+    if (p->calls.count == JOURNAL_BATCH_ROWS)
+        wake(&p->calls_batch_wake);
     wake(&p->calls_wake);
     (void)pthread_mutex_unlock(&p->spent_lock);
     if (!fits)

@@ -273,7 +273,10 @@ on_news(void *journal)
 {
     struct call_journal *j = journal;
 
-    gs_loop_arm_once(j->o.node->loop, &j->timer, COMMIT_MS);
+    if (j->o.node->proxy && proxy_has_batch_of_calls(j->o.node->proxy) && !j->error.text[0])
+        start_commit(j);
+    else
+        gs_loop_arm_once(j->o.node->loop, &j->timer, COMMIT_MS);
 }
 
 static void
