@@ -17,7 +17,7 @@ struct prompt_rates;
  * be used up. Returns REASON_NONE, or REASON_DENIED and sets *details. */
 enum reason billing_check_prices(struct exchange *x, const char **details);
 /* Likewise refuses audio, pictures or a dear tier if the model's prices lack that rate. `model` is
- * as for cost_likely_price(). */
+ * as for cost_likely_nanos(). */
 enum reason billing_check_rates(struct exchange *x, const char *model,
                                 const struct prompt_rates *rates, const char **details);
 /* Call it before the first attempt. Returns REASON_NONE if the call is admitted. Otherwise it

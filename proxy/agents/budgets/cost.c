@@ -12,6 +12,7 @@
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/tokens.h"
+#include "proxy/upstream/balance.h"
 
 struct priced {
     uint64_t exact, estimated; /* costs, in billionths of the currency unit */
@@ -277,27 +278,87 @@ cost_for_budgets(struct exchange *x, const struct model_use *u)
     return cost_at(p ?: &assumed, u);
 }
 
-/* Before the first attempt no endpoint is chosen, so this assumes the first one of the subset. */
-static const struct price *
-likely_standard_price(struct exchange *x, const char *model)
-{
-    const struct subset *s = x->root && x->retries.attempts == 0 ? x->route.subset : NULL;
-    const struct endpoint *e = s && s->count > 0 ? s->endpoints[0] : NULL;
+/* ---- before the response ---- */
 
-    if (!s || !x->model)
-        return find_price(x, &(struct model_use){ model ?: "" });
-    return look_up(x->worker,
-                   e && e->origin && e->origin->is_target ? e->origin->name
-                                                          : x->route.service->name,
-                   model_names_at(e, x->model->name), NULL);
+/* Goes through the places at which a call may be billed. To start, set `x` and `model`. */
+struct places {
+    struct exchange *x;
+    const char *model; /* as for cost_likely_nanos() */
+    uint32_t next;
+    struct gs_slice target, name; /* the current place, and the model's name there */
+};
+
+static bool
+is_target(const struct endpoint *e)
+{
+    return e->origin && e->origin->is_target;
 }
 
-const struct price *
-cost_likely_price(struct exchange *x, const char *model)
+/* Until the response begins, a failover may lead to any target that serves the model. Other
+ * endpoints are all billed under the name of their service. */
+static bool
+next_place(struct places *p)
 {
-    const struct price *p = likely_standard_price(x, model);
+    struct exchange *x = p->x;
+    const struct subset *s = x->root && x->result.status == 0 ? x->route.subset : NULL;
+    struct gs_slice asked = s && x->model ? x->model->name : GS_SLICE_NONE;
+    bool is_first = p->next == 0;
 
-    return p && x->body.rates ? prices_at_tier(p, &x->body.rates->tier) ?: p : p;
+    while (s && p->next < s->count && is_target(s->endpoints[p->next])) {
+        const struct endpoint *e = s->endpoints[p->next++];
+
+        if (s->count > 1 && !endpoint_serves(e, x->model))
+            continue;
+        p->target = e->origin->name;
+        p->name = asked.ptr ? model_names_at(e, asked)
+                            : model_of(x, &(struct model_use){ p->model ?: "" });
+        return true;
+    }
+    if (!is_first)
+        return false;
+    p->next = UINT32_MAX;
+    p->target =
+        asked.ptr && x->retries.attempts == 0 ? x->route.service->name : recording_provider_of(x);
+    p->name = asked.ptr ? asked : model_of(x, &(struct model_use){ p->model ?: "" });
+    return true;
+}
+
+uint64_t
+cost_likely_nanos(struct exchange *x, const char *model, struct billed_tokens call)
+{
+    uint64_t most = 0;
+
+    for (struct places at = { x, model }; next_place(&at);) {
+        const struct price *p = look_up(x->worker, at.target, at.name, NULL);
+        uint64_t nanos;
+
+        p = p ?: &x->worker->root->prices->highest;
+        p = x->body.rates ? prices_at_tier(p, &x->body.rates->tier) ?: p : p;
+        nanos = prices_nanos(p, call);
+        most = GS_MAX(most, nanos);
+    }
+    return most;
+}
+
+static bool
+is_dearer(const struct price *p, const struct price *than)
+{
+    return p->usual[PRICE_INPUT] + p->usual[PRICE_OUTPUT] >
+           than->usual[PRICE_INPUT] + than->usual[PRICE_OUTPUT];
+}
+
+/* Returns NULL if the model has a price at none of its places. */
+static const struct price *
+dearest_price(struct exchange *x, const char *model)
+{
+    const struct price *dearest = NULL;
+
+    for (struct places at = { x, model }; next_place(&at);) {
+        const struct price *p = look_up(x->worker, at.target, at.name, NULL);
+
+        dearest = p && (!dearest || is_dearer(p, dearest)) ? p : dearest;
+    }
+    return dearest;
 }
 
 const char *
@@ -305,7 +366,7 @@ cost_find_missing_rate(struct exchange *x, const char *model, const struct promp
                        unsigned *kind)
 {
     bool is_cheap = prices_tier_is_cheap(&rates->tier);
-    const struct price *p = rates->extras || !is_cheap ? likely_standard_price(x, model) : NULL;
+    const struct price *p = rates->extras || !is_cheap ? dearest_price(x, model) : NULL;
     const struct price *at_tier = p ? prices_at_tier(p, &rates->tier) : NULL;
     unsigned lacking = p ? prices_lacking(at_tier ?: p, rates->extras) : 0;
 

@@ -51,11 +51,11 @@ void cost_count_unknown(struct exchange *x);
 struct spending_cost cost_at(const struct price *p, const struct model_use *u);
 /* What to charge to budgets for this use. For a model without a price, see prices_assume(). */
 struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use *u);
-/* The price that the call will probably have, or NULL. If `model` is NULL, the request's model is
- * used. The snapshot must have prices. */
-const struct price *cost_likely_price(struct exchange *x, const char *model);
+/* What these tokens cost at the dearest target that may get the call. `model` may be NULL, and
+ * counts only if the request names none. The snapshot must have prices. */
+uint64_t cost_likely_nanos(struct exchange *x, const char *model, struct billed_tokens call);
 /* Returns the field of a Pricing item that the model lacks for these rates, such as "audio.output",
  * and sets *kind to the enum uncounted that admits the call without it. Returns NULL if no rate is
- * missing, or if the model has no price at all. `model` is as for cost_likely_price(). */
+ * missing, or if the model has no price at all. `model` is as for cost_likely_nanos(). */
 const char *cost_find_missing_rate(struct exchange *x, const char *model,
                                    const struct prompt_rates *rates, unsigned *kind);

@@ -50,10 +50,9 @@ reservation_unseen_output(const struct exchange *x)
 static struct spending_amount
 cost_of(struct exchange *x, const char *model, struct billed_tokens call)
 {
-    const struct price_table *t = x->worker->root->prices;
-    const struct price *p = t ? cost_likely_price(x, model) ?: &t->highest : NULL;
+    uint64_t nanos = x->worker->root->prices ? cost_likely_nanos(x, model, call) : 0;
 
-    return (struct spending_amount){ billed_sum(call), p ? prices_nanos(p, call) : 0 };
+    return (struct spending_amount){ billed_sum(call), nanos };
 }
 
 struct spending_amount

@@ -1,0 +1,67 @@
+"""What a call reserves in a budget of money, and what ends its wait."""
+
+import contextlib
+import json
+import threading
+
+import pytest
+
+from lib import http1
+from lib.gossamer import manifest
+from lib.wait import DEADLINE_S, wait_for
+from test_cost import budgets, pricing, used
+from test_providers import JSON, response
+
+PRICES = pricing(
+    {"names": ["m"], "input": 0, "output": 100, "tiers": [{"name": "priority", "input": 0, "output": 200}]},
+    {"names": ["small-1"], "input": 0, "output": 10},
+    {"names": ["small-2"], "input": 0, "output": 20},
+    {"names": ["dearest"], "input": 0, "output": 1000},
+    {"names": ["*"], "target": "own", "input": 0, "output": 1},
+)
+
+
+@pytest.fixture
+def slow(mesh):
+    """A provider that responds to one call for each .turns.release(), as the model .model and with no tokens."""
+
+    def do(stream, m, _):
+        app.calls.append(stream.body(m))
+        app.turns.acquire(timeout=DEADLINE_S)
+        with contextlib.suppress(OSError):
+            stream.sock.sendall(response({"model": app.model, "usage": {"prompt_tokens": 1, "completion_tokens": 0}}))
+        return False
+
+    app = mesh.app("provider")
+    app.calls, app.turns, app.model, app._do_v1 = [], threading.Semaphore(0), "m", do
+    app.url = f"http://{app.address}"
+    with contextlib.ExitStack() as app.clients:
+        yield app
+        app.turns.release(100)
+
+
+def start(mesh, slow, *more, cost=1, targets=None):
+    n = mesh.node(external=[{"name": "llm", "targets": targets or [slow.url]}])
+    mesh.apply(n, PRICES, budgets({"name": "all", "cost": cost}), *more)
+    return n
+
+
+def send(n, slow, model, **more):
+    """Its 10,000 tokens cost a hundredth of the model's price."""
+    body = json.dumps({"model": model, "max_tokens": 10000, **more}).encode()
+    slow.clients.enter_context(n.client()).send(
+        http1.request("POST", "/v1/chat/completions", host="llm", fields=JSON, body=body)
+    )
+
+
+def wait_reserved(n, slow, calls, amount):
+    wait_for(f"{calls} calls that reserve {amount}", lambda: len(slow.calls) == calls and used(n) == [amount])
+
+
+@pytest.mark.parametrize("serves, amount", [({"serves": ["llama*"]}, 2), ({}, 2), ({"models": {"m": "dearest"}}, 10)])
+def test_a_call_reserves_at_the_dearest_target_that_may_serve_it(mesh, slow, serves, amount):
+    first = {"name": "other" if "models" in serves else "own", "url": slow.url, **serves}
+    excluded = {"name": "third", "url": slow.url + "/3", "serves": ["x"], "models": {"*": "dearest"}}
+    n = start(mesh, slow, cost=100, targets=[first, {"name": "vendor", "url": slow.url + "/v1"}, excluded])
+    send(n, slow, "m", **({} if "models" in serves else {"service_tier": "priority"}))
+    wait_reserved(n, slow, 1, amount)
