@@ -62,6 +62,7 @@ proxy_sources = files(
     'accept/peer.c',
     'accept/shed.c',
     'agents/budgets/accounts.c',
+    'agents/budgets/aliases.c',
     'agents/budgets/background.c',
     'agents/budgets/billing.c',
     'agents/budgets/call_row.c',

@@ -11,6 +11,7 @@
 #include <gossamer/limits/services.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/budgets/aliases.h"
 #include "proxy/agents/budgets/background.h"
 #include "proxy/agents/budgets/unknown_paths.h"
 #include "proxy/agents/calls/handles.h"
@@ -36,6 +37,7 @@ free_parts(struct proxy *p)
     handles_free(p->handles);
     background_free(p->background);
     unknown_paths_free(p->unknown_callers);
+    aliases_free(p->aliases);
     siblings_free(p->siblings);
     loads_free(p->loads);
     gs_free(p->traits);
@@ -131,6 +133,7 @@ proxy_new(const struct proxy_options *o)
     p->counted = gs_calloc(ROLLOUT_KEYS_MAX, sizeof(*p->counted));
     p->background = background_new();
     p->unknown_callers = unknown_paths_new();
+    p->aliases = aliases_new();
     p->handles = handles_new(o->seed);
     handles_on_change(p->handles, snapshot_hub_wake, o->hub);
     p->siblings = siblings_new();

@@ -192,6 +192,8 @@ enum spending_verdict spending_reserve_or_wait(struct spending_charge *c,
                                                struct spending_amount call, void (*wake)(void *arg),
                                                void *arg);
 enum spending_verdict spending_verdict(const struct spending_charge *c); /* takes no lock */
+/* Lowers the reservations of an admitted call to this amount, where they are higher. */
+void spending_lower(struct spending_charge *c, struct spending_amount call);
 
 struct spending_refusal {
     enum spending_state state;  /* SPENDING_LEFT: the call is admitted after all */

@@ -110,6 +110,7 @@ struct exchange_route { /* destination of a request */
     bool counts_tokens;
     /* The budgets have admitted the request before its prompt was complete. */
     bool is_unreserved;
+    bool is_price_assumed;  /* its reservation is for a model without a price */
     bool has_turn;          /* see proxy/agents/budgets/unknown_paths.h */
     bool inbound;           /* the request is from another node, which has applied the rules */
     uint8_t holder;         /* enum holder_side; exchange_begin() sets TO_HOLDER itself */

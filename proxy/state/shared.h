@@ -98,6 +98,7 @@ struct proxy {
     struct handles *handles;
     struct background *background;
     struct unknown_callers *unknown_callers;
+    struct aliases *aliases;
     struct siblings *siblings;
     struct loads *loads; /* of the instances that have models or slots; see inference/load.h */
     pthread_mutex_t cards_lock;

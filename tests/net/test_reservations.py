@@ -65,3 +65,44 @@ def test_a_call_reserves_at_the_dearest_target_that_may_serve_it(mesh, slow, ser
     n = start(mesh, slow, cost=100, targets=[first, {"name": "vendor", "url": slow.url + "/v1"}, excluded])
     send(n, slow, "m", **({} if "models" in serves else {"service_tier": "priority"}))
     wait_reserved(n, slow, 1, amount)
+
+
+def test_a_model_without_a_price_reserves_like_its_family(mesh, slow):
+    n = start(mesh, slow, cost=100)
+    send(n, slow, "small-3")
+    wait_reserved(n, slow, 1, 0.2)
+    send(n, slow, "unknown")
+    wait_reserved(n, slow, 2, 10.2)
+
+
+def wait_waiting(n, calls):
+    wait_for(
+        f"{calls} waiting calls",
+        lambda: json.dumps(n.api("GET", "open-requests")).count("to leave room in a budget") == calls,
+    )
+
+
+def test_an_alias_reserves_like_the_dearest_model_that_has_responded_to_it(mesh, slow):
+    n = start(mesh, slow)
+    for _ in range(4):
+        send(n, slow, "alias")
+    wait_waiting(n, 3)
+    slow.model = "small-2"
+    slow.turns.release()
+    wait_reserved(n, slow, 4, 0.6)
+    slow.model = "small-1"
+    slow.turns.release(3)
+    wait_reserved(n, slow, 4, 0)
+    send(n, slow, "alias")
+    wait_reserved(n, slow, 5, 0.2)
+
+
+def test_a_form_reserves_for_its_model(mesh, slow):
+    n = start(mesh, slow)
+    body = b'--b\r\nContent-Disposition: form-data; name="model"\r\n\r\nsmall-1\r\n--b--\r\n'
+    fields = [("Content-Type", "multipart/form-data; boundary=b")]
+    for _ in range(2):
+        slow.clients.enter_context(n.client()).send(
+            http1.request("POST", "/v1/images/edits", host="llm", fields=fields, body=body)
+        )
+    wait_reserved(n, slow, 2, 2 * 0.16384)

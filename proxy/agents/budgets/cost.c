@@ -7,6 +7,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/spending.h>
 
+#include "proxy/agents/budgets/aliases.h"
 #include "proxy/agents/budgets/recording.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/model_read.h"
@@ -264,6 +265,40 @@ cost_at(const struct price *p, const struct model_use *u)
                                    .estimated = { billed_sum(u->estimated), cost.estimated } };
 }
 
+static bool
+is_dearer(const struct price *p, const struct price *than)
+{
+    return p->usual[PRICE_INPUT] + p->usual[PRICE_OUTPUT] >
+           than->usual[PRICE_INPUT] + than->usual[PRICE_OUTPUT];
+}
+
+/* Returns 0 if the request names no model. */
+static uint64_t
+alias_of(const struct exchange *x)
+{
+    struct gs_slice name = x->model ? x->model->name : GS_SLICE_NONE;
+
+    return name.len > 0 ? gs_hash(name.ptr, name.len, x->worker->opts->seed ^ x->service_id) : 0;
+}
+
+/* A router's name leads to several models, so the dearest one stays. A target that has a price for
+ * the name shows nothing about those that have none. */
+static void
+learn_alias(struct exchange *x, const char *model, const struct price *p)
+{
+    struct aliases *all = x->worker->proxy->aliases;
+    uint64_t key = alias_of(x);
+    char former[STAT_MODEL_BYTES];
+    struct price assumed;
+
+    if (key == 0 || find_price(x, &(struct model_use){ "" }))
+        return;
+    if (!aliases_find(all, key, former) ||
+        is_dearer(p, look_up(x->worker, recording_provider_of(x), gs_slice_str(former), &assumed)
+                         ?: &assumed))
+        aliases_put(all, key, model);
+}
+
 struct spending_cost
 cost_for_budgets(struct exchange *x, const struct model_use *u)
 {
@@ -275,6 +310,8 @@ cost_for_budgets(struct exchange *x, const struct model_use *u)
     /* Only the response's name counts for the family, because the caller chooses the other. */
     if (t && !p && !u->model[0])
         assumed = t->highest;
+    if (t && x->route.is_price_assumed && u->model[0])
+        learn_alias(x, u->model, p ?: &assumed);
     return cost_at(p ?: &assumed, u);
 }
 
@@ -323,28 +360,37 @@ next_place(struct places *p)
     return true;
 }
 
+/* The result may be in `assumed`. */
+static const struct price *
+likely_price(const struct places *at, struct price *assumed)
+{
+    struct exchange *x = at->x;
+    const struct price *p = look_up(x->worker, at->target, at->name, assumed);
+    char model[STAT_MODEL_BYTES];
+
+    if (p)
+        return p;
+    x->route.is_price_assumed = true;
+    if (aliases_find(x->worker->proxy->aliases, alias_of(x), model))
+        p = look_up(x->worker, at->target, gs_slice_str(model), assumed);
+    return p ?: assumed;
+}
+
 uint64_t
 cost_likely_nanos(struct exchange *x, const char *model, struct billed_tokens call)
 {
     uint64_t most = 0;
 
     for (struct places at = { x, model }; next_place(&at);) {
-        const struct price *p = look_up(x->worker, at.target, at.name, NULL);
+        struct price assumed GS_UNINITIALIZED;
+        const struct price *p = likely_price(&at, &assumed);
         uint64_t nanos;
 
-        p = p ?: &x->worker->root->prices->highest;
         p = x->body.rates ? prices_at_tier(p, &x->body.rates->tier) ?: p : p;
         nanos = prices_nanos(p, call);
         most = GS_MAX(most, nanos);
     }
     return most;
-}
-
-static bool
-is_dearer(const struct price *p, const struct price *than)
-{
-    return p->usual[PRICE_INPUT] + p->usual[PRICE_OUTPUT] >
-           than->usual[PRICE_INPUT] + than->usual[PRICE_OUTPUT];
 }
 
 /* Returns NULL if the model has a price at none of its places. */

@@ -52,7 +52,8 @@ struct spending_cost cost_at(const struct price *p, const struct model_use *u);
 /* What to charge to budgets for this use. For a model without a price, see prices_assume(). */
 struct spending_cost cost_for_budgets(struct exchange *x, const struct model_use *u);
 /* What these tokens cost at the dearest target that may get the call. `model` may be NULL, and
- * counts only if the request names none. The snapshot must have prices. */
+ * counts only if the request names none. The snapshot must have prices. A name without a price
+ * counts as the model that has responded to it before, or else as in prices_assume(). */
 uint64_t cost_likely_nanos(struct exchange *x, const char *model, struct billed_tokens call);
 /* Returns the field of a Pricing item that the model lacks for these rates, such as "audio.output",
  * and sets *kind to the enum uncounted that admits the call without it. Returns NULL if no rate is

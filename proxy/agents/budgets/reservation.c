@@ -4,15 +4,15 @@
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/budgets/cost.h"
+#include "proxy/agents/models/watch.h"
 #include "proxy/agents/read/api_paths.h"
+#include "proxy/agents/read/form_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/route/rate.h"
 
 static uint64_t
-output_limit(const struct exchange *x)
+output_limit(const struct exchange *x, const struct api_path *path)
 {
-    const struct api_path *path = api_path_of(x->head.path);
-
     if ((path->traits & API_NO_OUTPUT) || path->kind == LLM_PATH_NO_PROMPT)
         return 0;
     return x->body.facts && x->body.facts->output_limit > 0 ? x->body.facts->output_limit
@@ -22,14 +22,18 @@ output_limit(const struct exchange *x)
 struct billed_tokens
 reservation_tokens(const struct exchange *x)
 {
+    const struct api_path *path = api_path_of(x->head.path);
     bool is_small = billing_is_upload(&x->head) || billing_of(&x->head) == BILLING_FREE;
     uint64_t prompt = is_small ? 0 : estimate_tokens(&x->body.prompt, x->result.received);
-    struct billed_tokens call = { .n = {
-                                      [PRICE_INPUT] = prompt, [PRICE_OUTPUT] = output_limit(x) } };
+    struct billed_tokens call = {
+        .n = { [PRICE_INPUT] = prompt, [PRICE_OUTPUT] = output_limit(x, path) }
+    };
     unsigned extras = x->body.rates ? x->body.rates->extras : 0;
 
     if (extras >> EXTRA_AUDIO_OUTPUT & 1)
         call.extras[EXTRA_AUDIO_OUTPUT] = (uint32_t)call.n[PRICE_OUTPUT];
+    if (path->traits & API_PICTURES)
+        call.extras[EXTRA_IMAGE_OUTPUT] = (uint32_t)call.n[PRICE_OUTPUT];
     return call;
 }
 
@@ -44,7 +48,8 @@ reservation_unseen_output(const struct exchange *x)
     if (!x->request_ended || x->attempt.connected_ns < x->attempt.started_ns ||
         x->attempt.held_for != WAIT_NONE || (x->body.facts && x->body.facts->is_streamed))
         return 0;
-    return GS_MIN(ms * SPENDING_TOKENS_PER_SECOND / 1000, output_limit(x));
+    return GS_MIN(ms * SPENDING_TOKENS_PER_SECOND / 1000,
+                  output_limit(x, api_path_of(x->head.path)));
 }
 
 static struct spending_amount
@@ -63,6 +68,15 @@ cost_of_prompt(struct exchange *x, const char *model, uint64_t tokens)
                        .n = { [PRICE_INPUT] = tokens, [PRICE_OUTPUT] = SPENDING_OUTPUT_TOKENS } });
 }
 
+/* A later part of a form could name another model, so its model counts only once it is whole. */
+static struct spending_amount
+cost_of_request(struct exchange *x, bool is_whole)
+{
+    const struct form *f = is_whole && x->llm ? x->llm->form : NULL;
+
+    return cost_of(x, f ? form_read_model(f) : NULL, reservation_tokens(x));
+}
+
 static void
 wake(void *worker)
 {
@@ -77,7 +91,7 @@ reservation_ask(struct exchange *x)
     if (!head_has_body(&x->head) || billing_is_free(&x->head, x->route.service))
         return SPENDING_ADMITTED;
     x->route.is_unreserved = !x->request_ended && !leaves && !billing_is_upload(&x->head);
-    return spending_reserve_or_wait(x->route.charge, cost_of(x, NULL, reservation_tokens(x)), wake,
+    return spending_reserve_or_wait(x->route.charge, cost_of_request(x, x->request_ended), wake,
                                     x->worker);
 }
 
@@ -98,6 +112,9 @@ reservation_finish(struct exchange *x)
     struct spending_refusal why = spending_stop_waiting(x->route.charge);
     struct step_result result;
 
+    /* While the call has waited, a response may have shown which model its name stands for. */
+    if (why.state == SPENDING_LEFT && x->route.is_price_assumed)
+        spending_lower(x->route.charge, cost_of_request(x, x->request_ended));
     if (why.state == SPENDING_LEFT)
         return step_then(THEN_NEXT);
     result = refuse(x, why);
@@ -116,11 +133,15 @@ billing_on_body_end(struct exchange *x)
 {
     bool awaits_response =
         gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_SENT) || gs_fsm_is(&x->fsm, X_PAUSED);
+    struct spending_amount call;
     const char *budget;
 
     if (spending_verdict(x->route.charge) != SPENDING_ADMITTED)
         return NULL;
-    budget = spending_reserve(x->route.charge, cost_of(x, NULL, reservation_tokens(x)));
+    call = cost_of_request(x, true);
+    budget = spending_reserve(x->route.charge, call);
+    if (x->route.is_price_assumed)
+        spending_lower(x->route.charge, call);
     if (!budget || !x->route.is_unreserved || !awaits_response)
         return NULL;
     return refuse(x, (struct spending_refusal){ SPENDING_RESERVED, budget }).details;

@@ -175,6 +175,28 @@ waiting_on_charge(struct spending *s, const struct reservation *r, uint64_t char
 }
 
 static void
+release(struct spending *s, struct reservation *r, uint64_t less)
+{
+    accounts_charge(s, r->account, RELEASED, less);
+    accounts_note_news(s, r->account, less, r->allowance);
+    waiting_on_charge(s, r, 0, less);
+    r->amount -= less;
+}
+
+void
+spending_lower(struct spending_charge *c, struct spending_amount call)
+{
+    pthread_mutex_lock(&c->of->lock);
+    for (struct reservation *r = c->items; r < c->items + c->count; r++) {
+        if (r->counts_tokens && r->amount > amount_for(r, call))
+            release(c->of, r, r->amount - amount_for(r, call));
+    }
+    for (const struct reservation *r = c->items; r < c->items + c->count; r++)
+        waiting_serve(c->of, r->account);
+    pthread_mutex_unlock(&c->of->lock);
+}
+
+static void
 reserve_all(struct spending_charge *c, struct spending_amount call)
 {
     for (struct reservation *r = c->items; r < c->items + c->count; r++) {
@@ -212,12 +234,8 @@ static void
 withdraw(struct spending_charge *c)
 {
     for (struct reservation *r = c->items; r < c->items + c->count; r++) {
-        if (!r->counts_tokens)
-            continue;
-        accounts_charge(c->of, r->account, RELEASED, r->amount);
-        accounts_note_news(c->of, r->account, r->amount, r->allowance);
-        count_untold(c->of, r, 0, r->amount);
-        r->amount = 0;
+        if (r->counts_tokens)
+            release(c->of, r, r->amount);
     }
     c->is_tentative = false;
 }
