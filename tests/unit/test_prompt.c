@@ -347,6 +347,16 @@ a_request_shows_which_rates_it_needs(void **state)
         { "{'generationConfig':{'responseModalities':['IMAGE']}}", "", 1U << EXTRA_IMAGE_OUTPUT },
         { "{'messages':[{'content':[{'type': 'input_audio'}]}]}", "", 1U << EXTRA_AUDIO_INPUT },
         { "{'contents':[{'inlineData':{'mimeType':'audio/wav'}}]}", "", 1U << EXTRA_AUDIO_INPUT },
+        { "{'tools':[{}],'contents':[{'parts':[{'text':'a\\\\'},{'file_data':{'mime_type' : "
+          "'audio/wav'}}]}]}",
+          "", 1U << EXTRA_AUDIO_INPUT },
+        { "{'response':{'input':[{'content':[{'type':'input_audio'}]}]}}", "",
+          1U << EXTRA_AUDIO_INPUT },
+        { "{'realtimeInput':{'audio':{'mimeType':'audio/pcm'}}}", "", 1U << EXTRA_AUDIO_INPUT },
+        { "{'messages':[{'content':[{'input':{'content':{'mimeType':'audio/wav'}}}]}]}", "", 0 },
+        { "{'contents':[{'parts':[{'functionResponse':{'response':{'mime_type':'audio/wav'}}}]}]}",
+          "", 0 },
+        { "{'contents':[{'parts':[{'functionCall':{'args':{'type':'input_audio'}}}]}]}", "", 0 },
         { "{'input':'write \\'type\\': \\'input_audio\\'','tools':[{'enum':['audio/wav']}]}", "",
           0 },
     };

@@ -6,6 +6,7 @@
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/read/api_paths.h"
+#include "proxy/agents/read/json_scan.h"
 #include "proxy/agents/read/mcp_read.h"
 
 #define ASKED "\"include_usage\":true"
@@ -316,17 +317,66 @@ read_rates_of(const struct mcp_part *member, struct prompt_rates *r)
     }
 }
 
-/* Does the JSON have a member whose key ends like `key`, and whose value begins like `value`? `key`
- * ends with its quote, so the same words inside a text, where a quote is escaped, do not match. */
+/* May a part of a prompt be inside this member? Others, such as the arguments and results of tools,
+ * hold the application's own JSON. Deeper in a body, "input" and "response" are such members. */
 static bool
-has_member(struct gs_slice json, struct gs_slice key, struct gs_slice value)
+leads_to_parts(struct gs_slice key, size_t depth)
 {
-    for (const char *at; json.len > 0 && (at = memmem(json.ptr, json.len, key.ptr, key.len));) {
-        json = gs_slice_from(json, (size_t)(at - json.ptr) + key.len);
-        while (json.len > 0 && (json.ptr[0] == ':' || (unsigned char)json.ptr[0] <= ' '))
-            json = gs_slice_from(json, 1);
-        if (gs_slice_starts(json, value))
-            return true;
+    static const char *const names[] = {
+        "messages",       "content",      "item",    "contents",           "parts",
+        "inline_data",    "file_data",    "request", "system_instruction", "function_response",
+        "realtime_input", "media_chunks", "audio",   "client_content",     "turns"
+    };
+
+    return GS_ANY(i, GS_COUNT(names), is_alike(key, names[i])) ||
+           (depth <= 2 && (is_alike(key, "input") || is_alike(key, "response")));
+}
+
+/* OpenAI marks a part by its "type", and Google by its "mimeType". */
+static bool
+marks_audio(struct gs_slice key, struct gs_slice value)
+{
+    return gs_slice_starts(value, GS_SLICE("audio/"))
+               ? is_alike(key, "mime_type")
+               : gs_slice_eq(value, GS_SLICE("input_audio")) && is_alike(key, "type");
+}
+
+/* `p` is behind the opening quote. The text may be cut off. */
+static struct gs_slice
+string_at(const char *p, const char *end)
+{
+    const char *at = p;
+
+    while ((at = json_scan_text(at, end)) < end && *at != '"')
+        at += *at == '\\' && end - at > 1 ? 2 : 1;
+    return gs_slice(p, (size_t)(at - p));
+}
+
+/* One pass, because mcp_read_next() would read megabytes of audio again at each level. */
+static bool
+has_audio_part(struct gs_slice json)
+{
+    struct gs_slice text = GS_SLICE_NONE, key = GS_SLICE_NONE;
+    size_t depth = 0, foreign = 0; /* the depth at which the application's JSON begins, or 0 */
+
+    for (size_t at = 0; at < json.len; at++) {
+        char c = json.ptr[at];
+
+        if (c == '"') {
+            text = string_at(json.ptr + at + 1, json.ptr + json.len);
+            at += text.len + 1;
+            if (foreign == 0 && key.ptr && marks_audio(key, text))
+                return true;
+        } else if (c == '{' || c == '[') {
+            if (foreign == 0 && key.ptr && !leads_to_parts(key, depth))
+                foreign = depth + 1;
+            depth++;
+        } else if ((c == '}' || c == ']') && depth > 0) {
+            foreign = foreign == depth ? 0 : foreign;
+            depth--;
+        }
+        if ((unsigned char)c > ' ')
+            key = c == ':' ? text : GS_SLICE_NONE;
     }
     return false;
 }
@@ -339,10 +389,8 @@ prompt_read_rates(struct gs_slice body, const struct mcp_outline *outline)
 
     while (mcp_read_next(&p) && !p.is_broken)
         read_rates_of(&p, &r);
-    /* OpenAI's part of a message, and Google's "mimeType" or "mime_type". */
-    if (has_member(body, GS_SLICE("\"type\""), GS_SLICE("\"input_audio\"")) ||
-        has_member(body, GS_SLICE("mimeType\""), GS_SLICE("\"audio/")) ||
-        has_member(body, GS_SLICE("mime_type\""), GS_SLICE("\"audio/")))
+    if ((gs_slice_contains(body, "\"input_audio\"") || gs_slice_contains(body, "\"audio/")) &&
+        has_audio_part(body))
         r.extras |= 1U << EXTRA_AUDIO_INPUT;
     return r;
 }
