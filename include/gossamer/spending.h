@@ -192,6 +192,10 @@ enum spending_verdict spending_reserve_or_wait(struct spending_charge *c,
                                                struct spending_amount call, void (*wake)(void *arg),
                                                void *arg);
 enum spending_verdict spending_verdict(const struct spending_charge *c); /* takes no lock */
+/* Call it for a call that waits, if it may be the second pass of a call in flight, which cannot end
+ * before it. In accounts that callers share, it then waits only for this process's other such
+ * calls. Returns the new verdict. */
+enum spending_verdict spending_set_nested(struct spending_charge *c);
 /* Lowers the reservations of an admitted call to this amount, where they are higher. */
 void spending_lower(struct spending_charge *c, struct spending_amount call);
 

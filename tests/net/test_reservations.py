@@ -2,13 +2,15 @@
 
 import contextlib
 import json
+import subprocess
+import sys
 import threading
 
 import pytest
 
 from lib import http1
-from lib.gossamer import manifest
-from lib.wait import DEADLINE_S, wait_for
+from lib.gossamer import manifest, service
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
 from test_cost import budgets, pricing, used
 from test_providers import JSON, response
 
@@ -106,3 +108,29 @@ def test_a_form_reserves_for_its_model(mesh, slow):
             http1.request("POST", "/v1/images/edits", host="llm", fields=fields, body=body)
         )
     wait_reserved(n, slow, 2, 2 * 0.16384)
+
+
+def test_a_call_through_a_gateway_does_not_wait_for_itself(mesh, slow):
+    def pass_on(stream, m, _):
+        script = (
+            "import sys, urllib.request as r\n"
+            "fields = {'content-type': 'application/json', 'x-gateway': '1'}\n"
+            "r.urlopen(r.Request('http://llm/v1/chat/completions', sys.stdin.buffer.read(), fields))"
+        )
+        command = [BIN, "exec", "--socket", n.socket, "--as", "gateway", "--", sys.executable, "-c", script]
+        done = subprocess.run(command, input=bytes(stream.body(m).body), env=environment(), timeout=DEADLINE_S)
+        stream.sock.sendall(response({"model": "m", "exit": done.returncode}))
+        return False
+
+    gateway = mesh.app("gateway")
+    gateway._do_v1 = pass_on
+    n = mesh.node([service("gateway", v1=gateway)], external=[{"name": "llm", "targets": [slow.url]}])
+    rules = [
+        {"match": [{"headers": {"x-gateway": {"exact": "1"}}}], "route": [{"destination": {"host": "llm"}}]},
+        {"route": [{"destination": {"host": "gateway"}}]},
+    ]
+    routes = manifest("VirtualService", "llm", {"hosts": ["llm"], "http": rules})
+    mesh.apply(n, PRICES, budgets({"name": "all", "cost": 1}), routes)
+    slow.turns.release()
+    body = json.dumps({"model": "m", "max_tokens": 10000}).encode()
+    assert json.loads(n.ask("POST", "/v1/chat/completions", host="llm", fields=JSON, body=body).body)["exit"] == 0

@@ -87,6 +87,37 @@ calls_wait_in_order_until_the_budget_is_used_up(void **state)
 }
 
 static void
+nested_calls_wait_only_for_each_other(void **state)
+{
+    struct rate_limit shared = tokens;
+    struct spending *s = spending_new(1);
+    struct spending_charge *c[4], *own = ask_for(s, 100000, SPENDING_ADMITTED);
+    struct spending_charge *second = ask_for(s, 1, SPENDING_WAITS);
+
+    (void)state;
+    assert_int_equal(spending_set_nested(second), SPENDING_WAITS); /* it is the caller's own */
+    shared.per_caller = false;
+    for (size_t i = 0; i < GS_COUNT(c); i++) {
+        assert_null(spending_take(
+            s, &(struct spending_request){ &(const struct rate_limit *){ &shared }, 1, "a" },
+            &c[i]));
+        (void)spending_reserve_or_wait(c[i], (struct spending_amount){ 100000 }, count_call,
+                                       &wakes);
+    }
+    assert_int_equal(spending_set_nested(c[2]), SPENDING_ADMITTED);
+    assert_int_equal(spending_set_nested(c[3]), SPENDING_WAITS);
+    settle(c[2], 10);
+    assert_int_equal(spending_verdict(c[3]), SPENDING_ADMITTED);
+    assert_int_equal(spending_verdict(c[1]), SPENDING_WAITS);
+    settle(c[3], 0);
+    settle(c[1], 0);
+    settle(c[0], 0);
+    settle(second, 0);
+    settle(own, 0);
+    spending_free(s);
+}
+
+static void
 reservations_end_unless_their_process_renews_them(void **state)
 {
     struct spending *s = spending_new(1), *other = spending_new(5);
@@ -271,6 +302,7 @@ main(void)
         cmocka_unit_test(a_name_keeps_the_usage_of_its_hashed_form),
         cmocka_unit_test(reloads_leave_one_share),
         cmocka_unit_test(calls_wait_in_order_until_the_budget_is_used_up),
+        cmocka_unit_test(nested_calls_wait_only_for_each_other),
         cmocka_unit_test(reservations_end_unless_their_process_renews_them),
         cmocka_unit_test(beyond_its_part_a_node_waits_for_the_keepers),
         cmocka_unit_test(each_api_states_its_limit_of_output),

@@ -87,6 +87,7 @@ struct activity {
      * this process has taken. A reset can make it negative. With 0 in `answered`, it is unknown. */
     int64_t elsewhere;
     uint64_t answered;
+    uint64_t nested; /* what this process has reserved with reservation.is_nested */
     bool asks_again; /* once the open question is confirmed */
     bool is_told;    /* the keepers have a reservation of this process, and must learn of its end */
     bool is_recent;  /* this process has reserved since the last spending_renew() */
@@ -204,6 +205,7 @@ struct spending_charge {
         uint64_t amount, allowance;
         bool counts_tokens, is_money, per_caller, has_values;
         bool is_pooled; /* the account is a common one, because there was no room for another */
+        bool is_nested; /* see spending_set_nested() */
         uint8_t allowed;
         /* The budget's description, and the request's value. They are copied to the memory behind
          * the items, because a charge outlives its snapshot. */

@@ -83,16 +83,57 @@ wake(void *worker)
     worker_wake(worker);
 }
 
+static bool
+is_caller(const struct service *s, struct gs_slice caller)
+{
+    struct gs_slice ns;
+
+    return s && s->kind == SERVICE_MESH && gs_slice_cut(&caller, '/', &ns) &&
+           gs_slice_eq(ns, s->ns) && gs_slice_eq(caller, s->name);
+}
+
+static bool
+routes_lead_to(const struct snapshot *root, const struct route_table *t, struct gs_slice caller)
+{
+    GS_EACH(const struct route_rule, rule, t->rules, t->rule_count) {
+        if (GS_ANY(i, rule->backend_count,
+                   is_caller(snapshot_service(root, rule->backends[i].service), caller)))
+            return true;
+    }
+    return false;
+}
+
+/* Does the called host send calls to this caller, by a route or as a target? The configuration
+ * decides that, because a caller could forge any header that linked two calls. */
+static bool
+is_from_gateway(const struct exchange *x)
+{
+    const struct virtual_host *v = x->route.called_host;
+    const struct subset *s = x->route.subset;
+    struct gs_slice caller = gs_slice_str(exchange_billed_name(x));
+
+    for (uint32_t i = 0; s && i < s->count && s->endpoints[i]->origin; i++) {
+        if (is_caller(snapshot_find_target(x->root, s->endpoints[i]), caller))
+            return true;
+    }
+    return is_caller(x->route.service, caller) ||
+           (v && GS_ANY(i, v->table_count,
+                        routes_lead_to(x->first_root ?: x->root, &v->tables[i], caller)));
+}
+
 enum spending_verdict
 reservation_ask(struct exchange *x)
 {
     bool leaves = x->route.service->kind != SERVICE_MESH && !x->head.is_connect;
+    enum spending_verdict verdict;
 
     if (!head_has_body(&x->head) || billing_is_free(&x->head, x->route.service))
         return SPENDING_ADMITTED;
     x->route.is_unreserved = !x->request_ended && !leaves && !billing_is_upload(&x->head);
-    return spending_reserve_or_wait(x->route.charge, cost_of_request(x, x->request_ended), wake,
-                                    x->worker);
+    verdict = spending_reserve_or_wait(x->route.charge, cost_of_request(x, x->request_ended), wake,
+                                       x->worker);
+    return verdict == SPENDING_WAITS && is_from_gateway(x) ? spending_set_nested(x->route.charge)
+                                                           : verdict;
 }
 
 static struct step_result

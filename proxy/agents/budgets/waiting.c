@@ -51,6 +51,11 @@ obstacle_of(const struct spending *s, const struct reservation *r)
         return NO_OBSTACLE;
     if (accounts_since_reset(r->account, CHARGED) >= r->allowance)
         return IS_USED_UP;
+    if (r->is_nested)
+        return accounts_since_reset(r->account, CHARGED) + minus(t ? t->nested : 0, r->amount) >=
+                       r->allowance
+                   ? IS_RESERVED
+                   : NO_OBSTACLE;
     if (minus(used_of(r->account), r->amount) >= r->allowance)
         return IS_RESERVED;
     return !is_alone(s) && t && t->untold > part_of(s, r) ? NEEDS_ANSWER : NO_OBSTACLE;
@@ -165,6 +170,8 @@ waiting_reserve(struct spending *s, struct reservation *r, uint64_t amount)
     accounts_charge(s, r->account, RESERVED, more);
     accounts_note_news(s, r->account, more, r->allowance);
     count_untold(s, r, more, 0);
+    if (r->is_nested)
+        accounts_activity(s, r->account)->nested += more;
 }
 
 void
@@ -172,6 +179,8 @@ waiting_on_charge(struct spending *s, const struct reservation *r, uint64_t char
                   uint64_t released)
 {
     count_untold(s, r, GS_MIN(charged, NUMBER_MAX), released);
+    if (r->is_nested && r->account->activity)
+        r->account->activity->nested = minus(r->account->activity->nested, released);
 }
 
 static void
@@ -275,7 +284,8 @@ judge(struct spending_charge *c)
         refuse(c);
     } else {
         waiters = &accounts_activity(c->of, c->blocker->account)->waiters;
-        (c->is_tentative ? gs_list_push_front : gs_list_push_back)(waiters, &c->link);
+        (c->is_tentative || c->blocker->is_nested ? gs_list_push_front
+                                                  : gs_list_push_back)(waiters, &c->link);
         c->verdict = SPENDING_WAITS;
         accounts_note_news(c->of, c->blocker->account, 0, c->blocker->allowance);
         ask(c->of, c->blocker->account, worst == NEEDS_ANSWER);
@@ -313,6 +323,25 @@ spending_reserve_or_wait(struct spending_charge *c, struct spending_amount call,
     c->arg = arg;
     pthread_mutex_lock(&c->of->lock);
     judge(c);
+    verdict = c->verdict;
+    pthread_mutex_unlock(&c->of->lock);
+    return verdict;
+}
+
+enum spending_verdict
+spending_set_nested(struct spending_charge *c)
+{
+    enum spending_verdict verdict;
+
+    pthread_mutex_lock(&c->of->lock);
+    if (c->verdict == SPENDING_WAITS) {
+        gs_list_remove(&c->link);
+        if (c->is_tentative)
+            withdraw(c);
+        for (struct reservation *r = c->items; r < c->items + c->count; r++)
+            r->is_nested = r->counts_tokens && !r->per_caller;
+        judge(c);
+    }
     verdict = c->verdict;
     pthread_mutex_unlock(&c->of->lock);
     return verdict;
