@@ -207,6 +207,9 @@ struct spending_refusal {
 };
 /* Ends the wait, if there is one, and returns why the call is not admitted. */
 struct spending_refusal spending_stop_waiting(struct spending_charge *c);
+/* Judges the calls that wait by the present allowances. A budget that is gone has UINT64_MAX. */
+void spending_follow_budgets(struct spending *s,
+                             uint64_t (*allowance_of)(void *arg, uint64_t budget), void *arg);
 
 /* Call it every SPENDING_RENEW_MS, until it returns false, after any news or merge. It renews this
  * process's reservations, and ends those that other processes have not renewed. */

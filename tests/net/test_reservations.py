@@ -134,3 +134,16 @@ def test_a_call_through_a_gateway_does_not_wait_for_itself(mesh, slow):
     slow.turns.release()
     body = json.dumps({"model": "m", "max_tokens": 10000}).encode()
     assert json.loads(n.ask("POST", "/v1/chat/completions", host="llm", fields=JSON, body=body).body)["exit"] == 0
+
+
+@pytest.mark.parametrize("change", ["raise", "delete"])
+def test_waiting_calls_follow_their_budget(mesh, slow, change):
+    n = start(mesh, slow)
+    for _ in range(3):
+        send(n, slow, "m")
+    wait_waiting(n, 2)
+    if change == "raise":
+        mesh.apply(n, budgets({"name": "all", "cost": 3}))
+    else:
+        n.cli("delete", "ratelimit", "llm")
+    wait_for("all calls", lambda: len(slow.calls) == 3)

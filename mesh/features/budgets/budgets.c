@@ -467,6 +467,8 @@ on_renew(struct gs_timer *t)
 {
     struct budgets *b = GS_CONTAINER(t, struct budgets, renew);
 
+    /* A call that began before a change of its budget may have begun to wait after it. */
+    spending_follow_budgets(b->node->spending, allowance_of, &(struct claimant){ b });
     if (spending_renew(b->node->spending))
         arm_once(b, t, SPENDING_RENEW_MS);
 }
@@ -722,6 +724,7 @@ budgets_on_flush(void *self, const struct model_flush_result *f)
         return;
     gs_arena_reset(&b->arena);
     model_budgets(b->node->model, &b->arena, &b->in_effect);
+    spending_follow_budgets(b->node->spending, allowance_of, &(struct claimant){ b });
     budget_events_look_soon(b); /* an allowance may have been lowered */
     count_nodes_soon(b);
     b->has_users = false;

@@ -54,6 +54,7 @@ enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
 #define TRUSTED NUMBERS /* one more sum of an account: what full nodes have CHARGED */
 
 #define LAPSED 4
+#define UNLIMITED (UINT64_MAX / 2) /* an allowance */
 
 struct share {
     uint64_t source;

@@ -14,8 +14,6 @@
 
 #include "proxy/agents/budgets/accounts.h"
 
-#define UNLIMITED (UINT64_MAX / 2) /* an allowance */
-
 /* ---- windows ---- */
 
 static uint64_t

@@ -1,6 +1,7 @@
 /* waiting.c - decides when a call may reserve its cost, and keeps the calls that must wait. A call
  * waits while others have reserved the rest of a budget, or while this node has taken more than it
  * may without asking the keepers. Start reading at judge(). */
+#include <gossamer/base/cursor.h>
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/budgets/accounts.h"
@@ -376,6 +377,26 @@ spending_stop_waiting(struct spending_charge *c)
     }
     pthread_mutex_unlock(&c->of->lock);
     return why;
+}
+
+void
+spending_follow_budgets(struct spending *s, uint64_t (*allowance_of)(void *arg, uint64_t budget),
+                        void *arg)
+{
+    pthread_mutex_lock(&s->lock);
+    GS_LIST_EACH_ENTRY(struct activity, t, &s->active, link) {
+        GS_LIST_EACH_ENTRY(struct spending_charge, c, &t->waiters, link) {
+            for (struct reservation *r = c->items; r < c->items + c->count; r++) {
+                uint64_t now = allowance_of(arg, gs_get_be(r->account->bytes, 8));
+
+                r->allowance = r->allowance == UNLIMITED ? UNLIMITED : GS_MIN(now, UNLIMITED);
+            }
+        }
+    }
+    GS_LIST_EACH_ENTRY(struct activity, t, &s->active, link) {
+        waiting_serve(s, t->account);
+    }
+    pthread_mutex_unlock(&s->lock);
 }
 
 /* ---- the end of a process ---- */
