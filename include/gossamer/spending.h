@@ -217,6 +217,9 @@ bool spending_renew(struct spending *s);
 /* Ends the reservations of a process that has ended, also in copies of its shares that come later.
  * Those of all other processes end until their renewal. */
 void spending_end_reservations(struct spending *s, uint64_t source);
+/* Ends the reservations of the processes that this one has replaced, which must all have ended.
+ * `former` is the source of the last one, or 0. */
+void spending_end_predecessors(struct spending *s, uint64_t former);
 uint64_t spending_source_of(struct gs_slice record); /* of its first share; 0 if it has none */
 
 /* ---- asking the keepers ----

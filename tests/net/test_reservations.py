@@ -147,3 +147,15 @@ def test_waiting_calls_follow_their_budget(mesh, slow, change):
     else:
         n.cli("delete", "ratelimit", "llm")
     wait_for("all calls", lambda: len(slow.calls) == 3)
+
+
+def test_the_reservations_of_a_draining_process_end_with_it(mesh, slow):
+    n = start(mesh, slow)
+    send(n, slow, "m")
+    wait_reserved(n, slow, 1, 1)
+    n.take_over()
+    wait_reserved(n, slow, 1, 1)
+    n.retired[-1].kill()
+    n.retired.pop().wait()
+    wait_for("the node to notice", lambda: n.counter("gossamer_old_processes") == 0)
+    assert used(n) == [0]

@@ -59,6 +59,11 @@ struct backlog {
     uint64_t first, count; /* the position of the first change, and how many have followed */
 };
 
+struct old_watch { /* in its list while older processes drain */
+    struct instance_watch watch;
+    struct budgets *budgets;
+};
+
 struct writer {
     struct gs_id id;
     /* The node's gossip records, to which we hold references. An entry whose `source` is NULL is
@@ -456,6 +461,20 @@ on_identity(struct identity_watch *w)
         keep_later(b);
 }
 
+/* A process that was killed while it drained has not released its reservations. */
+static void
+on_use_changed(struct instance_watch *w)
+{
+    struct budgets *b = GS_CONTAINER(w, struct old_watch, watch)->budgets;
+
+    if (b->node->old_processes > 0)
+        return;
+    gs_list_remove(&w->link);
+    spending_end_predecessors(b->node->spending, b->saved_source);
+    if (spending_counters(b->node->spending).accounts > 0)
+        keep_later(b);
+}
+
 static void
 on_save(struct gs_timer *t)
 {
@@ -750,6 +769,9 @@ budgets_new(struct node *n)
     b->node = b->asks.node = n;
     b->identity.changed = on_identity;
     gs_list_init(&b->identity.link);
+    b->old_processes = gs_alloc(sizeof(*b->old_processes));
+    *b->old_processes = (struct old_watch){ { .use_changed = on_use_changed }, b };
+    gs_list_init(&b->old_processes->watch.link);
     gs_arena_init(&b->arena, NULL, 0, 4096);
     n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
     if (n->config->kubernetes.api_policy_only)
@@ -796,6 +818,8 @@ budgets_start(void *self)
     asks_open(&b->asks, take_report);
     on_count(&b->count);
     gs_list_push_back(&b->node->identity->watches, &b->identity.link);
+    if (b->node->old_processes > 0)
+        gs_list_push_back(&b->node->instance_watches, &b->old_processes->watch.link);
     if (spending_counters(b->node->spending).accounts == 0)
         return;
     if (b->node->old_processes == 0)
@@ -821,6 +845,7 @@ budgets_stop(void *self)
 
     b->is_stopping = true;
     gs_list_remove(&b->identity.link);
+    gs_list_remove(&b->old_processes->watch.link);
     mesh_clock_stop(&b->clock);
     gs_loop_disarm(b->node->loop, &b->save);
     if (b->wake)
@@ -875,6 +900,7 @@ budgets_free(void *self)
     spending_free(b->node->spending);
     gs_free(b->writers.items);
     gs_free(b->backlogs.items);
+    gs_free(b->old_processes);
     budget_events_fini(&b->events);
     gs_free(b->in_effect.items);
     gs_arena_fini(&b->arena);

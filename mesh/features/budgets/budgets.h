@@ -33,6 +33,7 @@ struct budgets {
     struct gs_arena arena; /* has the texts and matches of in_effect */
     struct budget_events events;
     struct identity_watch identity;
+    struct old_watch *old_processes;
     struct gs_wake *wake; /* NULL before budgets_start(), and again once the process has stopped */
     struct gs_timer publish, keep, save, sweep, renew, count;
     /* When this process last wrote the gossip record "usage", which has its own spending. */

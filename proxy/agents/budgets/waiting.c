@@ -448,6 +448,29 @@ spending_renew(struct spending *s)
     return is_active;
 }
 
+static bool
+is_predecessor(const struct spending *s, uint64_t source)
+{
+    return s->source % 2 == 1 && source % 2 == 1 && source < s->source &&
+           source >> LINE_SHIFT == s->source >> LINE_SHIFT;
+}
+
+void
+spending_end_predecessors(struct spending *s, uint64_t former)
+{
+    pthread_mutex_lock(&s->lock);
+    s->ended_source = former;
+    GS_LIST_EACH_ENTRY(struct activity, t, &s->active, link) {
+        GS_VEC_EACH(struct share, p, &t->account->shares) {
+            if (p->source != RESET && p->source != s->source &&
+                (p->source == former || is_predecessor(s, p->source)))
+                accounts_raise(s, t->account, p, RELEASED, p->n[RESERVED]);
+        }
+        waiting_serve(s, t->account);
+    }
+    pthread_mutex_unlock(&s->lock);
+}
+
 void
 spending_end_reservations(struct spending *s, uint64_t source)
 {
