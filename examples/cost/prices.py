@@ -42,6 +42,12 @@ def given(prices, fields, per=1):
     return {field: float(getattr(price, "base", price) / per) for field, price in found.items() if price is not None}
 
 
+def realtime_twin(model):
+    """The package lacks the audio rates of gpt-4o-audio-preview and its mini, so those of their Realtime models apply."""
+    name = model.id.replace("-audio", "-realtime")
+    return next((twin for twin in providers["openai"].models if twin.id == name != model.id), None)
+
+
 def rates(model, context=None):
     prices = model.get_prices(datetime.now(timezone.utc), context)
     usual, long = {"input": 0, "output": 0} | given(prices, FIELDS), {}
@@ -52,6 +58,8 @@ def rates(model, context=None):
     if model.id.startswith("gemini"):  # the package has a rate for Gemini's audio only where it differs from text
         heard = {field: usual[field] for field in ("input", "cachedInput") if field in usual}
         groups["audio"] = groups["audio"] or heard | ({"output": usual["output"]} if "-tts" in model.id else {})
+    if not groups["audio"] and (twin := realtime_twin(model)):
+        groups["audio"] = given(twin.get_prices(datetime.now(timezone.utc), context), MEDIA["audio"])
     groups |= {"longContext": long and usual | long, "tools": {} if context else given(prices, TOOLS, 1000)}
     return usual | {group: fields for group, fields in groups.items() if fields}
 

@@ -300,7 +300,10 @@ def main(is_shared):
             OPENAI_AGENTS_DISABLE_TRACING="1",
         )
         script = counterparts.HERE.parents[1] / "examples" / "cost" / "prices.py"
-        mesh.apply(node, json.loads(subprocess.check_output([sys.executable, script, *MODELS])))
+        prices = json.loads(subprocess.check_output([sys.executable, script, *MODELS]))
+        mesh.apply(node, prices)
+        of_audio = [item for item in prices["spec"]["models"] if re.match("gpt-.*audio", item["names"][0])]
+        report("each of OpenAI's models for audio has its rates", of_audio and all("audio" in m for m in of_audio))
         is_skipped = False
         for i, (name, call) in enumerate(clients(runner.run).items()):
             try:
