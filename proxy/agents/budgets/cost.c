@@ -331,6 +331,13 @@ is_target(const struct endpoint *e)
     return e->origin && e->origin->is_target;
 }
 
+/* The rows with a target come first. */
+static bool
+differs_by_target(const struct price_table *t)
+{
+    return t && t->count > 0 && t->rows[0].target.len > 0;
+}
+
 /* Until the response begins, a failover may lead to any target that serves the model. Other
  * endpoints are all billed under the name of their service. */
 static bool
@@ -343,13 +350,15 @@ next_place(struct places *p)
 
     while (s && p->next < s->count && is_target(s->endpoints[p->next])) {
         const struct endpoint *e = s->endpoints[p->next++];
+        struct gs_slice former = p->name;
 
         if (s->count > 1 && !endpoint_serves(e, x->model))
             continue;
         p->target = e->origin->name;
         p->name = asked.ptr ? model_names_at(e, asked)
                             : model_of(x, &(struct model_use){ p->model ?: "" });
-        return true;
+        if (!former.ptr || former.ptr != p->name.ptr || differs_by_target(x->worker->root->prices))
+            return true;
     }
     if (!is_first)
         return false;
