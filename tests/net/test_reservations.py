@@ -118,7 +118,9 @@ def test_a_call_through_a_gateway_does_not_wait_for_itself(mesh, slow):
             "r.urlopen(r.Request('http://llm/v1/chat/completions', sys.stdin.buffer.read(), fields))"
         )
         command = [BIN, "exec", "--socket", n.socket, "--as", "gateway", "--", sys.executable, "-c", script]
-        done = subprocess.run(command, input=bytes(stream.body(m).body), env=environment(), timeout=DEADLINE_S)
+        done = subprocess.run(
+            command, check=False, input=bytes(stream.body(m).body), env=environment(), timeout=DEADLINE_S
+        )
         stream.sock.sendall(response({"model": "m", "exit": done.returncode}))
         return False
 
