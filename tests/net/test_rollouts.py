@@ -9,7 +9,7 @@ from lib import http1, metrics
 from lib.gossamer import manifest, note, routes, service, subsets
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
 from test_cost import in_currency, pricing
-from test_instances import command
+from test_instances import command as running
 from test_providers import JSON, USAGE, response
 from test_usage import external, provider
 
@@ -231,8 +231,8 @@ def test_a_version_that_costs_too_much_is_rolled_back(mesh):
     n = external(mesh, provider(mesh, lambda call: response({"model": call["model"], "usage": usage})))
     mesh.apply(n, pricing({"names": ["m"], "input": 1, "output": 1}, {"names": ["dear"], "input": 5, "output": 1}))
     with (
-        command(n, "tools", "--label", "version=v1", port=free_port()) as v1,
-        command(n, "tools", "--label", "version=v2", port=free_port()) as v2,
+        running(n, "tools", "--label", "version=v1", port=free_port()) as v1,
+        running(n, "tools", "--label", "version=v2", port=free_port()) as v2,
     ):
         start = ["rollout", "start", "tools", "--to", "v2", "--from", "v1", "--steps", "50", "--no-wait"]
         wait_for("both", lambda: [e["state"] for e in n.json("endpoints", "tools")["endpoints"]] == ["healthy"] * 2)

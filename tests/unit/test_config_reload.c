@@ -353,6 +353,7 @@ every_changed_value_is_a_difference(void **state)
  * items have rows. */
 static const char *const samples[][3] = {
     { "tracing.endpoint", "http://a:4318", "http://b:4318" },
+    { "capture.guard_users", "['1001']", "['1002']" },
     { "tracing.sample", "2%", "3%" },
     { "identity.rotate_every", "30d", "60d" },
     { "services[].listener_cgroup", "a.service", "b.service" },

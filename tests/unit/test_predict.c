@@ -108,7 +108,7 @@ static const struct {
     { PEER("z", "mtls: { mode: PERMISSIVE }"), STRICT, CLIENT("plaintext"), PREDICT_UNAFFECTED },
     { "", STRICT, CLIENT("direct-with-capture"), PREDICT_DENIED },
     { "", STRICT, CLIENT("direct"), PREDICT_BYPASSES },
-    { "", POLICY("a", ""), CLIENT("direct-with-capture"), PREDICT_UNAFFECTED },
+    { "", POLICY("a", ""), CLIENT("direct-with-capture"), PREDICT_DENIED, "the guard" },
     /* MCP */
     { "", DENY(WHEN("mcp-name", "values: ['del*']")), TOOL("delete"), PREDICT_DENIED },
     { "", DENY(WHEN("mcp-name", "values: ['del*']")), TOOL("search"), PREDICT_ALLOWED },
