@@ -99,6 +99,13 @@ response_received(struct h2_request *c)
         side_reset(peer, REASON_NONE);
 }
 
+/* Client: the response was complete, so the end of the stream is no failure. */
+static bool
+cuts_only_upload(const struct h2_request *c)
+{
+    return c->hs->h2->role == H2_CLIENT && c->response_ended;
+}
+
 static enum reason
 loss_reason(const struct h2_request *c)
 {
@@ -167,7 +174,7 @@ sink_ended(void *sink, enum stream_end how)
         peer = take_peer(c);
         stream_abort(stream_of(c));
         if (peer)
-            side_reset(peer, loss_reason(c));
+            side_reset(peer, cuts_only_upload(c) ? REASON_NONE : loss_reason(c));
     }
 }
 
@@ -461,7 +468,7 @@ h2_request_cancel(struct h2_stream *hs, enum reason why)
     }
     drop_request(c);
     if (peer)
-        side_reset(peer, why);
+        side_reset(peer, cuts_only_upload(c) ? REASON_NONE : why);
     if (c->response_ended)
         maybe_close(c);
     else
