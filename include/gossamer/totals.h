@@ -60,14 +60,14 @@ totals_net(const uint64_t n[static TOTALS], enum total which)
 static inline uint64_t
 totals_cost(const uint64_t n[static TOTALS])
 {
-    return n[TOTAL_COST] + totals_net(n, TOTAL_ESTIMATED_COST);
+    return GS_MIN(n[TOTAL_COST] + totals_net(n, TOTAL_ESTIMATED_COST), (uint64_t)INT64_MAX);
 }
 
 /* How many changes these numbers stand for. Of two copies of a sum, the newer one has more. */
 static inline uint64_t
 totals_changes(const uint64_t n[static TOTALS])
 {
-    return n[TOTAL_CALLS] + n[TOTAL_CORRECTIONS];
+    return GS_MIN(n[TOTAL_CALLS] + n[TOTAL_CORRECTIONS], (uint64_t)INT64_MAX);
 }
 
 static inline bool

@@ -56,7 +56,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     b = block_of(b.id, &t, 2, &rows);
     block_put(&b, &bytes);
     rest = gs_buf_slice(&bytes);
-    GS_ASSERT(block_next(&rest, &again) && rest.len == 0 && again.calls == before[TOTAL_CALLS]);
+    GS_ASSERT(block_next(&rest, &again) && rest.len == 0 && again.calls == totals_changes(before));
     add_up(again.rows, after);
     GS_ASSERT(memcmp(before, after, sizeof(before)) == 0);
     totals_clear(&t);

@@ -80,10 +80,13 @@ static void
 put_row(const struct totals_row *row, struct gs_buf *out)
 {
     GS_BUF_LOCAL(numbers, 16 * TOTALS + 2 * CALLER_NAME_MAX);
+    enum total count = TOTALS;
 
+    while (count > TOTALS_SHOWN && row->n[count - 1] == 0)
+        count--;
     for (enum totals_name i = 0; i < BY_PROVIDER; i++)
         tally_put_bytes(out, row->names[i]);
-    for (enum total i = 0; i < (row->n[TOTAL_CORRECTIONS] > 0 ? TOTALS : TOTALS_SHOWN); i++) {
+    for (enum total i = 0; i < count; i++) {
         tally_put_number(&numbers, row->n[i]);
         if (i == BEFORE_PROVIDER)
             tally_put_bytes(&numbers, row->names[BY_PROVIDER]);
