@@ -66,6 +66,29 @@ has_returned(const struct node *n)
                                      process_boot(n->process));
 }
 
+static bool
+has_just_served(void)
+{
+    for (uint64_t id = 1; id <= run.outcome->calls; id++) {
+        const struct request *r = request_find(id);
+
+        if (r->is_over && r->is_billable && r->served_by && r->served_by->sender == victim &&
+            is_provider(r->served_by->port) && machines.now_ns <= r->ended_ns + MS)
+            return true;
+    }
+    return false;
+}
+
+/* Few kills would hit the short time in which a call is not yet in the journal. */
+static void
+aim(void)
+{
+    uint64_t end_ns = machines.now_ns + run_number("kill_aims_ms", 0) * MS;
+
+    while (machines.now_ns < end_ns && !has_just_served())
+        mesh_run(run.mesh, MS);
+}
+
 void
 kills_after_change(uint64_t number)
 {
@@ -74,6 +97,7 @@ kills_after_change(uint64_t number)
     if (number != after_change || (victim = draw_victim()) == NODES)
         return;
     n = &run.mesh->nodes[victim];
+    aim();
     killed_ns = machines.now_ns;
     note_open_calls();
     run_trace(GS_SLICE_NONE, "n%u is killed", victim);

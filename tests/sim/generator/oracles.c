@@ -11,12 +11,8 @@
 /* If no server fails, a call reaches one server, and those of two mirrors. Each of up to three
  * targets may be asked for its models, or lead to a service with mirrors of its own. */
 #define GOOD_DELIVERIES_MAX 12
-/* What a killed node has counted within these times may be lost, as the manual says. It saves the
- * totals of `cost` every 10 s, and reports the usage of budgets to the other nodes of its site
- * twice a second. A node that is alone in its site has only its disk. */
-#define COST_LOST_NS (10500 * MS)
-#define USAGE_LOST_NS SECOND
-#define USAGE_LOST_ALONE_NS (20 * SECOND)
+/* What a killed node has counted within this time may be lost, as the manual says. */
+#define LOST_NS (200 * MS)
 #define MIRROR_MARK GS_SLICE("x-gossamer-mirror")
 
 /* ---- body: each body arrives whole, with its declared length ---- */
@@ -289,8 +285,7 @@ may_have_lost_usage(const struct request *r)
 {
     unsigned node = is_provider(r->served_by->port) ? r->served_by->sender : r->node;
 
-    return kills_have_hit(node, r,
-                          node == 2 && run_has("sites") ? USAGE_LOST_ALONE_NS : USAGE_LOST_NS);
+    return kills_have_hit(node, r, LOST_NS);
 }
 
 /* A call that passes the same host twice counts twice. A call to a shared provider can do that only
@@ -381,7 +376,7 @@ add_to_bill(struct bill *b, const struct request *r, unsigned service)
         if (d != r->served_by || !r->is_billable)
             continue;
         b->served += d->tokens;
-        b->at_risk += kills_have_hit(d->sender, r, COST_LOST_NS) ? d->tokens : 0;
+        b->at_risk += kills_have_hit(d->sender, r, LOST_NS) ? d->tokens : 0;
     }
 }
 
