@@ -46,8 +46,7 @@ LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     check_question(rest);
     (void)(messages_take_awaited(&(struct gs_slice){ rest.ptr, rest.len },
-                                 &(struct background_call){ .row = &(struct call_row){ 0 } }) ==
-           true);
+                                 &(struct background_call){ .row = &(struct call_row){} }) == true);
     if (messages_take_extent(&rest, &extent))
         check_tree(rest, extent.has_deleted);
     return 0;
