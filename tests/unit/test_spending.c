@@ -790,6 +790,79 @@ a_tenant_leaves_room_for_other_budgets(void **state)
     spending_free(s);
 }
 
+/* Returns the receipt. */
+static struct gs_buf
+charge_estimate(struct spending *s, bool for_user, uint64_t estimate)
+{
+    struct spending_value value = { "000001" };
+    struct gs_buf receipt = { .max = 1000 };
+    struct spending_charge *c;
+
+    assert_null(spending_take(
+        s, &(struct spending_request){ budgets, 1, "a", .values = for_user ? &value : NULL }, &c));
+    spending_receipt(c, (struct spending_amount){ estimate }, &receipt);
+    spending_settle(c, (struct spending_cost){ 1, .estimated = { estimate } });
+    return receipt;
+}
+
+static void
+pass_on_kept(struct spending *from, struct spending *to)
+{
+    struct gs_buf kept[SPENDING_KEPT_RECORDS];
+
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++)
+        gs_buf_init(&kept[i], 2 * RECORD_VALUE_MAX);
+    spending_write_kept(from, 0, kept);
+    for (unsigned i = 0; i < SPENDING_KEPT_RECORDS; i++) {
+        assert_true(spending_merge(to, gs_buf_slice(&kept[i])));
+        gs_buf_fini(&kept[i]);
+    }
+}
+
+static void
+corrections_on_two_nodes_add_up(void **state)
+{
+    (void)state;
+    for (unsigned how = 0; how < 4; how++) {
+        bool for_user = how & 1, refund_comes_first = how & 2;
+        const char *name = for_user ? "a=000001" : "a";
+        struct spending *keeper = spending_new(1), *nodes[2];
+        struct gs_buf receipts[2];
+
+        for (uint64_t i = 0; i < 2; i++) {
+            nodes[i] = spending_new((i + 1) << 40 | 1);
+            spending_set_all_current(nodes[i], true);
+            receipts[i] = charge_estimate(nodes[i], for_user, 30000);
+        }
+        for (unsigned i = 0; i < 2; i++) {
+            spending_correct(nodes[i], gs_buf_slice(&receipts[i]), (struct spending_amount){ 100 });
+            if (refund_comes_first)
+                pass_on_kept(nodes[i], nodes[!i]);
+            gs_buf_fini(&receipts[i]);
+        }
+        for (unsigned i = 0; i < 4; i++) {
+            pass_on(nodes[i % 2], nodes[!(i % 2)]);
+            pass_on_kept(nodes[i % 2], nodes[!(i % 2)]);
+            assert_true(report(nodes[i % 2], NULL, keeper));
+        }
+        for (unsigned i = 0; i < 2; i++) {
+            assert_int_equal(row_of(nodes[i], name).used, 200);
+            assert_int_equal(row_of(nodes[i], name).estimated, 0);
+        }
+        /* A correction after a reset gives no credit. */
+        receipts[0] = charge_estimate(nodes[0], for_user, 30000);
+        spending_reset(nodes[0], 1, spending_window(BUDGET_DAILY, 0), name);
+        spending_correct(nodes[0], gs_buf_slice(&receipts[0]), (struct spending_amount){ 100 });
+        receipts[1] = charge_estimate(nodes[0], for_user, 7);
+        assert_int_equal(row_of(nodes[0], name).used, 7);
+        for (unsigned i = 0; i < 2; i++) {
+            gs_buf_fini(&receipts[i]);
+            spending_free(nodes[i]);
+        }
+        spending_free(keeper);
+    }
+}
+
 int
 main(void)
 {
@@ -809,6 +882,7 @@ main(void)
         cmocka_unit_test(a_value_is_safe_to_show),
         cmocka_unit_test(a_reservation_is_replaced),
         cmocka_unit_test(a_reset_gives_no_credit),
+        cmocka_unit_test(corrections_on_two_nodes_add_up),
         cmocka_unit_test(small_changes_can_wait),
         cmocka_unit_test(money_is_counted_to_the_millionth),
         cmocka_unit_test(further_callers_share_an_account),

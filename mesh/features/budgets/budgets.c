@@ -408,6 +408,8 @@ write_kept(struct budgets *b)
         publish(b);
         return;
     }
+    if (spending_news(s) != SPENDING_NO_NEWS)
+        publish(b); /* a refund must not get ahead of its charge */
     if (b->node->old_processes == 0)
         (void)spending_fold(s, false);
     spending_uncover(s);

@@ -28,6 +28,26 @@ accounts_tag_of(uint64_t source)
     return source % 2 == 0 && (source >> 32 & TAG_BIT) ? (uint32_t)(source >> 32) : 0;
 }
 
+uint64_t
+accounts_refund_of(uint64_t source)
+{
+    uint64_t line = source >> LINE_SHIFT;
+
+    return gs_hash(&line, sizeof(line), 0) >> (LINE_SHIFT + 1) << LINE_SHIFT | REFUNDS;
+}
+
+static bool
+is_refund(uint64_t source)
+{
+    return source % (1 << LINE_SHIFT) == REFUNDS && accounts_tag_of(source) == 0;
+}
+
+bool
+accounts_lowers(uint64_t source)
+{
+    return source == RESET || is_refund(source);
+}
+
 bool
 accounts_is_void(const struct share *share)
 {
@@ -43,8 +63,11 @@ accounts_room_of(const struct share *share)
 uint64_t
 accounts_number(const struct share *share, unsigned which)
 {
-    if (!share || (which == TRUSTED && accounts_tag_of(share->source) != 0))
+    if (!share || is_refund(share->source) != (which > TRUSTED) ||
+        (which == TRUSTED && accounts_tag_of(share->source) != 0))
         return 0;
+    if (which > TRUSTED)
+        return share->n[which == CHARGED_BACK ? CHARGED : ESTIMATED];
     if (which == RELEASED && share->silence >= LAPSED)
         return GS_MAX(share->n[RESERVED], share->n[RELEASED]);
     return share->n[which == TRUSTED ? CHARGED : which];
@@ -268,7 +291,7 @@ sum_share(struct account *a, const struct share *share, int sign)
         a->voided += (uint64_t)sign * share->n[CHARGED];
         return;
     }
-    for (unsigned i = 0; i <= TRUSTED && share->source != RESET; i++)
+    for (unsigned i = 0; i < ALL_SUMS && share->source != RESET; i++)
         a->sums[i] += (uint64_t)sign * accounts_number(share, i);
 }
 
@@ -390,13 +413,24 @@ accounts_end_ms(struct gs_slice key)
     return (gs_get_be(key.ptr + 8, 4) + gs_get_be(key.ptr + 12, 2)) * HOUR_MS;
 }
 
+static uint64_t
+gross_sum(const struct account *a, unsigned which)
+{
+    const struct share *own;
+
+    if (a->heard[which] == 0)
+        return a->sums[which];
+    own =
+        accounts_find_share(a, which > TRUSTED ? accounts_refund_of(a->own_source) : a->own_source);
+    return GS_MAX(a->heard[which] + accounts_number(own, which), a->sums[which]);
+}
+
 uint64_t
 accounts_sum(const struct account *a, unsigned which)
 {
-    const struct share *own = a->heard[which] > 0 ? accounts_find_share(a, a->own_source) : NULL;
-    uint64_t sum = a->heard[which] + accounts_number(own, which);
-
-    return sum > a->sums[which] ? sum : a->sums[which];
+    if (which == CHARGED || which == TRUSTED)
+        return minus(gross_sum(a, which), gross_sum(a, CHARGED_BACK));
+    return minus(gross_sum(a, which), which == ESTIMATED ? gross_sum(a, ESTIMATED_BACK) : 0);
 }
 
 /* A reset holds this and the valid usage in one number, so each gets half of its range. */
@@ -483,7 +517,8 @@ free_account(struct spending *s, struct account *a)
 static bool
 is_unused(const struct account *a)
 {
-    return a->has_value && accounts_sum(a, CHARGED) + a->sums[REFUSED] + a->voided == 0 &&
+    return a->has_value &&
+           gross_sum(a, CHARGED) + gross_sum(a, CHARGED_BACK) + a->sums[REFUSED] + a->voided == 0 &&
            !accounts_find_share(a, RESET) && a->sums[RESERVED] <= a->sums[RELEASED];
 }
 

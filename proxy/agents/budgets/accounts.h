@@ -46,12 +46,17 @@
 #define LINE_SHIFT 22
 #define GENERATION 4
 #define FOLDED 2
+/* What corrections give back is in a *refund*: a share whose CHARGED and ESTIMATED are subtracted
+ * from the sums. Each line has one, with the source `0 | hash of the line:41 | REFUNDS`. In the
+ * response of a keeper, the source REFUNDS has the sums of all refunds but the receiver's. */
+#define REFUNDS 0x2d5a94
 
 /* The counters of a share, which is the part of an account that one process or node has charged.
  * They only grow, so the amount that is reserved now is RESERVED - RELEASED. A share of a limited
  * node is *void* if its REFUSED is NUMBER_MAX. That mark wins every merge. */
 enum { CHARGED, RESERVED, RELEASED, ESTIMATED, REFUSED, NUMBERS };
-#define TRUSTED NUMBERS /* one more sum of an account: what full nodes have CHARGED */
+/* More sums of an account: what full nodes have CHARGED, and the two numbers of its refunds. */
+enum { TRUSTED = NUMBERS, CHARGED_BACK, ESTIMATED_BACK, ALL_SUMS };
 
 #define LAPSED 4
 #define UNLIMITED (UINT64_MAX / 2) /* an allowance */
@@ -99,7 +104,7 @@ struct account {
     GS_VEC(struct share) shares; /* sorted by source */
     /* The sums over all shares, except void ones and the share RESET, which records a reset of the
      * account. */
-    uint64_t sums[TRUSTED + 1];
+    uint64_t sums[ALL_SUMS];
     uint64_t voided; /* the sum of CHARGED over the void shares */
     uint64_t unpublished;
     uint64_t awaited;      /* the estimates of this process that a poll may yet correct */
@@ -116,7 +121,7 @@ struct account {
     /* The rest is only for the accounts of header values. `heard` has the entry SUMS from the
      * keepers. It may include shares that this node has too, so the larger of the two counts, not
      * their sum. */
-    uint64_t heard[TRUSTED + 1];
+    uint64_t heard[ALL_SUMS];
     uint64_t own_source; /* that of this process, whose share `heard` does not include */
     /* Its position in spending.announced, and a number that changes with each reason to announce
      * it. */
@@ -230,11 +235,14 @@ amount_for(const struct reservation *r, struct spending_amount a)
 /* For a limited node, the number `source` contains a hash of the invite with which the node joined.
  * That hash is called the *tag*. Returns the tag, or 0 for any other source. */
 uint32_t accounts_tag_of(uint64_t source);
+uint64_t accounts_refund_of(uint64_t source); /* the source of this process's refund */
+/* Is it the source of a reset or of a refund? Only a full node may write those. */
+bool accounts_lowers(uint64_t source);
 bool accounts_is_void(const struct share *share);
 /* The source under which a share counts against the limits. A void share gets another tag, so that
  * a banned invite leaves the room of its name to a new one. */
 uint64_t accounts_room_of(const struct share *share);
-/* One number of the share, which may also be TRUSTED. A share that is NULL has only zeros. */
+/* One number of the share, or its part of another sum. A share that is NULL has only zeros. */
 uint64_t accounts_number(const struct share *share, unsigned which);
 bool accounts_key_has_value(struct gs_slice key);
 /* May `source`, which identifies a process or a node, get a share in the account with this key?
@@ -277,7 +285,8 @@ uint64_t accounts_open(const struct share *share);
 struct activity *accounts_activity(struct spending *s, struct account *a); /* adds it if missing */
 void accounts_end_activity(struct spending *s, struct account *a);
 uint64_t accounts_end_ms(struct gs_slice key); /* of the key's window */
-/* The sum of one number over all processes, as far as this node or its keepers have them. */
+/* The sum of one number over all processes, as far as this node or its keepers have them, less
+ * the refunds. */
 uint64_t accounts_sum(const struct account *a, unsigned which);
 uint64_t accounts_voided(const struct account *a); /* the same for account.voided */
 uint64_t accounts_since_reset(const struct account *a, unsigned which);

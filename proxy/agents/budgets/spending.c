@@ -477,6 +477,7 @@ read_row(const struct account *a, struct spending_row *row)
                                   .charged = accounts_since_reset(a, CHARGED) };
     for (unsigned i = 0; reset && i < NUMBERS; i++)
         row->cleared += reset->n[i];
+    row->cleared += a->sums[CHARGED_BACK];
     GS_ASSERT(a->key.len - PREFIX_BYTES < sizeof(row->caller)); /* leaves room for a NUL */
     memcpy(row->caller, a->key.ptr + PREFIX_BYTES, a->key.len - PREFIX_BYTES);
     if (a->has_value)

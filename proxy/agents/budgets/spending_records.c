@@ -16,7 +16,7 @@
  *     NAME_BIT + key length:u16 | key | name length:u8 | name
  *
  * A reset of an account is stored as a share with the source 0, whose counters are subtracted from
- * the sums of the other shares.
+ * the sums of the other shares. So are those of a refund.
  *
  * The source is an odd number for a full node, and an even one for a limited node. For a limited
  * node, its upper 32 bits are a hash of the invite with which the node joined. */
@@ -28,7 +28,7 @@
 #include "proxy/agents/budgets/accounts.h"
 
 /* The most bytes that put_sums() writes. */
-#define SUMS_BYTES (2 * accounts_entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)))
+#define SUMS_BYTES (3 * accounts_entry_bytes(gs_slice(NULL, KEY_BYTES_MAX)))
 #define NAME_BIT 0x8000
 #define NAME_BYTES (3 + KEY_BYTES_MAX + SPENDING_VALUE_MAX) /* the most that put_name() writes */
 #define SCANNED_MAX 4096 /* how many items of each log a keeper examines for one report */
@@ -134,7 +134,7 @@ merge_entry(struct spending *s, struct entry *e)
     }
     if (e->share.source == s->ended_source && e->share.source != RESET)
         e->share.n[RELEASED] = e->share.n[RESERVED];
-    if (s->distrusts && e->share.source == RESET)
+    if (s->distrusts && accounts_lowers(e->share.source))
         return;
     if (s->distrusts && e->share.n[RELEASED] > e->share.n[RESERVED])
         e->share.n[RELEASED] = e->share.n[RESERVED];
@@ -414,13 +414,27 @@ put_changes(struct spending *s, uint64_t *position, size_t max, bool is_for_disk
     return *position < last;
 }
 
-/* A report uses only a third of the room. Its response may have two entries for each of its own,
+/* A report uses only a quarter of the room. Its response may have three entries for each of its own,
  * and must still have room for announcements. */
 bool
 spending_write_report(struct spending *s, uint64_t *position, struct gs_buf *out)
 {
     cursor_put_be(out, s->source, 8);
-    return put_changes(s, position, KEEPERS_REPORT_BYTES / 3, false, out);
+    return put_changes(s, position, KEEPERS_REPORT_BYTES / 4, false, out);
+}
+
+static void
+put_refunds(const struct account *a, uint64_t source, size_t max, struct gs_buf *out)
+{
+    const struct share *own = accounts_find_share(a, accounts_refund_of(source));
+    struct share sums = { REFUNDS };
+
+    sums.n[CHARGED] =
+        GS_MIN(a->sums[CHARGED_BACK] - accounts_number(own, CHARGED_BACK), NUMBER_MAX);
+    sums.n[ESTIMATED] =
+        GS_MIN(a->sums[ESTIMATED_BACK] - accounts_number(own, ESTIMATED_BACK), NUMBER_MAX);
+    if (sums.n[CHARGED] + sums.n[ESTIMATED] > 0)
+        (void)put_entry(out, max, a, &sums);
 }
 
 /* Writes the sums without the share of `source`, and the account's reset. It leaves out what this
@@ -438,6 +452,8 @@ put_sums(const struct account *a, uint64_t source, size_t max, struct gs_buf *ou
 
         sums.n[i] = n < NUMBER_MAX ? n : NUMBER_MAX;
     }
+    if (a)
+        put_refunds(a, source, max, out);
     if (sums.n[CHARGED] + sums.n[REFUSED] + sums.n[VOIDED] > 0)
         (void)put_entry(out, max, a, &sums);
     if (reset)
@@ -459,7 +475,7 @@ spending_write_sums(struct spending *s, uint64_t id, struct spending_window w, c
     pthread_mutex_unlock(&s->lock);
 }
 
-/* Announces the account if it was used up, reset or lowered by a ban since its last announcement.
+/* Announces the account if it was used up, reset, refunded or lowered by a ban since its last announcement.
  * Further calls of a user who is finished are no news for other nodes. */
 static void
 judge(struct spending *s, struct account *a, uint64_t allowance)
@@ -468,12 +484,14 @@ judge(struct spending *s, struct account *a, uint64_t allowance)
     /* An announcement leaves out what this node has only heard, and so does this copy. */
     struct account stored = { .shares = a->shares,
                               .voided = a->voided,
-                              .sums = {
-                                  [CHARGED] = a->sums[CHARGED], [TRUSTED] = a->sums[TRUSTED] } };
+                              .sums = { [CHARGED] = a->sums[CHARGED],
+                                        [TRUSTED] = a->sums[TRUSTED],
+                                        [CHARGED_BACK] = a->sums[CHARGED_BACK] } };
     uint64_t used = accounts_since_reset(&stored, CHARGED);
-    uint64_t facts[] = { used >= allowance ? allowance : 0, reset ? reset->position : 0,
-                         a->voided };
-    uint64_t state = facts[0] || facts[1] || facts[2] ? gs_hash(facts, sizeof(facts), 0) : 0;
+    uint64_t facts[] = { used >= allowance ? allowance : 0, reset ? reset->position : 0, a->voided,
+                         a->sums[CHARGED_BACK] };
+    uint64_t state =
+        facts[0] || facts[1] || facts[2] || facts[3] ? gs_hash(facts, sizeof(facts), 0) : 0;
 
     if (state != a->announced)
         accounts_log(&s->announced, &a->position, a, 0);
@@ -548,7 +566,11 @@ merge_sums(struct spending *s, const struct entry *e)
         return;
     }
     a = a ?: accounts_add(s, e->key);
-    for (unsigned i = 0; i < NUMBERS; i++) {
+    if (e->share.source == REFUNDS) {
+        a->heard[CHARGED_BACK] = GS_MAX(a->heard[CHARGED_BACK], e->share.n[CHARGED]);
+        a->heard[ESTIMATED_BACK] = GS_MAX(a->heard[ESTIMATED_BACK], e->share.n[ESTIMATED]);
+    }
+    for (unsigned i = 0; e->share.source == SUMS && i < NUMBERS; i++) {
         uint64_t *heard = &a->heard[i == RESERVED ? TRUSTED : i];
 
         if (has_ban || (i != VOIDED && accounts_voided(a) == 0 && e->share.n[i] > *heard))
@@ -565,7 +587,7 @@ spending_merge_sums(struct spending *s, struct gs_slice sums)
 
     for (struct cursor c = { sums }; len < KEEPERS_REPORT_BYTES && next_value(s, &c, &e);) {
         pthread_mutex_lock(&s->lock);
-        if (e.share.source == SUMS)
+        if (e.share.source == SUMS || (e.share.source == REFUNDS && !s->distrusts))
             merge_sums(s, &e);
         else if (e.share.source == RESET)
             merge_entry(s, &e);
@@ -703,15 +725,19 @@ spending_each_change(struct spending *s, uint64_t *position,
     last = s->own_changes.last;
     while (*position < last && (c = accounts_next_change(&s->own_changes, position))) {
         struct share copy = *accounts_find_share(c->account, c->source);
+        /* These have what corrections have given back. */
         const struct share *reset = accounts_find_share(c->account, RESET);
+        const struct share *refund = accounts_find_share(c->account, accounts_refund_of(s->source));
         struct gs_slice key = c->account->key;
         uint64_t end_ms = accounts_end_ms(key);
 
         copy.n[RESERVED] = copy.n[RELEASED] = 0;
         gs_buf_clear(&entry);
         (void)put_entry(&entry, entry.max, c->account, &copy);
-        if (reset) /* it has what corrections have given back */
+        if (reset)
             (void)put_entry(&entry, entry.max, c->account, reset);
+        if (refund)
+            (void)put_entry(&entry, entry.max, c->account, refund);
         put_name(c->account, &entry);
         pthread_mutex_unlock(&s->lock);
         visit(arg, &(struct spending_saved){ gs_slice(entry.ptr + 2, key.len + 8),
@@ -735,21 +761,20 @@ spending_watch(struct spending *s, void (*changed)(void *arg), void *arg)
 bool
 spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms)
 {
-    struct cursor c = { bytes }, after;
-    struct entry e, reset;
+    struct cursor c = { bytes };
+    struct entry e, back;
     struct share *share;
-    bool has_reset;
+    bool is_current;
 
-    if (!next_entry(&c, &e) || e.share.source == RESET)
+    if (!next_entry(&c, &e) || accounts_lowers(e.share.source))
         return false;
-    after = c;
-    has_reset = next_entry(&after, &reset) && reset.share.source == RESET;
-    c = has_reset ? after : c;
     pthread_mutex_lock(&s->lock);
-    if (accounts_is_current(s, e.key, now_ms, 0)) {
+    if ((is_current = accounts_is_current(s, e.key, now_ms, 0)))
         merge_entry(s, &e);
-        if (has_reset && gs_slice_eq(reset.key, e.key))
-            merge_entry(s, &reset);
+    for (struct cursor after = c; next_entry(&after, &back) && accounts_lowers(back.share.source);
+         c = after) {
+        if (is_current && gs_slice_eq(back.key, e.key))
+            merge_entry(s, &back);
     }
     if ((share = accounts_find_share(accounts_find(s, e.key), e.share.source))) {
         if (!s->has_restored && s->wake)
