@@ -353,10 +353,23 @@ gaps_of_limited_nodes_hide_none_of_a_full_node(void **state)
     gs_file_remove(path_of("/costs/2024-10-02"));
 }
 
+static void
+a_user_is_found_by_name_in_stored_ids(void **state)
+{
+    const struct totals_row row = { .names[BY_USER] = GS_SLICE("John~5146201e84ff444b") };
+
+    (void)state;
+    assert_true(
+        days_is_asked(&(struct days_question){ .only[BY_USER] = GS_SLICE("John Smith") }, &row));
+    assert_false(
+        days_is_asked(&(struct days_question){ .only[BY_USER] = GS_SLICE("John Smyth") }, &row));
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_user_is_found_by_name_in_stored_ids),
         cmocka_unit_test_setup_teardown(a_banned_invite_leaves_room_for_its_renewal, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(a_flood_of_names_hides_no_other_team, set_up, tear_down),

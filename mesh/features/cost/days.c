@@ -9,6 +9,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/limits/spending.h>
 #include <gossamer/serving.h>
+#include <gossamer/spending.h>
 
 #include "mesh/history/tally.h"
 
@@ -268,18 +269,31 @@ write_day(struct days *d, uint64_t day, const struct blocks *all, struct gs_why 
 
 /* ---- questions ---- */
 
+/* The days that 0.5 has stored have only the id of a user, such as John~5146201e84ff444b. */
+static bool
+is_same_user(struct gs_slice stored, struct gs_slice asked)
+{
+    char id[SPENDING_VALUE_MAX + 1];
+
+    return gs_slice_eq(stored, asked) ||
+           (gs_slice_find(stored, '~') >= 0 &&
+            gs_slice_eq(stored, gs_slice_str(spending_value_id(asked, false, id))));
+}
+
 bool
 days_is_asked(const struct days_question *q, const struct totals_row *row)
 {
     for (enum totals_name i = 0; i < BY_DATE; i++) {
+        bool (*is_same)(struct gs_slice, struct gs_slice) = i == BY_MODEL  ? serving_is_same
+                                                            : i == BY_USER ? is_same_user
+                                                                           : gs_slice_eq;
         struct gs_slice name = row->names[i];
 
         if (i <= BY_SERVICE && gs_slice_find(q->only[i], '/') < 0)
             name = gs_slice_from(name, (size_t)(gs_slice_find(name, '/') + 1));
         if (i == BY_MODEL && totals_is_tier(row))
             name = gs_slice_from(name, (size_t)(gs_slice_rfind(name, ' ') + 1));
-        if (q->only[i].len > 0 &&
-            !(i == BY_MODEL ? serving_is_same : gs_slice_eq)(name, q->only[i]))
+        if (q->only[i].len > 0 && !is_same(name, q->only[i]))
             return false;
     }
     return true;
