@@ -53,6 +53,9 @@
  * node has just updated that record, it first waits this long, so that the update can reach the
  * other nodes. */
 #define SPREAD_MS 300
+/* The last charges of a drained process may follow the news that it has no more requests. Until
+ * then, its reservations stand in for them. */
+#define LAST_CHARGES_MS 2000
 
 struct backlog {
     uint64_t invite;       /* terms_share() */
@@ -61,6 +64,7 @@ struct backlog {
 
 struct old_watch { /* in its list while older processes drain */
     struct instance_watch watch;
+    struct gs_timer ended;
     struct budgets *budgets;
 };
 
@@ -465,16 +469,24 @@ on_identity(struct identity_watch *w)
 
 /* A process that was killed while it drained has not released its reservations. */
 static void
-on_use_changed(struct instance_watch *w)
+on_old_ended(struct gs_timer *t)
 {
-    struct budgets *b = GS_CONTAINER(w, struct old_watch, watch)->budgets;
+    struct budgets *b = GS_CONTAINER(t, struct old_watch, ended)->budgets;
 
-    if (b->node->old_processes > 0)
-        return;
-    gs_list_remove(&w->link);
     spending_end_predecessors(b->node->spending, b->saved_source);
     if (spending_counters(b->node->spending).accounts > 0)
         keep_later(b);
+}
+
+static void
+on_use_changed(struct instance_watch *w)
+{
+    struct old_watch *old = GS_CONTAINER(w, struct old_watch, watch);
+
+    if (old->budgets->node->old_processes > 0)
+        return;
+    gs_list_remove(&w->link);
+    arm_once(old->budgets, &old->ended, LAST_CHARGES_MS);
 }
 
 static void
@@ -772,7 +784,8 @@ budgets_new(struct node *n)
     b->identity.changed = on_identity;
     gs_list_init(&b->identity.link);
     b->old_processes = gs_alloc(sizeof(*b->old_processes));
-    *b->old_processes = (struct old_watch){ { .use_changed = on_use_changed }, b };
+    *b->old_processes = (struct old_watch){ { .use_changed = on_use_changed }, .budgets = b };
+    gs_timer_init(&b->old_processes->ended, on_old_ended);
     gs_list_init(&b->old_processes->watch.link);
     gs_arena_init(&b->arena, NULL, 0, 4096);
     n->spending = spending_new(spending_source(&n->config->invite, gs_rng_seed_from_system()));
@@ -848,6 +861,7 @@ budgets_stop(void *self)
     b->is_stopping = true;
     gs_list_remove(&b->identity.link);
     gs_list_remove(&b->old_processes->watch.link);
+    gs_loop_disarm(b->node->loop, &b->old_processes->ended);
     mesh_clock_stop(&b->clock);
     gs_loop_disarm(b->node->loop, &b->save);
     if (b->wake)
