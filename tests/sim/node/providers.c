@@ -449,13 +449,15 @@ a_follow_up_waits_for_its_first_token(struct mesh *m)
     static const struct {
         const char *path, *text;
         uint32_t arrivals;
-    } rows[] = { { "/v1/responses", "{\"previous_response_id\":\"resp_1\"}", 1 },
-                 { "/v1/responses", "{\"previous_response_id\": \"resp_1\"}", 1 },
-                 { "/v1/responses", "{\"conversation\":\"conv_1\"}", 1 },
-                 { "/v1/responses", "{\"input\":[{\"encrypted_content\":\"x\"}]}", 1 },
-                 { "/v1/responses", "{\"input\":[{\"type\":\"item_reference\",\"id\":\"1\"}]}", 1 },
+    } rows[] = { { "/v1/responses", "{\"model\":\"m\",\"previous_response_id\":\"resp_1\"}", 1 },
+                 { "/v1/responses", "{\"model\":\"m\",\"previous_response_id\": \"resp_1\"}", 1 },
+                 { "/v1/responses", "{\"model\":\"m\",\"conversation\":\"conv_1\"}", 1 },
+                 { "/v1/responses", "{\"model\":\"m\",\"input\":[{\"encrypted_content\":\"x\"}]}",
+                   1 },
+                 { "/v1/responses",
+                   "{\"model\":\"m\",\"input\":[{\"type\":\"item_reference\",\"id\":\"1\"}]}", 1 },
                  { "/v1/responses/resp_1/cancel", "{}", 1 },
-                 { "/v1/responses", "{\"previous_response_id\":null}", 2 } };
+                 { "/v1/responses", "{\"model\":\"m\",\"previous_response_id\":null}", 2 } };
 
     use_providers(m, "2s");
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
