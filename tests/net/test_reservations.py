@@ -7,12 +7,12 @@ import sys
 import threading
 
 import pytest
+from test_cost import budgets, pricing, used
+from test_providers import JSON, response
 
 from lib import http1
 from lib.gossamer import manifest, service
 from lib.wait import BIN, DEADLINE_S, environment, wait_for
-from test_cost import budgets, pricing, used
-from test_providers import JSON, response
 
 PRICES = pricing(
     {"names": ["m"], "input": 0, "output": 100, "tiers": [{"name": "priority", "input": 0, "output": 200}]},
@@ -60,7 +60,9 @@ def wait_reserved(n, slow, calls, amount):
     wait_for(f"{calls} calls that reserve {amount}", lambda: len(slow.calls) == calls and used(n) == [amount])
 
 
-@pytest.mark.parametrize("serves, amount", [({"serves": ["llama*"]}, 2), ({}, 2), ({"models": {"m": "dearest"}}, 10)])
+@pytest.mark.parametrize(
+    ("serves", "amount"), [({"serves": ["llama*"]}, 2), ({}, 2), ({"models": {"m": "dearest"}}, 10)]
+)
 def test_a_call_reserves_at_the_dearest_target_that_may_serve_it(mesh, slow, serves, amount):
     first = {"name": "other" if "models" in serves else "own", "url": slow.url, **serves}
     excluded = {"name": "third", "url": slow.url + "/3", "serves": ["x"], "models": {"*": "dearest"}}
