@@ -161,5 +161,4 @@ def test_the_reservations_of_a_draining_process_end_with_it(mesh, slow):
     wait_reserved(n, slow, 1, 1)
     n.retired[-1].kill()
     n.retired.pop().wait()
-    wait_for("the node to notice", lambda: n.counter("gossamer_old_processes") == 0)
-    assert used(n) == [0]
+    wait_for("the end of its reservation", lambda: used(n) == [0])

@@ -258,6 +258,24 @@ reservations_end_with_their_process(struct mesh *m)
     end(m);
 }
 
+static void
+reservations_end_with_a_draining_process(struct mesh *m)
+{
+    struct node *n = &m->nodes[0];
+    struct process *old = n->process;
+
+    begin(m, PROVIDER, BUDGET("tokens: 10000, reset: daily"));
+    start_call(n, 10, 40, 30000, false);
+    run_for(m, SECOND);
+    (void)whole_take_over(n);
+    run_for(m, 5 * SECOND);
+    expect(m, all_show(m, 10000));
+    process_kill_alone(old);
+    run_for(m, 3 * SECOND);
+    expect(m, all_show(m, 0));
+    end(m);
+}
+
 /* Calls that stay within their reservations come in bursts, until they are refused. A process that
  * is killed has no calls, because nobody learns what those have cost. */
 static void
@@ -736,6 +754,8 @@ const struct scenario_of_path budget_scenarios[] = {
     { "spending.a_single_node_keeps_its_usage", a_single_node_keeps_its_usage, ON(1) },
     { "spending.a_call_waits_for_reservations", a_call_waits_for_reservations, ON(1) },
     { "spending.reservations_end_with_their_process", reservations_end_with_their_process, ON(3) },
+    { "spending.reservations_end_with_a_draining_process", reservations_end_with_a_draining_process,
+      ON(1) },
     { "spending.reloads_take_no_room", reloads_take_no_room, ON(2) },
     { "spending.bursts_on_1", bursts_stay_within_the_bound, ON(1), .seeds = 40 },
     { "spending.bursts_on_3", bursts_stay_within_the_bound, ON(3), .seeds = 10 },
