@@ -122,6 +122,17 @@ def test_a_call_that_times_out_has_one_line_with_its_estimate(mesh, is_shared):
     assert [(c["count"], "reason" in c) for c in n.api("GET", "run?id=" + "c" * 32)["calls"]] == [(1, True)]
 
 
+@pytest.mark.parametrize(("sent", "reason"), [(b"", "upstream_closed"), (b"HTTP/1.1 2", "upstream_broke")])
+def test_a_call_that_fails_at_a_holder_has_one_line_with_its_reason(mesh, sent, reason):
+    app = provider(mesh, lambda _: sent)
+    mesh.node(external=[{"name": "llm", "shared": True, "targets": [f"http://{app.address}"]}])
+    n = mesh.node()
+    wait_for("the holder", lambda: ask(n, "large") and app.calls)
+    assert ask(n, "large", *in_run("c" * 32)).status == 503
+    wait_for("its line", lambda: n.api("GET", "run?id=" + "c" * 32)["calls"])
+    assert [(c["count"], c.get("reason")) for c in n.api("GET", "run?id=" + "c" * 32)["calls"]] == [(1, reason)]
+
+
 def test_an_unknown_path_without_a_usage_shows_what_its_budget_was_charged(mesh):
     n = external(mesh, provider(mesh, lambda _: response({"done": True})))
     mesh.apply(n, pricing(LARGE), budgets({"name": "all", "cost": 50}))

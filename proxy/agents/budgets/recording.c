@@ -76,7 +76,7 @@ recording_describe(struct exchange *x, enum call_kind kind, struct gs_slice name
                    uint64_t started_ns, struct call_record *out)
 {
     const struct worker *w = x->worker;
-    enum reason r = x->result.reason;
+    enum reason r = x->result.reason != REASON_NONE ? x->result.reason : x->attempt.node_reason;
     const struct spending *clock = w->proxy->opts.spending;
     bool has_provider = kind == CALL_TO_MODEL && x->retries.attempts > 0;
 
@@ -159,17 +159,25 @@ has_failed_at_model(const struct exchange *x)
            api_path_of(x->head.path)->kind == LLM_PATH_MODEL;
 }
 
-/* Of the exchanges of one call, the one that would count its cost records it. But a holder's own
- * errors are recorded by the caller's node, because a refusal there has no caller. */
+static bool
+may_have_cost(enum reason r)
+{
+    return r == REASON_RESPONSE_TIMEOUT || r == REASON_UPSTREAM_BROKE;
+}
+
+/* Of the exchanges of one call, the one that would count its cost records it. But a holder's
+ * refusals are recorded by the caller's node, because they have no caller there. */
 static bool
 is_recorded_here(const struct exchange *x)
 {
     bool is_from_node = x->result.is_own_response || x->attempt.node_reason != REASON_NONE;
-    bool is_given_up = x->result.status == 0 || x->result.reason == REASON_RESPONSE_TIMEOUT;
+    bool is_given_up = x->result.status == 0 || x->result.reason == REASON_RESPONSE_TIMEOUT ||
+                       may_have_cost(x->attempt.node_reason);
 
     if (x->attempt.is_inner ? is_given_up || !is_from_node : x->attempt.is_charged)
         return false;
-    if (exchange_is_at_holder(x) && (is_from_node || x->result.status == 0))
+    if (exchange_is_at_holder(x) &&
+        ((is_from_node && !may_have_cost(x->result.reason)) || x->result.status == 0))
         return false;
     return x->caller && exchange_is_in_charge(x) && !x->route.is_part &&
            !x->worker->root->settings.llm_ignored;
