@@ -414,8 +414,8 @@ put_changes(struct spending *s, uint64_t *position, size_t max, bool is_for_disk
     return *position < last;
 }
 
-/* A report uses only a quarter of the room. Its response may have three entries for each of its own,
- * and must still have room for announcements. */
+/* A report uses only a quarter of the room. Its response may have three entries for each of its
+ * own, and must still have room for announcements. */
 bool
 spending_write_report(struct spending *s, uint64_t *position, struct gs_buf *out)
 {
@@ -475,8 +475,8 @@ spending_write_sums(struct spending *s, uint64_t id, struct spending_window w, c
     pthread_mutex_unlock(&s->lock);
 }
 
-/* Announces the account if it was used up, reset, refunded or lowered by a ban since its last announcement.
- * Further calls of a user who is finished are no news for other nodes. */
+/* Announces the account if it was used up, reset, refunded or lowered by a ban since its last
+ * announcement. Further calls of a user who is finished are no news for other nodes. */
 static void
 judge(struct spending *s, struct account *a, uint64_t allowance)
 {
