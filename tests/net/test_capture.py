@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import pwd
+import re
 import shutil
 import signal
 import socket
@@ -759,8 +760,11 @@ def test_the_guard_refuses_other_local_users(mesh, reaches, capture):
         assert passing("127.0.0.1", 8042) == {0, declared, listed, nobody}
         assert reaches_as(stranger, "127.0.0.1", 8043) and reaches_as(stranger, names()["db"], 8041)
         name = "guard_refused_users"
-        wait_for("the finding", lambda: " to db at port 8041" in findings(node, name).get(name, ""))
-        assert {"uid": stranger, "port": 8041} in node.json("capture", "show")["process"]["rejected_users"]
+        refused = {"uid": stranger, "port": 8041}
+        wait_for("the user", lambda: refused in node.json("capture", "show")["process"]["rejected_users"])
+        # The finding names only some of the seven, in the order of the kernel's hash table.
+        named = set(re.findall(r"\d+ to (\S+) at port (\d+)", findings(node, name)[name]))
+        assert named and named <= {("db", "8041"), ("activated", "8042"), ("local", "8044")}
         shown = as_in_nft_1_0(sh("nft list ruleset"))
         assert all(rule.rpartition(" tcp ")[2] in shown for rule in node.json("capture", "show")["process"]["rules"])
 
