@@ -123,7 +123,7 @@ cmd_outside() {
     browser)
         prepare $browser_packages
         configure_tests && compile tests/libclock_shift.so
-        start browser.py "$@"
+        start browser/main.py "$@"
         ;;
     compose)
         prepare debootstrap podman runc netavark aardvark-dns iptables python3-venv curl
