@@ -59,8 +59,17 @@ def copy(tmp_path):
     return make
 
 
-def test_the_readme_has_at_most_1100_words():
-    assert len((ROOT / "README.md").read_text().split()) <= 1100
+def test_the_readme_has_at_most_800_words():
+    assert len((ROOT / "README.md").read_text().split()) <= 800
+
+
+def test_the_figures_of_the_readme_were_measured():
+    section = (ROOT / "README.md").read_text().split("## Performance")[1].split("\n## ")[0]
+    pages = (DOCS / "operate/performance.md", ROOT / "tests/bench/README.md")
+    measured = " ".join(word for page in pages for word in page.read_text().split())
+    figures = re.findall(r"([\d.]+) (µs|ms) \|", section)
+    assert len(figures) == 6
+    assert [(n, unit) for n, unit in figures if not re.search(rf"(?<![\d.]){re.escape(n)} {unit}", measured)] == []
 
 
 def test_the_security_policy_has_at_most_900_words():
@@ -79,11 +88,13 @@ def test_each_promise_of_security_names_a_test_that_exists():
 
 
 def test_the_readme_puts_an_agent_on_the_mesh_and_releases_a_canary(tmp_path):
-    """Its commands as printed, without root and on the default ports. Only the provider's URL differs."""
+    """Its commands and the first ones for rollouts, without root and on the default ports. Only the provider's URL
+    differs."""
     if not shutil.which("curl"):
         pytest.skip("curl is not installed: the README's commands were not tested")
     page = (ROOT / "README.md").read_text()
-    commands = "".join(re.findall(r"^```sh\n(.*?)^```", page, re.M | re.S))
+    block = re.compile(r"^```sh\n(.*?)^```", re.M | re.S)
+    commands = "".join(block.findall(page)) + block.search((DOCS / "traffic/rollouts.md").read_text())[1]
     commands = commands.replace("https://api.openai.com", "http://127.0.0.1:9000")
     # The reader lets each program start.
     commands = re.sub(
@@ -429,6 +440,7 @@ PAGES_WITH_YAML = [
     "migrate/consul.md",
     "migrate/linkerd.md",
     "migrate/litellm.md",
+    "operate/troubleshooting.md",
     "quickstart.md",
     "security/authorization.md",
     "security/invites.md",
@@ -441,6 +453,7 @@ PAGES_WITH_YAML = [
     "traffic/rate-limits.md",
     "traffic/routing.md",
     "traffic/services.md",
+    "traffic/timeouts-retries.md",
 ]
 
 
