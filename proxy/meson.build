@@ -194,6 +194,7 @@ proxy_sources = files(
     'state/directory.c',
     'state/consumers.c',
     'state/inbox.c',
+    'state/intake.c',
     'state/invited.c',
     'state/local.c',
     'state/observe.c',

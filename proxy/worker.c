@@ -207,6 +207,7 @@ worker_stop(struct worker *w)
     w->stopped = true;
     gs_defer_cancel(&w->drain_step);
     access_log_close(w->access);
+    intake_stop(w);
     overload_stop(w);
     inbound_drain(w->peers.inbound);
     gs_loop_disarm(w->loop, &w->retire_timer);
@@ -540,6 +541,7 @@ on_wake(void *arg)
     pool_on_wake(w->upstream.pool);
     open_answer(w);
     overload_update(w);
+    intake_on_wake(w);
     if (atomic_exchange(&w->trim_requested, false))
         shed_spare(w);
     close_idle_links(w);
@@ -625,7 +627,7 @@ static struct gs_listener *
 paused_mesh_listener(struct worker *w, int fd)
 {
     struct gs_listener_events events = { on_mesh_accepted, on_mesh_out_of_descriptors, w,
-                                         DESCRIPTORS_KEPT };
+                                         DESCRIPTORS_KEPT, .is_always_read = true };
     struct gs_listener *l = gs_listener_new(w->loop, fd, &events);
 
     gs_listener_pause(l);
@@ -690,6 +692,7 @@ worker_new(struct proxy *p, const struct proxy_options *o, uint32_t index)
                       o->control_fds && index == 0 ? o->control_fds[o->workers] : -1);
     init_ports(w);
     adopt(w);
+    intake_init(w);
     shed_start(w);
     if (index == 0)
         w->peers.listener = paused_mesh_listener(w, o->inbound_fd);
@@ -739,5 +742,6 @@ worker_free(struct worker *w)
         gs_fd_close(item->fd);
     inbox_fini(&w->clients.adopted);
     pthread_mutex_destroy(&w->wake_lock);
+    intake_fini(w);
     gs_free(w);
 }

@@ -28,6 +28,8 @@ struct side_ops {
      * this side never waits for room. */
     void (*resume)(struct side *to);
     size_t (*held)(struct side *to); /* bytes that a reset would free; NULL: none */
+    /* Does the request wait for its turn to get memory? That is no stall. NULL: it never does. */
+    bool (*waits_for_memory)(struct side *to);
     /* Identifies the endpoint that the request goes to; see side_endpoint(). May be NULL. */
     uintptr_t (*endpoint)(struct side *to);
     /* Returns the connection of the client that gets the response; see side_conn(). May be NULL. */
@@ -95,6 +97,12 @@ static inline size_t
 side_held(struct side *to)
 {
     return to && to->ops->held ? to->ops->held(to) : 0;
+}
+
+static inline bool
+side_waits_for_memory(struct side *to)
+{
+    return to && to->ops->waits_for_memory && to->ops->waits_for_memory(to);
 }
 
 /* Returns a number that identifies the endpoint that a request goes to, so that the overload

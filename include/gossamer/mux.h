@@ -94,6 +94,8 @@ void *mux_arg_of(struct stream *s); /* returns the mux_options.arg of the stream
  * it must also attach a sink before the callback returns. */
 void mux_accept(struct stream *s);
 void mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome);
+/* Refuses it as not processed, with the status and the name of the reason. */
+void mux_refuse_for(struct stream *s, enum reason why);
 
 /* Sends a GET or a POST for `path` to `authority`; for clients. `reply` gets the response through
  * its callbacks head, data, end and reset. With the returned side, the caller sends the body of a

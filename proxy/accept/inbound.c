@@ -374,7 +374,7 @@ admit(struct in_link *l, struct stream *s, const struct mux_request *r)
         worker_count_refusal(w, REASON_MEMORY);
         if (l->member)
             access_log_refused(w->access, REASON_MEMORY, NULL, GS_SLICE_NONE, NULL);
-        mux_refuse(s, 503, OUTCOME_NOT_PROCESSED);
+        mux_refuse_for(s, REASON_MEMORY);
         return NULL;
     }
     if (r->account.len > 0 &&

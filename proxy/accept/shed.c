@@ -15,6 +15,9 @@
 #include "proxy/pods/pod_route.h"
 #include "proxy/upstream/pool.h"
 
+/* To list and sort all consumers takes long, so after a search in vain the next one waits. */
+#define PATIENCE_MS 50
+
 /* Returns a number that identifies the caller of the connection. A caller is a pod, a service with
  * its own port, a local user in one cgroup, or another host. */
 static uint64_t
@@ -47,23 +50,29 @@ list_consumers(struct worker *w, struct consumers *to)
 }
 
 /* Closes connections and streams until `bytes` are freed or no more may be closed. Returns how many
- * it has closed. */
+ * it has closed. Unless the lack of memory is urgent, it closes only those that have stalled. */
 static size_t
 shed(struct worker *w, size_t bytes)
 {
     struct consumers consumers = { .late_ms = w->loop->late_ms };
-    size_t closed = 0, most;
+    size_t closed = 0, freed = 0, most;
+    bool is_urgent = overload_is_urgent(w);
 
     list_consumers(w, &consumers);
     most = consumers_sort(&consumers, w->loop->blocks.held_bytes);
-    for (size_t freed = 0; freed < bytes && closed < most; closed++) {
-        const struct consumer *h = &consumers.all.items[closed];
+    for (size_t i = 0; freed < bytes && i < most; i++) {
+        const struct consumer *h = &consumers.all.items[i];
 
+        if (!h->has_stalled && !is_urgent)
+            continue;
         /* This frees no other consumer in the list before the current iteration of the event loop
          * ends. */
         h->shed(h->link);
         freed += h->usage.bytes;
+        closed++;
     }
+    if (freed < bytes)
+        w->overload.patient_until_ms = w->loop->now_ms + PATIENCE_MS;
     gs_free(consumers.all.items);
     return closed;
 }
@@ -96,6 +105,8 @@ on_shed(struct gs_defer *d)
     if (freed >= excess)
         return;
     closed = shed(w, excess - freed);
+    if (closed == 0)
+        return;
     counter_add(&w->counters.shed, closed);
     GS_LOG_AT_MOST(
         1, GS_LOG_WARN, "proxy.buffers_full",

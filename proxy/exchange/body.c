@@ -25,11 +25,25 @@ attempt_may_repeat(const struct exchange *x)
     return agents_may_move(x);
 }
 
+/* A turn lasts until the body is complete, and its memory is free or can be dropped. */
+static size_t
+kept_or_promised(struct exchange *x)
+{
+    size_t bytes = x->body.kept.cap - x->body.replay.bytes;
+
+    if (!exchange_upload_is(x, INTAKE_ADMITTED))
+        return bytes;
+    if (!x->request_ended)
+        return GS_MAX(bytes, x->body.upload->promised);
+    if (bytes <= REPLAY_BYTES_MAX)
+        intake_leave(x->worker, &x->body.upload->ticket);
+    return bytes;
+}
+
 void
 exchange_charge(struct exchange *x)
 {
-    size_t bytes = x->body.kept.cap - x->body.replay.bytes +
-                   (x->arena.total > x->arena_size ? x->arena.total : 0);
+    size_t bytes = kept_or_promised(x) + (x->arena.total > x->arena_size ? x->arena.total : 0);
 
     for (const struct body_buffer *b = x->body.others; b; b = b->next)
         bytes += b->buf.cap;
@@ -151,8 +165,12 @@ allow_size(struct exchange *x, size_t bytes)
 static void
 charge_as_kept(struct exchange *x)
 {
+    /* It cannot be dropped, so further uploads must not count on its memory. */
+    bool keeps_turn = x->body.is_needed && exchange_upload_is(x, INTAKE_ADMITTED);
+
     if (x->body.kept.cap <= OVERLOAD_SMALL_BYTES || x->body.kept.cap == x->body.replay.bytes ||
-        overload_keep(x->worker, &x->body.replay, x->body.kept.cap) || x->body.is_needed)
+        keeps_turn || overload_keep(x->worker, &x->body.replay, x->body.kept.cap) ||
+        x->body.is_needed)
         exchange_charge(x);
     else
         body_drop(x, BODY_NO_MEMORY);

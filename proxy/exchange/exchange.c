@@ -111,6 +111,8 @@ exchange_done(struct exchange *x)
         mirror_cancel(x);
     if (x->paced)
         pace_cancel(x);
+    if (x->body.upload)
+        intake_leave(w, &x->body.upload->ticket);
     attempt_cancel(x,
                    x->result.reason); /* the upstream may still wait for the rest of the request */
     gs_loop_disarm(w->loop, &x->time.timer);
@@ -422,6 +424,8 @@ request_end(struct side *to)
     refusal = agents_on_body_end(x);
     x->request_ended = true;
     x->time.uploaded_ns = x->worker->loop->now_ns;
+    if (x->body.upload)
+        exchange_charge(x);
     if (x->response_ended)
         x->attempt.upstream = NULL; /* the upstream connection returns to the pool */
     if (refusal)
@@ -451,6 +455,8 @@ request_reset(struct side *to, enum reason why)
         exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
         exchange_abandon(x, why == REASON_NONE ? REASON_CLIENT_LEFT : why);
+    else if (why == REASON_RESPONSE_TIMEOUT && x->wait == WAIT_MEMORY)
+        exchange_fail(x, REASON_MEMORY, NULL);
     else if (why == REASON_RESPONSE_TIMEOUT && agents_await_slot(x))
         agents_on_stall_in_queue(x);
     else
@@ -458,10 +464,8 @@ request_reset(struct side *to, enum reason why)
 }
 
 /* Returns how many bytes of the body are accepted while there is no upstream connection. A request
- * that is held until its body has arrived (hold.h) keeps reading even when memory is tight. If such
- * requests stopped reading, memory would stay tight for ever: they would never finish and free
- * their buffers, and memory use would never reach the level at which the node closes some of
- * them.
+ * that is held until its body has arrived (hold.h) keeps reading even when memory is tight, because
+ * it has had its turn, and frees its memory only by finishing.
  *
  * A request that waits for a slot is different, because it goes on without its body. A thousand of
  * them may wait, so they read ahead only while memory is plentiful. */
@@ -470,9 +474,13 @@ room_to_wait(const struct exchange *x)
 {
     size_t kept = x->body.kept.len;
     bool reads_ahead = x->hold && x->hold->ahead_bytes > 0 && kept <= x->hold->ahead_bytes;
+    bool may_have_to_wait =
+        x->worker->loop->blocks.frugal && !exchange_upload_is(x, INTAKE_ADMITTED);
 
+    if (exchange_upload_is(x, INTAKE_WAITING))
+        return 0;
     if (reads_ahead && (x->hold->body_bytes > 0 || !x->worker->loop->blocks.frugal))
-        return exchange_is_tight(x) ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
+        return exchange_is_tight(x) || may_have_to_wait ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
     x->worker->exchanges.has_paused_uploads |= reads_ahead; /* wait_on_wake() resumes it */
     return kept < REPLAY_BYTES_MAX && !exchange_is_tight(x) ? REPLAY_BYTES_MAX - kept : 0;
 }
@@ -513,6 +521,12 @@ request_held(struct side *to)
     return x->body.charged + side_held(x->attempt.upstream) + agents_held_bytes(x);
 }
 
+static bool
+request_waits_for_memory(struct side *to)
+{
+    return of_request(to)->wait == WAIT_MEMORY;
+}
+
 static uintptr_t
 request_endpoint(struct side *to)
 {
@@ -535,6 +549,7 @@ static const struct side_ops request_ops = {
     .room = request_room,
     .resume = request_resume,
     .held = request_held,
+    .waits_for_memory = request_waits_for_memory,
     .endpoint = request_endpoint,
     .probe = request_probe,
 };
@@ -561,6 +576,8 @@ exchange_extension_ms(const struct exchange *x, uint64_t uploaded_ns, uint64_t l
 
     if (x->head.is_connect || x->head.framing == FRAMING_NONE)
         return 0;
+    if (exchange_upload_is(x, INTAKE_WAITING)) /* that wait has a limit of its own */
+        return limit_ms;
     reads_body = x->attempt.upstream || (x->hold && x->hold->body_bytes > 0);
     if (reads_body && has_idle_limit(x) && body_waits_for_caller(x))
         return limit_ms;

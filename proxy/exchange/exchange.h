@@ -100,10 +100,20 @@ struct attempt {
     uint8_t reset_code;   /* the code with which a gRPC call was reset; see h2_reset_code() */
 };
 
+struct upload { /* a large upload's place in the queue for memory; in the arena of the exchange */
+    struct intake_ticket ticket;
+    struct exchange *exchange;
+    size_t promised;   /* while it is admitted and incomplete, `kept` counts as at least so large */
+    uint64_t received; /* x->result.received at its last check */
+    uint8_t wait;      /* enum wait: the one that the wait for memory has interrupted */
+    bool is_reported;  /* the calling node has been told of a wait for memory */
+};
+
 struct exchange_body {  /* The request's body, which body.c buffers. */
     struct gs_buf kept; /* the bytes of the body, while they may have to be sent or sent again */
     struct body_buffer *others; /* the results of body_new_buffer() */
     struct replay replay;       /* the part of the memory of `kept` that is held only for a retry */
+    struct upload *upload;      /* NULL unless the body is large */
     struct head *trailers;      /* kept for a retry; NULL: none */
     const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
     const struct prompt_facts *facts; /* see body_facts(); NULL until they are needed */
@@ -284,6 +294,12 @@ static inline bool
 same_service(const struct service *a, const struct service *b)
 {
     return a->port == b->port && gs_slice_eq(a->name, b->name) && gs_slice_eq(a->ns, b->ns);
+}
+
+static inline bool
+exchange_upload_is(const struct exchange *x, unsigned state)
+{
+    return x->body.upload && x->body.upload->ticket.state == state;
 }
 
 /* Is the node close to its memory limit? */

@@ -107,6 +107,100 @@ hold_may_cause(const struct exchange *x, enum reason r)
            (r == REASON_UPSTREAM_BROKE || r == REASON_UPSTREAM_RESET);
 }
 
+/* ---- turns for memory ---- */
+
+static bool
+reads_whole_body(const struct exchange *x)
+{
+    return x->hold && x->hold->body_bytes > 0;
+}
+
+static void
+on_memory(struct intake_ticket *t)
+{
+    struct upload *u = GS_CONTAINER(t, struct upload, ticket);
+    struct exchange *x = u->exchange;
+
+    exchange_charge(x);
+    x->time.uploaded_ns = x->worker->loop->now_ns;
+    if (!u->is_reported)
+        hold_report(x, u->wait);
+    u->is_reported = true;
+    if (!reads_whole_body(x)) {
+        hold_end(x, HOLD_RELEASED);
+        return;
+    }
+    hold_set_wait(x, u->wait);
+    side_resume(x->downstream);
+}
+
+/* By now, the buffers of a body that is only passed on have grown, and count by themselves. */
+static void
+on_check(struct intake_ticket *t)
+{
+    struct upload *u = GS_CONTAINER(t, struct upload, ticket);
+    struct exchange *x = u->exchange;
+    bool is_slow = x->result.received - u->received < INTAKE_SLOW_BYTES;
+
+    u->received = x->result.received;
+    if (x->request_ended || (reads_whole_body(x) && !is_slow))
+        return;
+    intake_leave(x->worker, t);
+    exchange_charge(x);
+}
+
+/* Asks for so much memory for the body. Returns false if the request has to wait for on_memory().
+ * Only the first such wait is reported, because the number of interim responses is limited. */
+static bool
+take_memory(struct exchange *x, size_t bytes)
+{
+    struct upload *u = x->body.upload;
+
+    if (!u) {
+        u = x->body.upload = gs_arena_alloc(&x->arena, sizeof(*u));
+        *u = (struct upload){ { .on_turn = on_memory, .on_check = on_check }, x };
+    }
+    u->promised = GS_MAX(bytes, x->body.kept.cap);
+    u->received = x->result.received;
+    u->wait = x->wait;
+    if (!intake_ask(x->worker, &u->ticket, exchange_billed_name(x),
+                    u->promised - x->body.kept.cap) &&
+        !u->is_reported)
+        hold_report(x, WAIT_MEMORY);
+    exchange_charge(x);
+    return exchange_upload_is(x, INTAKE_ADMITTED);
+}
+
+struct step_result
+hold_for_memory(struct exchange *x)
+{
+    uint64_t length = x->head.has_length ? x->head.length : REPLAY_BYTES_MAX;
+
+    if (take_memory(x, GS_MIN(length, (uint64_t)INTAKE_STREAMED_BYTES)))
+        return step_then(THEN_NEXT);
+    return hold_start(x, WAIT_MEMORY, INTAKE_WAIT_MS, NULL, NULL);
+}
+
+/* A part of a body that is read whole has arrived. A request asks for its turn only then, so that
+ * a client cannot take one with a mere head. If the length is unknown, it asks each time for as
+ * much again. A large buffer grows by a quarter at a time. */
+static void
+take_memory_for_whole(struct exchange *x)
+{
+    bool is_wary = !x->head.has_length && x->worker->loop->blocks.frugal;
+    size_t len = x->body.kept.len, free_bytes = is_wary ? OVERLOAD_SMALL_BYTES : REPLAY_BYTES_MAX;
+    uint64_t needed = GS_MIN(x->head.has_length ? x->head.length : len, x->hold->body_bytes);
+    uint64_t wanted =
+        x->head.has_length ? needed : GS_MIN(2 * len + REPLAY_BYTES_MAX, x->hold->body_bytes);
+
+    if (len == 0 || needed <= free_bytes || x->route.is_mirror || x->route.is_inner ||
+        exchange_upload_is(x, INTAKE_WAITING) ||
+        (exchange_upload_is(x, INTAKE_ADMITTED) && x->body.upload->promised >= needed))
+        return;
+    if (!take_memory(x, wanted + wanted / 4))
+        hold_set_wait(x, WAIT_MEMORY);
+}
+
 /* ---- holds ---- */
 
 struct step_result
@@ -190,6 +284,7 @@ hold_for_body(struct exchange *x, const struct body_wait *h)
         hold_report(x, h->wait);
     if (x->head.expects_100 && !x->continue_sent)
         send_continue(x, NULL);
+    take_memory_for_whole(x);
     return step_then(THEN_WAIT);
 }
 
@@ -211,6 +306,8 @@ hold_cancel(struct exchange *x)
     hold_set_wait(x, WAIT_NONE);
     if (!x->hold)
         return;
+    if (exchange_upload_is(x, INTAKE_WAITING))
+        intake_leave(x->worker, &x->body.upload->ticket);
     gs_list_remove(&x->hold->link);
     gs_loop_disarm(x->worker->loop, &x->attempt.timer);
     x->hold = NULL;
@@ -220,9 +317,13 @@ void
 hold_end(struct exchange *x, enum hold_result result)
 {
     const struct hold *h = x->hold;
+    bool lacks_memory = result == HOLD_TIMED_OUT && x->wait == WAIT_MEMORY;
 
     hold_cancel(x);
-    steps_resume(x, h->on_over ? h->on_over(x, result, h->arg) : step_then(THEN_NEXT));
+    if (lacks_memory)
+        steps_resume(x, step_refuse(REASON_MEMORY, NULL));
+    else
+        steps_resume(x, h->on_over ? h->on_over(x, result, h->arg) : step_then(THEN_NEXT));
 }
 
 void
@@ -237,8 +338,8 @@ hold_on_request(struct exchange *x)
     if (x->body.kept.len > REPLAY_BYTES_MAX && !x->continue_sent)
         hold_report(x, x->wait);
     if (lacks_body(x, h->body_bytes, h->has_seen_enough))
-        return;
-    if (pace_take(x, x->body.kept.len))
+        take_memory_for_whole(x);
+    else if (pace_take(x, x->body.kept.len))
         hold_end(x, HOLD_RELEASED);
     else
         await_turn(x, x->body.kept.len);

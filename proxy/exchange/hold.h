@@ -54,6 +54,22 @@ void hold_read_ahead(struct exchange *x, size_t bytes);
  * waiting for, and it may be a stream whose sender waits for the response before it goes on. */
 bool hold_has_other_body(const struct exchange *x);
 
+/* Might the rest of the request's body be large? Few bodies without a length are, so those count
+ * only while memory is getting short. A copy of another request has had its turn as that one. */
+static inline bool
+hold_is_large_upload(const struct exchange *x)
+{
+    if (x->request_ended || x->head.framing == FRAMING_NONE || x->route.is_mirror ||
+        x->route.is_inner)
+        return false;
+    if (x->head.has_length)
+        return x->head.length > REPLAY_BYTES_MAX;
+    return x->worker->loop->blocks.frugal && !x->head.is_grpc && !x->head.is_connect;
+}
+
+/* STEP_INTAKE: holds the request until there is memory to pass its body on (state/intake.h). */
+struct step_result hold_for_memory(struct exchange *x);
+
 /* The next two functions require x->hold. */
 void hold_end(struct exchange *x, enum hold_result result); /* the request goes on with its steps */
 void hold_on_request(struct exchange *x); /* a part of the body has arrived, or its end */

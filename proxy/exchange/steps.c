@@ -7,6 +7,7 @@
 
 #include "proxy/agents/agents.h"
 #include "proxy/authz/enforce.h"
+#include "proxy/exchange/hold.h"
 #include "proxy/exchange/limits.h"
 
 static void

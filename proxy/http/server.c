@@ -503,8 +503,10 @@ sink_room(void *sink)
          * no responses could queue any number of them. */
         if (c->pipelined.len > 0 || stream_room(c->conn.stream) == 0)
             return 0;
-        return c->loop->blocks.pressure == GS_PRESSURE_NONE ? STREAM_HIGH_BYTES
-                                                            : OVERLOAD_SMALL_BYTES;
+        if (c->loop->blocks.pressure != GS_PRESSURE_NONE)
+            return OVERLOAD_SMALL_BYTES;
+        /* What follows the head may be an upload that has to wait for memory. */
+        return c->loop->blocks.frugal ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
     case CONN_BUSY:
         /* A socket calls this function only when more input has arrived. So we can no longer assume
          * that the current request is the client's last. */

@@ -72,6 +72,7 @@ server_prepare_reset(struct stream *s, enum reason why)
 {
     s->forbidden = why == REASON_DENIED || why == REASON_PLAINTEXT || why == REASON_BAD_TOKEN ||
                    why == REASON_NO_TOKEN;
+    s->lacked_memory = why == REASON_MEMORY;
     if (s->forbidden || why == REASON_LIMIT)
         stream_end_on_exit(s, STREAM_EOF);
 }

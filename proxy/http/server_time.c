@@ -361,7 +361,7 @@ usage(struct conn *base)
     if (!u.endpoint && input == 0)
         u.endpoint = c->endpoint;
     u.stalled_ms = stream_stalled_ms(s);
-    u.quiet_ms = stream_quiet_ms(s, c->input_ms);
+    u.quiet_ms = side_waits_for_memory(c->request) ? 0 : stream_quiet_ms(s, c->input_ms);
     /* Without a request in flight, no server is involved, so the whole wait is the client's. */
     if (u.idle && u.bytes > 0 && u.stalled_ms < u.quiet_ms)
         u.stalled_ms = u.quiet_ms;

@@ -326,6 +326,8 @@ on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
             hs->base.forbidden = true;
         if (hs && hs->reset_code == 1 + H2_CODE_SETTINGS_TIMEOUT)
             hs->base.unused = true;
+        if (hs && !hs->request && hs->reset_code == 1 + H2_CODE_ENHANCE_YOUR_CALM)
+            hs->base.lacked_memory = true;
         break;
     case NGHTTP2_PING:
         on_ping(m, &frame->ping);

@@ -332,6 +332,7 @@ h2_wire_reset(struct h2_stream *hs, uint32_t code)
         return;
     hs->is_reset = true;
     code = hs->base.unused ? H2_CODE_SETTINGS_TIMEOUT : code;
+    code = hs->base.lacked_memory ? H2_CODE_ENHANCE_YOUR_CALM : code;
     code = hs->base.forbidden ? H2_CODE_INADEQUATE_SECURITY : code;
     if (hs->reset_due && hs->base.queue.bytes > 0)
         dropped_count(hs->base.loop->blocks.pressure == GS_PRESSURE_NONE ? DROPPED_UNREAD
@@ -368,8 +369,9 @@ set_window(struct h2_stream *hs, struct gs_block_pool *memory, uint32_t bytes)
     hs->window = bytes;
 }
 
-/* Adapts the stream's receive window. The window grows while the sink keeps up with the input. Once
- * it is large, it grows only if it is used up within a few round trips, and it shrinks when the
+/* Adapts the stream's receive window. The window grows while the sink keeps up with the input. The
+ * first bytes do not show that, because they only fill the buffers before the reader. Once the
+ * window is large, it grows only if it is used up within a few round trips, and it shrinks when the
  * sink falls behind. The sum of all windows is limited too (promised_max), because peers could fill
  * them all at once. A large window may grow by at most a quarter of the room that is left under
  * that limit. */
@@ -378,16 +380,19 @@ adapt_window(struct h2_stream *hs, struct gs_block_pool *memory)
 {
     uint64_t now_ms = hs->h2->loop->now_ms, rtt_ms = hs->h2->rtt_ms;
     bool is_large = hs->window >= H2_WINDOW_NEAR_MAX, is_far = rtt_ms >= FAR_MS;
+    bool is_first = hs->window == H2_WINDOW_BYTES;
     bool is_limiting = now_ms - hs->round_ms < WINDOW_ROUND_TRIPS * rtt_ms;
-    uint32_t next = hs->window * (is_limiting && !is_large && is_far ? 4 : 2);
+    uint64_t due = is_first ? H2_WINDOW_PROOF_BYTES : hs->window * (is_far || is_large ? 1 : 2);
+    uint32_t next = GS_MIN(hs->window * 2, H2_WINDOW_MAX);
 
     if (is_large && hs->in.bytes > hs->window / 2)
         set_window(hs, memory, hs->credit > H2_WINDOW_NEAR_MAX ? hs->credit : H2_WINDOW_NEAR_MAX);
-    if (hs->consumed < (uint64_t)hs->window * (is_far || is_large ? 1 : 2))
+    if (hs->consumed < due)
         return;
     hs->consumed = 0;
     hs->round_ms = now_ms;
-    next = next < H2_WINDOW_MAX ? next : H2_WINDOW_MAX;
+    if (is_far && !is_large && memory->promised_bytes + H2_WINDOW_NEAR_MAX <= memory->promised_max)
+        next = H2_WINDOW_NEAR_MAX;
     if (hs->in.bytes <= (is_large ? hs->window / 8 : 0) && (is_limiting || !is_large) &&
         memory->promised_bytes + (next - hs->window) * (is_large ? 4 : 1) <= memory->promised_max)
         set_window(hs, memory, next);

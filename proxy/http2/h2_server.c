@@ -303,6 +303,8 @@ list_streams(struct conn *base, conn_stream_cb on_stream, void *arg)
                                 .quiet_ms = m->loop->now_ms - hs->moved_ms,
                                 .endpoint = side_endpoint(h2_request_peer(hs)) ?: hs->endpoint };
 
+        if (side_waits_for_memory(h2_request_peer(hs)))
+            u.quiet_ms = 0;
         if (!m->shared || !h2_wire_has_window(hs))
             u.stalled_ms = stream_stalled_ms(&hs->base);
         on_stream(u, n, shed_stream, arg);

@@ -151,6 +151,17 @@ mux_refuse(struct stream *s, unsigned status, enum mux_outcome outcome)
 }
 
 void
+mux_refuse_for(struct stream *s, enum reason why)
+{
+    struct field f[] = {
+        { GS_SLICE(FIELD_OUTCOME), gs_slice_str(mux_outcome_text(OUTCOME_NOT_PROCESSED)) },
+        { GS_SLICE(LOCAL_REPLY_REASON), gs_slice_str(reason_info(why)->name) },
+    };
+
+    h2_refuse(s, &(struct head){ .status = reason_info(why)->status, .fields = f, .count = 2 });
+}
+
+void
 mux_bid(struct stream *s, struct gs_slice bid)
 {
     struct field f = { .name = GS_SLICE(MUX_BID_FIELD), .value = bid };

@@ -30,6 +30,8 @@ consumers_add(struct consumers *to, uint64_t caller, struct conn_usage u, struct
 
     h.usage.stalled_ms -= u.stalled_ms < to->late_ms ? u.stalled_ms : to->late_ms;
     h.usage.quiet_ms -= u.quiet_ms < to->late_ms ? u.quiet_ms : to->late_ms;
+    h.has_stalled =
+        h.usage.stalled_ms >= OVERLOAD_CHECK_MS || h.usage.quiet_ms >= OVERLOAD_QUIET_MS;
     if (u.bytes > 0)
         *GS_VEC_PUSH(&to->all) = h;
 }

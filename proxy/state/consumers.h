@@ -41,6 +41,7 @@ struct consumer {
     uint64_t caller; /* CONSUMER_STRANGER, CONSUMER_NODE, or a hash that identifies the caller. */
     struct gs_list *link;
     conn_shed_cb shed; /* closes the consumer; its argument is `link` */
+    bool has_stalled;  /* see OVERLOAD_CHECK_MS and OVERLOAD_QUIET_MS */
     /* Private to consumers.c. */
     size_t order;
     /* spare_small_sets() groups the consumers (connections and streams that hold memory) into sets,

@@ -16,6 +16,7 @@
 #include <gossamer/base/vec.h>
 
 #include "proxy/authz/counts.h"
+#include "proxy/state/intake.h"
 #include "proxy/state/overload.h"
 #include "proxy/state/shared.h"
 #include "proxy/upstream/outlier.h"
@@ -297,6 +298,7 @@ struct worker {
     struct snapshot *root; /* current snapshot; changes only between two events */
     struct h1_pool *h1;
     struct overload overload;
+    struct intake intake;
     bool places_listener; /* only while an endpoint is picked; see worker_active() */
 
     struct worker_clients clients;

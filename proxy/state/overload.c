@@ -5,6 +5,7 @@
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/trim.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
 #include "proxy/state/local.h"
@@ -74,16 +75,35 @@ is_frugal(const struct worker *w)
     return used_bytes(w, 0) > overload_limit(w) / 8;
 }
 
+size_t
+overload_closing_level(const struct worker *w)
+{
+    size_t limit = overload_limit(w);
+
+    return limit / 4 * 3 - reserve_for_workers(w, limit);
+}
+
+size_t
+overload_used(const struct worker *w)
+{
+    /* Buffers may always have a quarter. */
+    return used_bytes(w, overload_closing_level(w) - overload_limit(w) / 4);
+}
+
 /* Returns by how much the use plus `more` exceeds the level at which connections are closed, or
  * 0. */
 static size_t
 overdraft(const struct worker *w, size_t more)
 {
-    size_t limit = overload_limit(w);
-    size_t level = limit / 4 * 3 - reserve_for_workers(w, limit);
-    size_t used = used_bytes(w, level - limit / 4) + more; /* buffers may always have a quarter */
+    size_t level = overload_closing_level(w), used = overload_used(w) + more;
 
     return used > level ? used - level : 0;
+}
+
+bool
+overload_is_urgent(const struct worker *w)
+{
+    return overdraft(w, 0) > overload_limit(w) / 8;
 }
 
 /* A caller with few requests in flight should not be refused because a busier caller has filled the
@@ -267,6 +287,14 @@ report(struct worker *w, size_t held, size_t fixed)
     return held + fixed >= before;
 }
 
+static bool
+must_free(struct worker *w)
+{
+    bool is_patient = w->loop->now_ms < w->overload.patient_until_ms && !overload_is_urgent(w);
+
+    return (!is_patient && overload_excess(w) > 0) || overload_next_evicted(w);
+}
+
 void
 overload_update(struct worker *w)
 {
@@ -280,6 +308,7 @@ overload_update(struct worker *w)
     watch_heap(w);
     o->replay_reported = o->replay_bytes;
     p->promised_max = limit / 4 / w->opts->workers;
+    p->socket_start_bytes = limit / SOCKET_STARTS_IN_LIMIT;
     if (total >= limit)
         p->pressure = GS_PRESSURE_FULL;
     else if (total > limit / 2)
@@ -297,7 +326,7 @@ overload_update(struct worker *w)
     if ((p->pressure != GS_PRESSURE_NONE || o->peak_bytes > OVERLOAD_BURST_BYTES) &&
         !gs_timer_armed(&o->timer))
         gs_loop_arm(w->loop, &o->timer, OVERLOAD_CHECK_MS);
-    if (grows && !p->overrun && (overload_excess(w) > 0 || overload_next_evicted(w))) {
+    if (grows && !p->overrun && must_free(w)) {
         p->overrun = true;
         gs_loop_free_later(w->loop, &o->shed, on_turn_ended);
     }

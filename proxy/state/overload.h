@@ -7,15 +7,18 @@
  *
  *       above 1/8   frugal: buffers get smaller, so that the first requests of a burst leave
  *                   memory for the later ones
+ *       above 3/8   large uploads wait for their turn (intake.h)
  *       above 1/2   tight: small reads and windows; no requests are mirrored, and peers that are
  *                   not members of the mesh may open no new streams
- *       above 3/4   connections and streams are closed until the use is down to 11/16 (consumers.h)
+ *       above 3/4   connections and streams that have stalled are closed, until the use is down to
+ *                   11/16 (consumers.h)
+ *       above 7/8   urgent: a flood has come too fast to stall, so the others are closed too
  *       at 1        full: new mesh streams and large new requests are refused. A worker that has to
  *                   free memory also refuses large response heads and trailers of HTTP/2
  *
  * The last quarter is a reserve for gaps in the heap, and for what arrives between measurements.
  * Each worker has a heap of its own, so with several workers the reserve is up to 1/8 larger. The
- * levels 3/4 and 11/16 are then lower by that much, and so is the cap of 1/2 in the next paragraph.
+ * levels from 11/16 to 7/8 are then lower by that much, and so is the cap of 1/2 below.
  *
  * Besides its buffers, each connection and request has a fixed size, which dropping buffers does
  * not free. The sum of these sizes is capped before it is added to the use: at 1/2 of the limit for
@@ -58,6 +61,8 @@ struct overload {
     /* The timer for returning free heap memory to the system. It is armed when the heap's use has
      * fallen well below its peak, or when over half of the memory limit is in use. */
     struct gs_timer trim;
+    /* Too little has stalled to free the excess, so the worker does not look again until then. */
+    uint64_t patient_until_ms;
     size_t heap_peak_bytes; /* the highest use of the heap since it was last trimmed */
     /* The bytes in this worker's buffers at the last update. Other workers read it. */
     _Atomic size_t held_bytes;
@@ -77,6 +82,10 @@ void overload_stop(struct worker *w);
 void overload_update(struct worker *w);
 /* Returns the memory limit in bytes, which applies to all workers together. */
 size_t overload_limit(const struct worker *w);
+/* The use of all workers, and the use above which connections are closed. */
+size_t overload_used(const struct worker *w);
+size_t overload_closing_level(const struct worker *w);
+bool overload_is_urgent(const struct worker *w); /* may connections be closed that still move? */
 /* Returns the bytes that this worker has to free. That is 0 for a worker that holds no more than an
  * equal part of the memory that all workers may keep. */
 size_t overload_excess(struct worker *w);

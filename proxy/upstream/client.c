@@ -499,6 +499,8 @@ sink_ended(void *sink, enum stream_end how)
         return;
     if (c->progress == RESPONSE_ENDED && (how == STREAM_EOF || !c->switched))
         on_direction_ended(c);
+    else if (c->up.mesh && c->up.stream->lacked_memory)
+        fail_with_details(c, close_reason(c), UPSTREAM_NODE_FULL);
     else
         fail_with_details(c, close_reason(c), tls_failure(c->up.stream));
 }

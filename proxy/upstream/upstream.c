@@ -210,6 +210,8 @@ on_refused(void *sink, enum stream_end how GS_UNUSED)
         return;
     if (r.may_reopen)
         upstream_failed(u, REASON_NONE, NULL);
+    else if (r.response && details_read_reason(r.response) == REASON_MEMORY)
+        upstream_failed(u, REASON_PEER_REFUSED, UPSTREAM_NODE_FULL);
     else if (r.response && u->is_tunnel)
         upstream_failed(u, details_of_refusal(r.response, details), details);
     else if (r.status > 0)

@@ -17,6 +17,9 @@
 
 struct upstream;
 
+/* The details of a failure when the node at the other end has lacked memory. */
+#define UPSTREAM_NODE_FULL "the buffers of its node are full (proxy.buffer_mb)"
+
 struct upstream_request { /* borrowed during upstream_open() */
     /* The request to send. If it is a CONNECT, the head itself is not sent, and the stream carries
      * raw bytes. */

@@ -12,6 +12,7 @@ Without a name, it compares CPU and memory with HAProxy and nginx, which takes t
   cpu            CPU per request for many shapes of request, against HAProxy and nginx
   instructions   instructions and system calls per request, against HAProxy; --jwt: with a token
   tokens         CPU or instructions for each streamed token, against HAProxy
+  burst          2,000 large requests at once under a cgroup's memory limit, also while the node is paused
   bodies         CPU for large prompts, embeddings and results of tools, against HAProxy
   models         a small model call with many prices; --litellm: against LiteLLM; --holder; --journal
   idle           memory for each idle connection, against HAProxy and nginx
@@ -84,7 +85,7 @@ cmd_bench() {
     idle) compared='haproxy nginx' ;;
     instructions | tokens) packages="$packages valgrind" compared=haproxy ;;
     changes) packages="$packages valgrind" ;;
-    neighbours | fanout) ;;
+    neighbours | fanout | burst) ;;
     bodies) packages="$packages valgrind" compared=haproxy ;;
     objects) ;;
     models) packages="$packages valgrind python3-venv" ;;

@@ -40,6 +40,10 @@ struct gs_block_pool {
     /* By how many bytes HTTP/2 receive windows have grown beyond their initial size in total, and
      * the limit for that growth. */
     size_t promised_bytes, promised_max;
+    /* The receive buffer with which a socket starts, if that is less than the system's; 0: no
+     * limit. And the sum of what sockets have beyond that, which has the limit promised_max too.
+     * See mesh/base/os/socket_memory.h. */
+    size_t socket_start_bytes, socket_granted_bytes;
     /* The fixed memory of connections and requests, as opposed to their buffered data. Dropping
      * buffered data does not free this memory. See gs_block_pool_charge_library(). Any thread may
      * read it. */

@@ -13,6 +13,8 @@ struct gs_listener_events {
     void *arg;
     /* The listener leaves this many file descriptors of the process free for other uses. */
     unsigned keep;
+    /* Input never waits in its connections, so they may start with the system's buffers. */
+    bool is_always_read;
 };
 
 /* Bind and listen. share: SO_REUSEPORT, for several workers on one port. Returns -1 on failure. */

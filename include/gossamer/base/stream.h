@@ -109,6 +109,7 @@ struct stream {
      * stream between two nodes passes it on, so that the other node does not blame its endpoint. */
     uint8_t forbidden;
     uint8_t unused; /* like `forbidden`, for a TCP connection that is reset because it was idle */
+    uint8_t lacked_memory; /* likewise, for a stream that is reset to free memory */
     /* With STREAM_REFUSED: the host has not refused, but the network could not find it. A paused
      * machine looks like that after a few seconds, because it responds to no ARP request. */
     uint8_t no_route;

@@ -37,6 +37,9 @@
 #define H2_CLIENT_STREAMS_MAX 16384
 /* Initial window of a stream, and the memory that a stalled one can use. */
 #define H2_WINDOW_BYTES (64 * 1024)
+/* A stream's window first grows when so many bytes have passed. The queue and the sockets of a
+ * client that reads nothing take fewer. */
+#define H2_WINDOW_PROOF_BYTES (384 * 1024)
 /* Bytes to which a stream's window grows while its reader keeps up with the data. That allows
  * 80 Gbit/s at a round trip of 100 us. */
 #define H2_WINDOW_NEAR_MAX (1u << 20)

@@ -67,6 +67,12 @@
 /* The receive buffer of a socket whose peer is near (see SOCKET_NEAR_US). It holds as much as one
  * read takes. */
 #define SOCKET_RECEIVE_BYTES (256 * 1024)
+/* A client's socket starts with a receive buffer of this part of the memory limit, so that a burst
+ * fits even if the node reads nothing. */
+#define SOCKET_STARTS_IN_LIMIT 8192
+#define SOCKET_START_BYTES_MIN (32 * 1024) /* the least of such a buffer */
+/* The most of such a buffer. It is the default of Linux, which is then left alone. */
+#define SOCKET_START_BYTES_MAX (128 * 1024)
 /* A peer is near if its round trip is shorter than this. With that round trip, SOCKET_RECEIVE_BYTES
  * allows 6 Gbit/s. */
 #define SOCKET_NEAR_US 250

@@ -110,9 +110,22 @@
 /* A worker reports its memory use to the other workers whenever that has changed by this much. */
 #define OVERLOAD_STEP_BYTES (128 * 1024)
 #define OVERLOAD_CHECK_MS 500 /* a connection without progress for this long is stalled */
+/* Like OVERLOAD_CHECK_MS, if its client is not known to be the cause. A busy server takes a while
+ * to read an upload. */
+#define OVERLOAD_QUIET_MS 5000
 /* If a worker's memory for traffic has peaked above this size and has then fallen to below a
  * quarter of the peak, the worker returns its free memory to the system. */
 #define OVERLOAD_BURST_BYTES (2u << 20)
+/* The memory that a large upload is expected to need if the node only passes it on: the queue and
+ * the buffers of two sockets. */
+#define INTAKE_STREAMED_BYTES (512 * 1024)
+/* An upload that is read whole gives up its turn if less than this arrives in OVERLOAD_CHECK_MS. It
+ * asks for another one with its next bytes. */
+#define INTAKE_SLOW_BYTES (64 * 1024)
+/* If uploads wait for memory and none was admitted for this long, one may use the reserve below the
+ * level at which connections are closed. */
+#define INTAKE_STUCK_MS 5000
+#define INTAKE_WAIT_MS 300000 /* how long an upload waits for memory; it then gets 503 */
 /* Requests and bodies up to this size are accepted and kept even if memory is short. */
 #define OVERLOAD_SMALL_BYTES 4096
 /* When memory is short, long waits make a request more likely to be closed. For a request that

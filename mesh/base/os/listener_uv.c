@@ -19,6 +19,7 @@
 #include <gossamer/limits/io.h>
 
 #include "mesh/base/os/loop_uv.h"
+#include "mesh/base/os/socket_memory.h"
 
 #define ACCEPT_RETRY_MS 100
 /* How long gs_listener_accept_waiting() waits for TCP handshakes that are almost complete. */
@@ -366,6 +367,8 @@ gs_listener_new(struct gs_loop *loop, int fd, const struct gs_listener_events *e
     l->loop = loop;
     l->events = *events;
     l->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
+    if (!events->is_always_read)
+        socket_memory_on_listen(loop, fd);
     gs_timer_init(&l->retry, on_retry);
     l->poll = (struct gs_poll){ .ready = on_acceptable, .closed = on_closed, .fd = fd };
     gs_listener_resume(l);

@@ -21,6 +21,10 @@
 
 #include "mesh/base/os/peer.h"
 
+#ifndef SO_BUF_LOCK
+#define SO_BUF_LOCK 72
+#endif
+
 #define VICTIM_SAMPLE 4096 /* the most closed sockets that pick_victim() looks at */
 
 struct closed_socket {
@@ -71,30 +75,104 @@ limits_of(const struct gs_loop *l)
     return l->blocks.frugal ? BUFFERS_FRUGAL : BUFFERS_USUAL;
 }
 
+static uint32_t
+start_bytes(const struct gs_loop *l)
+{
+    size_t bytes = l->blocks.socket_start_bytes ?: SOCKET_START_BYTES_MAX;
+
+    return (uint32_t)GS_MIN(GS_MAX(bytes, (size_t)SOCKET_START_BYTES_MIN),
+                            (size_t)SOCKET_START_BYTES_MAX);
+}
+
+/* The kernel doubles the value of SO_RCVBUF, and no longer adapts that buffer afterwards. */
+static void
+fix_receive_buffer(int fd, uint32_t bytes)
+{
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &(int){ (int)bytes / 2 }, sizeof(int));
+}
+
+/* A buffer that stays fixed during the handshake would limit the window for good. So before Linux
+ * 5.14, which cannot undo that, the socket keeps the system's size. */
+static void
+start_small(const struct gs_loop *l, int fd)
+{
+    if (start_bytes(l) == SOCKET_START_BYTES_MAX ||
+        setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &(int){ 0 }, sizeof(int)) != 0)
+        return;
+    fix_receive_buffer(fd, start_bytes(l));
+    (void)setsockopt(fd, SOL_SOCKET, SO_BUF_LOCK, &(int){ 0 }, sizeof(int));
+}
+
+static void
+set_granted(struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
+{
+    uint32_t granted = receive_bytes - GS_MIN(receive_bytes, start_bytes(l));
+
+    l->blocks.socket_granted_bytes += (size_t)granted - m->granted; /* may wrap around */
+    m->granted = granted;
+}
+
+static bool
+may_grant(const struct gs_loop *l)
+{
+    return l->blocks.socket_granted_bytes < l->blocks.promised_max;
+}
+
+void
+socket_memory_on_listen(const struct gs_loop *l, int fd)
+{
+    start_small(l, fd);
+}
+
+void
+socket_memory_on_connect(struct gs_loop *l, struct socket_memory *m)
+{
+    if (may_grant(l))
+        set_granted(l, m, SOCKET_START_BYTES_MAX);
+    else
+        start_small(l, m->fd);
+}
+
+/* We never shrink a receive buffer, because the kernel would then drop packets that fit the window
+ * it has announced. */
+static void
+limit_input(struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
+{
+    uint32_t wanted = m->limits == BUFFERS_USUAL ? SOCKET_RECEIVE_BYTES : SOCKET_RECEIVE_BYTES / 2;
+
+    if (!m->has_grown)
+        wanted = 0;
+    else if (!may_grant(l))
+        wanted = 2 * SOCKET_START_BYTES_MIN;
+    wanted = GS_MAX(wanted, receive_bytes);
+    fix_receive_buffer(m->fd, wanted);
+    if (wanted > receive_bytes) /* the kernel raises this only if it has grown the buffer itself */
+        (void)setsockopt(m->fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &wanted, sizeof(wanted));
+    set_granted(l, m, wanted);
+}
+
 /* Limits the socket's buffers. The less memory is free, the lower the limits are. Linux lets each
  * buffer grow to megabytes, which only a long round trip needs. The limit for output applies only
- * to unsent bytes, not to those in transit. We never shrink a receive buffer, because the kernel
- * would then drop packets that fit the window it has announced. The kernel doubles the value of
- * SO_RCVBUF, so we pass half of the size. */
+ * to unsent bytes, not to those in transit. */
 static void
-set_limits(const struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
+set_limits(struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
 {
     bool tight = l->blocks.pressure != GS_PRESSURE_NONE;
+    bool has_grown = m->received >= SOCKET_STEP_BYTES;
     enum socket_limits limits = limits_of(l);
     uint32_t unsent = limits == BUFFERS_USUAL ? SOCKET_UNSENT_BYTES : STREAM_TIGHT_BYTES;
-    uint32_t wanted = limits == BUFFERS_USUAL ? SOCKET_RECEIVE_BYTES : SOCKET_RECEIVE_BYTES / 2;
     uint32_t rtt_us;
 
-    if (m->limits == limits)
+    if (m->limits == limits && m->has_grown == has_grown)
         return;
     m->limits = limits;
+    m->has_grown = has_grown;
     rtt_us = round_trip_us(m->fd);
     if (!tight && rtt_us < INT32_MAX / UNSENT_BYTES_PER_US && rtt_us * UNSENT_BYTES_PER_US > unsent)
         unsent = rtt_us * UNSENT_BYTES_PER_US;
     (void)setsockopt(m->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof(unsent));
-    wanted = (wanted > receive_bytes ? wanted : receive_bytes) / 2;
     if (!m->is_always_read && rtt_us < SOCKET_NEAR_US)
-        (void)setsockopt(m->fd, SOL_SOCKET, SO_RCVBUF, &wanted, sizeof(wanted));
+        limit_input(l, m, receive_bytes);
 }
 
 /* The unsent output lasts for some round trips, because TCP may double its rate in each. */
@@ -254,6 +332,7 @@ void
 socket_memory_forget(struct gs_loop *l, struct socket_memory *m)
 {
     gs_list_remove(&m->link);
+    set_granted(l, m, 0);
     if (m->charged > 0)
         charge(l, m, 0);
 }

@@ -6,10 +6,15 @@
  * much smaller steps while memory is tight. While the buffers may not be empty, we also ask every
  * SOCKET_MEASURE_MS. So an idle socket is neither measured nor charged.
  *
+ * The kernel fills a receive buffer even while the process does not run, so the sizes of these
+ * buffers are limited too. A client's socket starts small, and grows only once it has been read for
+ * a while. What the sockets of a loop have beyond their start is *granted*, and has a limit.
+ *
  * On a loop without a memory limit, nothing is measured or limited. */
 #pragma once
 
 #include <gossamer/base/loop.h>
+#include <gossamer/limits/io.h>
 #include <gossamer/limits/requests.h>
 
 enum socket_limits { BUFFERS_DEFAULT, BUFFERS_TIGHT, BUFFERS_FRUGAL, BUFFERS_USUAL };
@@ -19,12 +24,18 @@ struct socket_memory {
     int fd;
     uint32_t charged;
     uint32_t unmeasured; /* bytes that were read or written since the kernel was asked */
+    uint32_t granted;
+    uint32_t received; /* counts only up to SOCKET_STEP_BYTES */
     enum socket_limits limits : 8;
+    bool has_grown;      /* `limits` were set after it had received that much */
     bool is_always_read; /* its input is always read at once, so SO_RCVBUF is not set */
     bool is_closed;
 };
 
 void socket_memory_init(struct socket_memory *m, int fd);
+/* Call these before a connect, and with a listening socket, whose connections inherit its sizes. */
+void socket_memory_on_connect(struct gs_loop *l, struct socket_memory *m);
+void socket_memory_on_listen(const struct gs_loop *l, int fd);
 /* Starts measuring the socket's buffers. Call it when input is left waiting in the kernel, or after
  * more than OVERLOAD_SMALL_BYTES have been read or written. */
 void socket_memory_watch(struct gs_loop *l, struct socket_memory *m);
@@ -35,6 +46,13 @@ socket_memory_moved(struct gs_loop *l, struct socket_memory *m, size_t bytes)
     m->unmeasured += (uint32_t)bytes;
     if (m->unmeasured > OVERLOAD_SMALL_BYTES)
         socket_memory_watch(l, m);
+}
+
+static inline void
+socket_memory_received(struct gs_loop *l, struct socket_memory *m, size_t bytes)
+{
+    m->received += m->received < SOCKET_STEP_BYTES ? (uint32_t)bytes : 0;
+    socket_memory_moved(l, m, bytes);
 }
 
 /* Implements stream_set_rate(). */

@@ -588,7 +588,7 @@ on_readable(struct tcp *t)
         /* If a small read has returned less than we asked for, the kernel's receive buffer is
          * empty. Its memory then need not be measured. */
         if ((size_t)n == room || n > OVERLOAD_SMALL_BYTES)
-            socket_memory_moved(s->loop, &t->memory, (size_t)n);
+            socket_memory_received(s->loop, &t->memory, (size_t)n);
         s->sink_ops->data(s->sink, gs_loop_received(s->loop, (size_t)n));
         return;
     }
@@ -797,6 +797,7 @@ connect_socket(struct gs_loop *loop, int fd, const struct gs_addr *to,
     if (fd < 0)
         return lacks_path(errno) ? refused_stream(loop, ops, sink) : NULL;
     t = tcp_new(loop, fd, ops, sink);
+    socket_memory_on_connect(loop, &t->memory);
     t->connecting = !gs_blocked(to) &&
                     (connect(t->poll.fd, (struct sockaddr *)&sa, len) == 0 || errno == EINPROGRESS);
     if (t->connecting)

@@ -149,6 +149,21 @@ the_wait_for_an_unknown_path_is_named(struct mesh *m)
     server_stop(&provider);
 }
 
+/* Other traffic has most of the memory, and an upload that has had its turn has more. */
+static void
+hold_for_a_turn(struct mesh *m)
+{
+    struct worker *w = m->nodes[0].proxy->workers[0];
+    uint32_t charged = 0;
+
+    loop_touch(w->loop);
+    gs_block_pool_charge(&w->loop->blocks, &charged, overload_limit(w) / 16 * 11);
+    w->intake.admitted_bytes += overload_limit(w) / 8;
+    expect_wait(m, WAIT_MEMORY, (struct ask){ "POST", .body = 100000 });
+    w->intake.admitted_bytes -= overload_limit(w) / 8;
+    gs_block_pool_charge(&w->loop->blocks, &charged, 0);
+}
+
 /* A step comes before those below it in steps.def, so this goes from the bottom to the top, and the
  * policies that it has applied may stay. */
 static void
@@ -220,6 +235,7 @@ each_wait_is_named(struct mesh *m)
     memset(was_named, 0, sizeof(was_named));
     converge_within(m, 10 * SECOND);
     hold_after_sending(m);
+    hold_for_a_turn(m);
     hold_for_instances(m);
     hold_for_policies(m);
     for (enum wait w = WAIT_NONE + 1; w < WAITS; w++)

@@ -187,14 +187,21 @@ ambiguous_requests_are_refused(struct mesh *m)
 
 /* Begin a request on the line. method: its index in the static table of HPACK, as a field. */
 static void
-begin_call(struct line *l, const struct call *c, const char *method, uint8_t flags, uint32_t id)
+begin_call_with(struct line *l, const struct call *c, const char *method, const char *more,
+                uint8_t flags, uint32_t id)
 {
-    char block[64];
+    char block[80];
 
     l->to->raw_requests++;
-    (void)snprintf(block, sizeof(block), "%s%s\x10\x06x-call\x03%03u", method, &GET[1],
-                   (unsigned)c->id);
+    (void)snprintf(block, sizeof(block), "%s%s\x10\x06x-call\x03%03u%s", method, &GET[1],
+                   (unsigned)c->id, more);
     frame(l, HEADERS, END_HEADERS | flags, id, gs_slice_str(block));
+}
+
+static void
+begin_call(struct line *l, const struct call *c, const char *method, uint8_t flags, uint32_t id)
+{
+    begin_call_with(l, c, method, "", flags, id);
 }
 
 /* The client may send it again, because the GOAWAY reports it as not processed. */
@@ -435,6 +442,8 @@ static const struct rate_limit by_tool = {
     .text = GS_SLICE("by tool"), .interval_ns = MS, .burst = 1000, .reads_body = true
 };
 
+#define LENGTH_32769 "\x0f\x0d\00532769" /* so small a body takes no turn for memory */
+
 /* The rate limit holds the bodies. Each fills its buffer, so one more byte doubles the buffer. */
 static void
 one_read_does_not_fill_the_memory(struct mesh *m)
@@ -448,7 +457,7 @@ one_read_does_not_fill_the_memory(struct mesh *m)
     (void)snprintf(text, sizeof(text), "%-*s", 2 * FRAME_BYTES + 1, MCP_CALL("a"));
     for (uint32_t i = 0; i < GS_COUNT(calls); i++) {
         calls[i] = call_new(m, &(struct ask){ "POST", .text = text });
-        begin_call(l, calls[i], "\x83", 0, 2 * i + 1);
+        begin_call_with(l, calls[i], "\x83", LENGTH_32769, 0, 2 * i + 1);
         frame(l, DATA, 0, 2 * i + 1, gs_slice(text, FRAME_BYTES));
         frame(l, DATA, 0, 2 * i + 1, gs_slice(text + FRAME_BYTES, FRAME_BYTES));
         mesh_run(m, 5 * MS);

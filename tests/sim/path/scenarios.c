@@ -6,25 +6,10 @@
 #include <string.h>
 
 const struct scenario_of_path *const path_scenarios[] = {
-    retry_scenarios,
-    refusal_scenarios,
-    eject_scenarios,
-    limit_scenarios,
-    peer_scenarios,
-    http2_scenarios,
-    frame_scenarios,
-    rule_scenarios,
-    access_scenarios,
-    tool_scenarios,
-    agent_scenarios,
-    connection_scenarios,
-    upgrade_scenarios,
-    egress_scenarios,
-    tunnel_scenarios,
-    pod_scenarios,
-    shared_scenarios,
-    chaos_scenarios,
-    NULL,
+    retry_scenarios,  refusal_scenarios, eject_scenarios,      limit_scenarios,   burst_scenarios,
+    peer_scenarios,   http2_scenarios,   frame_scenarios,      rule_scenarios,    access_scenarios,
+    tool_scenarios,   agent_scenarios,   connection_scenarios, upgrade_scenarios, egress_scenarios,
+    tunnel_scenarios, pod_scenarios,     shared_scenarios,     chaos_scenarios,   NULL,
 };
 
 static bool

@@ -33,7 +33,7 @@ extern const struct scenario_of_path retry_scenarios[], http2_scenarios[], frame
     refusal_scenarios[], eject_scenarios[], limit_scenarios[], peer_scenarios[], rule_scenarios[],
     connection_scenarios[], access_scenarios[], upgrade_scenarios[], egress_scenarios[],
     pod_scenarios[], tunnel_scenarios[], shared_scenarios[], tool_scenarios[], agent_scenarios[],
-    chaos_scenarios[];
+    burst_scenarios[], chaos_scenarios[];
 extern const struct scenario_of_path
     *const path_scenarios[]; /* all of these lists; ends with NULL */
 
