@@ -281,12 +281,26 @@ access_log_take(struct access_log *l, proxy_request_cb each, void *arg)
 /* ---- slow requests ---- */
 
 /* Returns the time at which the exchange got its answer, or the current time if it has none yet.
- * The latency is measured up to this point. What follows is not counted, because it may last for
- * any time, like the events of a subscription or the bytes of a WebSocket or TCP connection. */
+ * The latency is measured up to this point. */
 static uint64_t
 answered_ns(const struct exchange *x)
 {
     return x->time.answered_ns ?: x->worker->loop->now_ns;
+}
+
+/* Returns the time that the response's body took after the answer had begun. It is 0 for a body
+ * that may last for any time: the events of a subscription, a stream of gRPC, or the bytes of a
+ * WebSocket or TCP connection. For a call to an agent or a tool, answered_ns() covers the body. */
+static uint64_t
+body_ns(const struct exchange *x)
+{
+    uint64_t ns = x->worker->loop->now_ns - answered_ns(x);
+
+    if (ns == 0 || x->call || x->head.is_grpc || x->result.status == 101 ||
+        gs_slice_eq(x->head.method, GS_SLICE("CONNECT")) ||
+        (x->result.is_event_stream && x->head.idempotent))
+        return 0;
+    return ns;
 }
 
 /* The latency of such a request means nothing, because some servers send the headers of its stream
@@ -327,10 +341,11 @@ divide_latency(const struct exchange *x, uint64_t spent_ns[static PHASES])
     memcpy(spent_ns, x->time.waited_ns, sizeof(x->time.waited_ns));
     spent_ns[PHASE_UPLOAD] += was_sent ? uploaded_ns - from_ns : 0;
     spent_ns[PHASE_SERVICE] = was_sent ? end_ns - uploaded_ns : 0;
-    spent_ns[PHASE_RETRIED] = 0;
+    spent_ns[PHASE_RETRIED] = spent_ns[PHASE_BODY] = 0;
     for (size_t i = 0; i < PHASES; i++)
         rest_ns -= spent_ns[i] < rest_ns ? spent_ns[i] : rest_ns;
     spent_ns[PHASE_RETRIED] = rest_ns;
+    spent_ns[PHASE_BODY] = body_ns(x);
 }
 
 /* ---- adding ---- */
@@ -559,7 +574,7 @@ void
 access_log_add(struct access_log *l, const struct exchange *x)
 {
     const struct worker *w = x->worker;
-    uint64_t latency_ns = answered_ns(x) - x->time.started_ns, spent_ns[PHASES];
+    uint64_t latency_ns = answered_ns(x) - x->time.started_ns + body_ns(x), spent_ns[PHASES];
 
     if (latency_ns >= SLOW_MIN_MS * UINT64_C(1000000) && is_among_slowest(l, x, latency_ns)) {
         divide_latency(x, spent_ns);

@@ -372,6 +372,26 @@ def test_tap_by_namespace(mesh):
     assert {json.loads(x)["host"] for x in lines} == {"nobody.ai", "agent.ai"}
 
 
+def test_a_slow_body_makes_a_slow_request_and_a_long_tunnel_does_not(mesh):
+    app = mesh.app("v1")
+    n = mesh.node([service("tools", v1=app)])
+    with n.client() as c:
+        with n.client() as tunnel:
+            upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket")]
+            tunnel.send(request(target="/switch", fields=upgrade)).response_head()
+            c.send(request(target="/half")).response_head()
+            wait_for("both to be old", lambda: sum(r["ms"] > 1000 for r in n.json("why", "--open")["why"]) == 2)
+        wait_for("the end of the tunnel", lambda: len(n.json("why", "--open")["why"]) == 1)
+        app.release()
+        assert c.take(10) == b"0123456789"
+
+    def bodies():
+        return {r["path"]: r["spent_ms"]["body"] for r in n.json("why", "--slow")["why"]}
+
+    wait_for("the slow request", lambda: bodies().get("/half"))
+    assert not bodies().get("/switch")
+
+
 def test_an_instance_without_successes_is_visible(mesh):
     wrong, hung = mesh.app("wrong"), mesh.app("hung")
     n = mesh.node([service("tools", v1=wrong), service("slow", v1=hung)])
