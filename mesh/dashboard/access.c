@@ -98,6 +98,21 @@ may_prune(struct gs_slice path)
     return false;
 }
 
+/* A first split also generates a DestinationRule, which its undo deletes. The node tells that rule
+ * from an operator's, and refuses a parameter that is given twice. */
+static bool
+names_only_generated(struct gs_slice path)
+{
+    struct gs_slice parameter;
+
+    (void)gs_slice_cut(&path, '?', &parameter);
+    while (gs_slice_cut(&path, '&', &parameter)) {
+        if (gs_slice_eq(parameter, GS_SLICE("only_generated=true")))
+            return true;
+    }
+    return false;
+}
+
 /* The path is compared as it is, without decoding it or resolving "..". That is safe, because the
  * node chooses its handler by the same bytes. */
 struct access_refusal
@@ -116,7 +131,7 @@ access_check_route(const struct access *a, const struct head *h)
         return (struct access_refusal){ 403, "the dashboard does not forward this request" };
     if (a->read_only)
         return (struct access_refusal){ 403, "the dashboard was started with --read-only" };
-    if (posts)
+    if (posts || names_only_generated(h->path))
         return ACCEPTED;
     path = gs_slice_from(path, strlen(OBJECTS));
     return gs_slice_cut(&path, '/', &kind) && is_route_kind(kind) ? ACCEPTED : not_a_route;

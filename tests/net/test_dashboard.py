@@ -137,6 +137,22 @@ def test_split_and_undo(board, node):
     assert node.ask().body == b"v1"
 
 
+def test_only_a_generated_rule_can_be_deleted(mesh):
+    node = mesh.node([service(name, v1=mesh.app("v1"), v2=mesh.app("v2")) for name in ("web", "mail")])
+    mesh.apply(node, subsets("mail", "v1"), manifest("AuthorizationPolicy", "none", {}))
+    node.cli("split", "web", "v1=1", "v2=1")
+    with Dashboard(node) as d:
+        for path, status in (
+            ("vs/default/web", 200),
+            ("dr/default/web-versions", 403),
+            ("dr/default/mail?only_generated=true", 409),
+            ("AuthorizationPolicy/default/none?only_generated=true", 409),
+            ("dr/default/mail?only_generated=false&only_generated=true", 400),
+            ("dr/default/web-versions?only_generated=true", 200),
+        ):
+            assert d.status("/api/v1/objects/" + path, "DELETE") == status, path
+
+
 def test_read_only(node):
     with Dashboard(node, "--read-only") as d:
         assert json.load(d.open("/dashboard.json")) == {"read_only": True}

@@ -127,8 +127,8 @@ add_instances(struct destination_rule *dr, const struct catalog_service *s, bool
 
 /* A rule that was exported into git is the operator's. The next sync would remove a subset that we
  * add to it, and so end the split that uses that subset. */
-static bool
-is_ours(const struct policy_object *rule)
+bool
+versions_is_generated(const struct policy_object *rule)
 {
     return object_is_version_rule(rule) && sets_name_of(rule).len == 0 &&
            policy_source(rule).len == 0;
@@ -151,7 +151,7 @@ versions_add_rule(struct analyze_set *stored, struct gs_slice host, struct gs_sl
     o = empty_rule(range.items[0], a);
     while ((d = analyze_next_subset(stored, host, &at))) {
         former = &stored->items[at.object];
-        if (!is_ours(former->o) || d->labels.count > 1)
+        if (!versions_is_generated(former->o) || d->labels.count > 1)
             return NULL;
         if (!is_routed_to(stored, d->name.text, host))
             continue;

@@ -11,5 +11,7 @@ bool versions_is_site(const struct model *m, struct service_range range, struct 
  * if another rule defines subsets, or no instance has the label. */
 const struct policy_object *versions_add_rule(struct analyze_set *stored, struct gs_slice host,
                                               struct gs_slice wanted, struct gs_arena *a);
+/* Has versions_add_rule() made this object, and has no operator adopted it since? */
+bool versions_is_generated(const struct policy_object *rule);
 bool versions_has_instance(const struct model *m, struct gs_slice host,
                            const struct dr_subset *subset);
