@@ -18,7 +18,8 @@ extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_ban, cmd_capt
     cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_exec, cmd_explain, cmd_forget, cmd_get,
     cmd_identity, cmd_install, cmd_invite, cmd_invites, cmd_keys, cmd_leave, cmd_budgets, cmd_cost,
     cmd_members, cmd_new_mesh, cmd_open, cmd_pods, cmd_register, cmd_rollback, cmd_rollout, cmd_run,
-    cmd_services, cmd_split, cmd_stat, cmd_tap, cmd_undrain, cmd_version, cmd_weight, cmd_why;
+    cmd_services, cmd_split, cmd_stat, cmd_status, cmd_tap, cmd_undrain, cmd_version, cmd_weight,
+    cmd_why;
 
 static const struct command cmd_node = {
     .name = "node",
@@ -31,8 +32,8 @@ static const struct command *const commands[] = {
     CLI_HEADING("Get started"),
     &cmd_demo, &cmd_install, &cmd_run, &cmd_capture, &cmd_pods, &cmd_config,
     CLI_HEADING("See what the mesh does"),
-    &cmd_dashboard, &cmd_services, &cmd_endpoints, &cmd_stat, &cmd_edges, &cmd_tap, &cmd_events,
-    &cmd_cost, &cmd_budgets,
+    &cmd_status, &cmd_dashboard, &cmd_services, &cmd_endpoints, &cmd_stat, &cmd_edges, &cmd_tap,
+    &cmd_events, &cmd_cost, &cmd_budgets,
     CLI_HEADING("Find a problem"),
     &cmd_check, &cmd_why, &cmd_explain, &cmd_analyze, &cmd_debug,
     CLI_HEADING("Change routing policy"),

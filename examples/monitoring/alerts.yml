@@ -157,7 +157,7 @@ groups:
           summary: 'Version {{ $labels.version }} of {{ $labels.service }} was rolled back.'
           description: Run `gossamer rollout status {{ $labels.service }} -n {{ $labels.namespace }}` for the reason.
 
-      # Every node reports the usage of the whole mesh.
+      # Every node reports the usage of the whole mesh. Of a budget for each user, it reports the largest user.
       - alert: GossamerBudgetNearlyUsed
         expr: max by (namespace, service, policy, limit, caller) (gossamer_budget_used / gossamer_budget_allowed) >= 0.8
         labels: { severity: warning }

@@ -378,6 +378,9 @@ struct model_budgets { /* an array as in base/vec.h, sorted by id */
 /* Replaces *out with the budgets of all active RateLimits, also for hosts that this node does not
  * know. Their texts are in the arena. Their matches have only the caller's namespace. */
 void model_budgets(const struct model *m, struct gs_arena *a, struct model_budgets *out);
+/* Finds the service of one of those budgets from its host's name alone. Both texts are borrowed. */
+void model_budget_service(const struct model *m, const struct rate_limit *budget,
+                          struct gs_slice *ns, struct gs_slice *service);
 
 /* ---- changes by operators ---- */
 
@@ -536,10 +539,6 @@ const char *endpoint_tier_text(enum endpoint_tier t); /* "healthy", "unhealthy",
 /* Live data that the listings need, and that the model does not have. */
 struct model_runtime {
     uint64_t now_ms, wall_ms; /* the same moment on both clocks */
-    /* Returns the average latency of an endpoint. The function pointer may be NULL. */
-    uint64_t (*ewma_us)(const void *arg, uint32_t tracker);
-    /* Writes the shares of an endpoint's calls that fail and that are late. It may be NULL. */
-    void (*write_shares)(const void *arg, uint32_t tracker, struct json_out *j);
     /* Returns how the last health check of one of this node's instances failed, or NULL if none
      * has. The function pointer may be NULL. */
     const char *(*failure)(const void *arg, struct gs_slice service, const struct gs_addr *addr);
@@ -552,19 +551,49 @@ struct model_runtime {
 };
 #define ENDPOINT_WHY_REMOTE "gossamer endpoints shows why"
 /* Why an endpoint is unhealthy or pending. For an instance of another node, that is
- * ENDPOINT_WHY_REMOTE, which `gossamer endpoints` replaces by asking that node. Returns NULL if the
- * endpoint is in another state, or was not checked yet. Uses addr, tier, local and service. */
+ * ENDPOINT_WHY_REMOTE. Returns NULL if the endpoint is in another state, or was not checked yet.
+ * Uses addr, tier, local and service. */
 const char *endpoint_why(const struct endpoint *e, const struct model_runtime *r);
 /* Why this node's last connection to an endpoint outside the mesh failed, as a static text. NULL if
  * it succeeded, or if there was none yet. */
 const char *endpoint_connect_failure(const struct trackers *trackers, uint32_t tracker);
 
-/* Each of these writes one JSON object: {"services": [...]}, {"endpoints": [...]}, {"objects":
- * [...]}. ns, name: empty means all. */
-void model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice name,
-                         struct json_out *j);
-void model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice name,
-                          const struct model_runtime *r, struct json_out *j);
+/* The rows of model_list(). They are borrowed for one call. */
+struct listed_service {
+    struct gs_slice ns, name;
+    uint16_t port;
+    /* The rest is for the functions below. */
+    const struct model *model;
+    const struct catalog_service *service;
+    const struct listed_subsets *subsets;
+    bool has_sites;
+};
+struct listed_endpoint {
+    const struct listed_service *service;
+    uint64_t id; /* its endpoint.hash, which is the same on all nodes; 0: it is not compiled */
+    struct gs_slice node;
+    enum endpoint_tier tier;
+    bool is_external, is_target, is_holder;
+    bool has_load; /* it has models or slots */
+    size_t number;
+    const struct catalog_offer *offer;
+    const struct catalog_instance *instance;
+};
+struct model_listing {
+    struct gs_slice ns, name;                                   /* empty: all */
+    void (*service)(void *arg, const struct listed_service *s); /* comes before its endpoints */
+    void (*endpoint)(void *arg, const struct listed_endpoint *e);
+    void *arg;
+};
+/* Visits the services, sorted by namespace, name and port. */
+void model_list(const struct model *m, const struct model_listing *l);
+const char *model_endpoint_address(const struct listed_endpoint *e, char out[GS_ADDR_TEXT]);
+/* These three write members into an open JSON object. */
+void model_write_service(const struct listed_service *s, struct json_out *j);
+void model_write_endpoint(const struct listed_endpoint *e, struct json_out *j);
+void model_write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice name,
+                                struct json_out *j);
+/* Writes {"objects": [...]}. An empty ns means all. */
 void model_objects_json(const struct model *m, enum policy_kind kind, struct gs_slice ns,
                         struct json_out *j);
 

@@ -224,8 +224,15 @@ static void
 on_answers(void *arg)
 {
     struct gathering *g = arg;
-    struct json_out *j = g->response = admin_json(g->admin);
+    struct json_out *j;
 
+    if (!g->admin) {
+        survey_free(g->survey);
+        g->o.finish(g->o.arg, NULL);
+        gs_free(g);
+        return;
+    }
+    j = g->response = admin_json(g->admin);
     json_karr(j, "missing");
     if (g->is_local_cut)
         survey_put_missing(j, gs_slice_str(g->node->config->node), "has too many items");

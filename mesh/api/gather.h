@@ -62,7 +62,8 @@ gather_since(uint64_t since_ms)
  * have it. "left_out" counts those that do not fit: first the items of limited nodes, then the
  * oldest. "unasked" counts the nodes beyond nodes_max. A limited node asks no other node, and adds
  * "only_this_node": true.
- * `local` is called before this returns. */
+ * `local` is called before this returns. If c is NULL, there is no response, and finish() gets NULL
+ * for it. */
 void gather_start(struct node *n, struct admin_call *c, const struct gather *g);
 /* Responds with {LIST: [...]} of this node alone, for another node that gathers. */
 void gather_reply(struct node *n, struct admin_call *c, const struct gather *g);

@@ -1,6 +1,6 @@
-/* stat.c - serves the lists of services and endpoints, and the figures of traffic: requests,
- * failures and latency. For traffic, the node adds up its history and its live counters in a struct
- * traffic. For the whole mesh, it then merges the rows of the other nodes into that (gather.h). */
+/* stat.c - serves the figures of traffic: requests, failures and latency. The node adds up its
+ * history and its live counters in a struct traffic. For the whole mesh, it then merges the rows of
+ * the other nodes into that (gather.h). */
 #include <inttypes.h>
 
 #include <gossamer/base/alloc.h>
@@ -19,10 +19,8 @@
 #include "mesh/history/recorder.h"
 #include "mesh/history/traffic.h"
 #include "mesh/identity/identity.h"
-#include "mesh/instances/workloads.h"
 #include "mesh/node/node.h"
 #include "mesh/node/overload.h"
-#include "mesh/instances/services.h"
 #include "mesh/peers/survey.h"
 
 struct filter { /* the request's parameters ?namespace= and ?service= */
@@ -37,113 +35,6 @@ filter_of(const struct admin_request *r)
     (void)admin_query(r, "namespace", &f.ns);
     (void)admin_query(r, "service", &f.service);
     return f;
-}
-
-void
-api_services(struct node *n, struct admin_call *c, const struct admin_request *r)
-{
-    struct filter f = filter_of(r);
-    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
-
-    struct json_out j = { &out };
-    model_services_json(n->model, f.ns, f.service, &j);
-    admin_reply_json(c, 200, &out);
-}
-
-void
-api_endpoints(struct node *n, struct admin_call *c, const struct admin_request *r)
-{
-    struct filter f = filter_of(r);
-    struct model_runtime reading = node_runtime(n);
-    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
-
-    struct json_out j = { &out };
-    model_endpoints_json(n->model, f.ns, f.service, &reading, &j);
-    admin_reply_json(c, 200, &out);
-}
-
-/* Lists this node's instances that fail their health check, with the reason. Other nodes have to
- * ask for that, because only the node of an instance has the result of its health check. */
-static void
-write_failed_checks(struct node *n, void *arg GS_UNUSED, struct json_out *j)
-{
-    const struct snapshot *root = n->proxy ? snapshot_current(n->hub) : NULL;
-    const struct model_runtime runtime = node_runtime(n);
-
-    for (uint32_t i = 0; root && i < root->service_count; i++) {
-        const struct service *s = root->services[i];
-
-        for (uint32_t k = 0; s && k < s->endpoint_count; k++) {
-            const struct endpoint *e = &s->endpoints[k];
-            const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
-
-            if (!why)
-                continue;
-            json_obj(j);
-            json_kslice(j, "service", s->name);
-            json_kslice(j, "namespace", s->ns);
-            json_kstr(j, "address", GS_ADDR_TEXT_OF(&e->addr));
-            json_kstr(j, "node", n->config->node);
-            json_kstr(j, "why", why);
-            json_obj_end(j);
-        }
-    }
-}
-
-static const struct gather failed_checks = { "unhealthy", "/api/v1/failed-checks",
-                                             write_failed_checks, .node_key = "node" };
-
-void
-api_failed_checks(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
-{
-    gather_reply(n, c, &failed_checks);
-}
-
-void
-api_unhealthy(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
-{
-    gather_start(n, c, &failed_checks);
-}
-
-/* Lists the load of this node's instances that have models or slots. */
-static void
-write_load(struct node *n, void *arg GS_UNUSED, struct json_out *j)
-{
-    const struct local_services *all = &n->workloads->table->services;
-
-    for (const struct local_service *s = all->items; s < all->items + all->count; s++) {
-        for (size_t i = 0; i < s->instance_count; i++) {
-            struct instance_load load;
-
-            if (!serving_is_declared(&s->instances[i].serving))
-                continue;
-            load = proxy_instance_load(n->proxy, &s->instances[i].address);
-            json_obj(j);
-            json_kstr(j, "service", s->name);
-            json_kstr(j, "namespace", s->ns);
-            json_kstr(j, "address", GS_ADDR_TEXT_OF(&s->instances[i].address));
-            json_kstr(j, "node", n->config->node);
-            json_ku64(j, "in_flight", load.in_flight);
-            json_ku64(j, "waiting", load.waiting);
-            if (load.cached_share >= 0)
-                json_kdouble(j, "cached_share", load.cached_share);
-            json_obj_end(j);
-        }
-    }
-}
-
-static const struct gather loads = { "load", "/api/v1/own-load", write_load, .node_key = "node" };
-
-void
-api_own_load(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
-{
-    gather_reply(n, c, &loads);
-}
-
-void
-api_load(struct node *n, struct admin_call *c, const struct admin_request *r GS_UNUSED)
-{
-    gather_start(n, c, &loads);
 }
 
 /* ---- stat, edges and history ----

@@ -139,8 +139,8 @@ ask_service_name(struct ask *a, const char **name, const char **ns)
 
     if (!dot)
         return CLI_GO_ON;
-    code = ask_get(
-        a, ask_param(a, ask_param(a, "/api/v1/services", "service", typed), "namespace", *ns));
+    code = ask_get(a, ask_param(a, ask_param(a, "/api/v1/services?mesh=false", "service", typed),
+                                "namespace", *ns));
     if (code != CLI_GO_ON)
         return code;
     found = tree_list(a->root, "services");

@@ -1,7 +1,6 @@
 /* causes.c - makes the default table of `gossamer why`. It groups the failed attempts of many
- * requests into causes, each with one service, instance and reason. The causes are sorted by how
- * much they have harmed callers, so that the likeliest root cause comes first. In a chain of
- * services that wait for each other, that is the last one. */
+ * requests into causes, each with one service, instance and reason. The causes that have harmed
+ * callers come first, and their services have the order of GET /api/v1/problems. */
 #include "mesh/cli/causes.h"
 
 #include <time.h>
@@ -20,15 +19,11 @@
  * cause with the same enum harm has occurred more than OVER_MS after it, and within the last
  * OVER_MS. */
 #define OVER_MS 30000
-#define CHAIN_MAX 8 /* a longer chain of services, or a circle, counts as this long */
 #define OUTPUT_BYTES_MAX (64u << 20)
 
 /* What a cause has done to the caller, the worst first. */
 enum harm {
-    HARM_FAILED, /* the caller got a failure, or its call is overdue */
-    /* The caller got a failure, but the service's own calls to other services have failed too. So
-     * the root cause may lie further on. */
-    HARM_RELAYED,
+    HARM_FAILED,  /* the caller got a failure, or its call is overdue */
     HARM_RETRIED, /* a later attempt did not fail */
     HARM_CALLER,  /* a 4xx response, or the caller gave up */
 };
@@ -37,37 +32,19 @@ struct cause {
     const char *service, *instance, *node, *text;
     const char *id; /* of the last request */
     enum harm harm;
-    /* The service itself responded or took too long, so it may only have passed on the failure of
-     * another service. */
-    bool may_be_relayed;
-    bool is_cancelled; /* the caller gave up, perhaps because the service waited for another one */
     bool is_over;
-    unsigned distance; /* that of its service, if the service's own calls explain it; otherwise 0 */
+    size_t rank; /* of its service among the problems */
     size_t count;
     uint64_t last_ms;
-};
-
-struct caller {               /* a service, with its calls to others */
-    size_t failed, cancelled; /* `failed` includes overdue calls */
-    /* How many services follow it in the longest chain of such calls. It is 0 for the last one. */
-    unsigned distance;
-    bool relays; /* its own calls explain one of its causes */
-    /* A service that relays has given up on this one, which is then no mere doing of a caller. */
-    bool is_awaited_in_vain;
-};
-
-struct edge { /* a call that has failed, was cancelled or is overdue */
-    struct caller *from, *to;
-    bool is_cancelled;
 };
 
 struct causes {
     struct gs_arena *arena;
     GS_VEC(struct cause *) all;
     struct gs_map by_key;
-    struct gs_map sent;    /* the set of hop_key() values of the outbound requests */
-    struct gs_map callers; /* a struct caller for each name of a service */
-    GS_VEC(struct edge) edges;
+    struct gs_map sent;     /* the set of hop_key() values of the outbound requests */
+    struct gs_map problems; /* by the short name of their service */
+    const struct tree *ordered;
 };
 
 /* Does this request or attempt have a response flag, such as UF? */
@@ -110,6 +87,13 @@ causes_service_of(struct gs_arena *a, const struct tree *request)
 {
     return causes_short_name(a,
                              tree_text_or(request, "service", tree_text_or(request, "host", "-")));
+}
+
+const char *
+causes_problem_name(struct gs_arena *a, const struct tree *problem)
+{
+    return causes_short_name(a, gs_arena_printf(a, "%s/%s", tree_text_or(problem, "namespace", ""),
+                                                tree_text_or(problem, "service", "?")));
 }
 
 const char *
@@ -168,6 +152,19 @@ end_of(const struct tree *request, const struct tree *attempt, bool is_last)
     return start_ms + (after_ms > 0 && after_ms < (double)start_ms ? (uint64_t)after_ms : 0);
 }
 
+/* If others fail for having given up on a service, its cancelled calls are no mere doing of a
+ * caller. */
+static void
+place(const struct causes *c, struct cause *r, bool is_cancelled)
+{
+    struct tree **problem = gs_map_find(&c->problems, gs_slice_str(r->service));
+
+    r->rank = problem ? (size_t)(problem - c->ordered->items) : SIZE_MAX;
+    if (problem && is_cancelled && r->harm == HARM_CALLER &&
+        tree_is(*problem, "has_victims", "true"))
+        r->harm = HARM_FAILED;
+}
+
 static void
 count_cause(struct causes *c, struct cause new, const struct tree *request,
             const struct tree *attempt, uint64_t time_ms)
@@ -200,6 +197,14 @@ harm_of(const struct tree *request, bool is_last_attempt)
     return is_last_attempt ? HARM_CALLER : HARM_RETRIED;
 }
 
+/* A server outside the mesh has no node, so that of its caller is shown, which has the key. */
+static const char *
+node_of(const struct tree *request, const struct tree *attempt)
+{
+    return tree_text_or(attempt, "node",
+                        tree_text(attempt, "endpoint") ? tree_text_or(request, "at", "-") : "-");
+}
+
 static void
 add_attempt(struct causes *c, const struct tree *request, const struct tree *attempt, bool is_last)
 {
@@ -213,42 +218,21 @@ add_attempt(struct causes *c, const struct tree *request, const struct tree *att
     struct cause new = {
         .service = causes_service_of(c->arena, request),
         .instance = tree_text_or(attempt, "endpoint", "-"),
-        .node = tree_text_or(attempt, "node", "-"),
+        .node = node_of(request, attempt),
         .harm = harm_of(request, is_last),
-        .may_be_relayed = !has_flag(outcome) || tree_is(outcome, "flag", "UT"),
-        .is_cancelled = tree_is(outcome, "flag", "DC"),
     };
 
+    if (tree_text(attempt, "code"))
+        reason = gs_arena_printf(c->arena, "%s (%s)", reason ?: "the provider sent this status",
+                                 tree_text(attempt, "code"));
     if (reason || has_flag(outcome) || tree_number(outcome, "status") >= 400) {
         new.text = outcome_text(c->arena, outcome, reason ? reason : "the service sent this status",
                                 sequel_of(request, new.harm));
     } else {
         return;
     }
+    place(c, &new, tree_is(outcome, "flag", "DC"));
     count_cause(c, new, request, attempt, end_of(request, attempt, is_last));
-}
-
-static struct caller *
-caller_of(struct causes *c, const char *service)
-{
-    if (!gs_map_find(&c->callers, gs_slice_str(service)))
-        (void)gs_map_put(&c->callers, gs_slice_str(service),
-                         gs_arena_zalloc(c->arena, sizeof(struct caller)));
-    return gs_map_find(&c->callers, gs_slice_str(service));
-}
-
-static void
-add_edge(struct causes *c, const struct tree *request, bool is_cancelled)
-{
-    struct edge e = { caller_of(c,
-                                causes_short_name(c->arena, tree_text_or(request, "caller", ""))),
-                      caller_of(c, causes_service_of(c->arena, request)), is_cancelled };
-
-    if (e.from == e.to)
-        return;
-    e.from->cancelled += is_cancelled;
-    e.from->failed += !is_cancelled;
-    *GS_VEC_PUSH(&c->edges) = e;
 }
 
 static void
@@ -260,8 +244,6 @@ add_request(struct causes *c, const struct tree *request)
         add_attempt(c, request, request, true);
     for (size_t i = 0; i < tries->count; i++)
         add_attempt(c, request, tries->items[i], i + 1 == tries->count);
-    if (is_failure(request) || tree_is(request, "flag", "DC"))
-        add_edge(c, request, !is_failure(request));
 }
 
 static void
@@ -269,53 +251,17 @@ add_overdue(struct causes *c, const struct tree *request)
 {
     const struct tree *tries = tree_list(request, "tries");
     const struct tree *attempt = tries->count > 0 ? tries->items[tries->count - 1] : request;
-    const struct cause new = {
+    struct cause new = {
         .service = causes_service_of(c->arena, request),
         .instance = tree_text_or(attempt, "endpoint", "-"),
-        .node = tree_text_or(attempt, "node", "-"),
+        .node = node_of(request, attempt),
         .text = gs_arena_printf(c->arena, "overdue: the call still waits for %s",
                                 tree_text_or(request, "waits_for", "?")),
         .harm = HARM_FAILED,
-        .may_be_relayed = true,
     };
 
+    place(c, &new, false);
     count_cause(c, new, request, attempt, end_of(request, attempt, true));
-    add_edge(c, request, false);
-}
-
-/* Suppose that an agent waits 5 s for a database that hangs, and then responds with 500. The calls
- * that it has cancelled then explain its failures, and take their rank. */
-static void
-place_in_chain(struct cause *r, struct caller *service)
-{
-    bool is_explained = 2 * (service->failed + service->cancelled) >= r->count;
-
-    if (r->harm == HARM_CALLER && r->is_cancelled && service->is_awaited_in_vain)
-        r->harm = is_explained ? HARM_RELAYED : HARM_FAILED;
-    if (r->harm == HARM_FAILED && r->may_be_relayed && is_explained)
-        r->harm = HARM_RELAYED;
-    if (r->harm == HARM_RELAYED || (r->is_cancelled && is_explained))
-        r->distance = service->distance;
-    service->relays |= r->harm == HARM_RELAYED;
-}
-
-/* Marks the causes that the service's own calls can explain, and finds how far each is from the end
- * of its chain. */
-static void
-follow_chains(struct causes *c)
-{
-    for (unsigned round = 0; round < CHAIN_MAX; round++) {
-        GS_VEC_EACH(const struct edge, e, &c->edges) {
-            if (e->from->distance <= e->to->distance && e->to->distance < CHAIN_MAX)
-                e->from->distance = e->to->distance + 1;
-        }
-    }
-    for (unsigned round = 0; round < CHAIN_MAX; round++) {
-        GS_VEC_EACH_POINTER(struct cause, r, &c->all)
-            place_in_chain(r, caller_of(c, r->service));
-        GS_VEC_EACH(const struct edge, e, &c->edges)
-            e->to->is_awaited_in_vain |= e->is_cancelled && e->from->relays;
-    }
 }
 
 /* Both the calling and the called node record a request. Returns a key that is the same for these
@@ -357,8 +303,8 @@ compare_causes(const void *x, const void *y)
         return a->harm < b->harm ? -1 : 1;
     if (a->is_over != b->is_over)
         return a->is_over ? 1 : -1;
-    if (a->distance != b->distance)
-        return GS_CMP(a->distance, b->distance);
+    if (a->rank != b->rank)
+        return GS_CMP(a->rank, b->rank);
     return GS_CMP(b->count, a->count) ?: GS_CMP(b->last_ms, a->last_ms);
 }
 
@@ -397,18 +343,21 @@ print_missing_retries(const struct tree *requests)
 }
 
 void
-causes_print(struct gs_arena *arena, const struct tree *requests, const struct tree *overdue)
+causes_print(struct gs_arena *arena, const struct tree *requests, const struct tree *overdue,
+             const struct tree *problems)
 {
-    struct causes c = { .arena = arena };
+    struct causes c = { .arena = arena, .ordered = problems };
     uint64_t newest_ms[HARM_CALLER + 1] = { 0 };
 
     gs_map_init(&c.by_key, gs_clock_ns());
     gs_map_init(&c.sent, gs_clock_ns());
-    gs_map_init(&c.callers, gs_clock_ns());
+    gs_map_init(&c.problems, gs_clock_ns());
+    for (size_t i = 0; i < problems->count; i++)
+        (void)gs_map_put(&c.problems, gs_slice_str(causes_problem_name(arena, problems->items[i])),
+                         &problems->items[i]);
     add_requests(&c, requests);
     GS_VEC_EACH_POINTER(const struct tree, r, overdue)
         add_overdue(&c, r);
-    follow_chains(&c);
     GS_VEC_EACH_POINTER(const struct cause, r, &c.all)
         newest_ms[r->harm] = GS_MAX(newest_ms[r->harm], r->last_ms);
     GS_VEC_EACH_POINTER(struct cause, r, &c.all) {
@@ -418,9 +367,8 @@ causes_print(struct gs_arena *arena, const struct tree *requests, const struct t
     GS_VEC_SORT(&c.all, compare_causes);
     print_table(&c);
     print_missing_retries(requests);
-    gs_map_fini(&c.callers);
+    gs_map_fini(&c.problems);
     gs_map_fini(&c.sent);
     gs_map_fini(&c.by_key);
-    gs_free(c.edges.items);
     gs_free(c.all.items);
 }

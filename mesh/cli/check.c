@@ -4,6 +4,7 @@
  *
  *     configuration, keys, machine (--pre) ┐
  *     GET /api/v1/check, members, analyze  ┴─> lines of JSON ─> text, if that is wanted */
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -17,6 +18,9 @@
 #include "mesh/cli/command.h"
 #include "mesh/features/capture/check.h"
 #include "mesh/cli/check_machine.h"
+#include "mesh/cli/list.h"
+#include "mesh/cli/watch.h"
+#include "mesh/cli/webhook.h"
 #include "mesh/config/codes.h"
 #include "mesh/config/config_apply.h"
 #include "mesh/config/json.h"
@@ -28,6 +32,7 @@
 /* The default timeout. It leaves time for the node, which waits at most 3.4 s for other nodes. */
 #define TIMEOUT_MS 5000
 #define AGAIN_MS 200
+#define INTERVAL_MS 10000
 #define WAIT_MS_MAX 86400000
 #define FINDINGS_MAX 20 /* the most findings about the policy that are listed */
 
@@ -37,12 +42,14 @@ static const char *const states[STATES] = { "alive", "suspect", "dead", "left" }
 struct check {
     struct cli_config options;
     const char *socket;
-    bool pre, all, quiet;
+    const char *webhook_file;
+    bool pre, all, quiet, watches;
     enum cli_format format;
-    uint64_t wait_ms, timeout_ms;
+    uint64_t wait_ms, timeout_ms, interval_ms;
 
     /* The members below belong to one run of the checks, look(), which --wait repeats. */
     uint64_t deadline_ms;
+    bool is_complete;   /* the node has answered all questions, and is ready */
     bool is_viewer;     /* the user has only read-only access to the node */
     const char *name;   /* of the node; NULL: it has not responded */
     struct gs_buf list; /* The findings of the checks, as JSON. */
@@ -195,6 +202,8 @@ take_line(struct check *c, const struct tree *at)
 
     if (hint)
         result = tree_is(at, "result", "warning") ? CHECK_WARNING : CHECK_ERROR;
+    GS_VEC_EACH_POINTER(const struct tree, subject, tree_list(at, "subjects"))
+        check_about(&c->lines, "%.*s", GS_SLICE_FMT(subject->text));
     check_put(&c->lines, tree_text_or(at, "group", "node"), tree_text_or(at, "name", "?"), result,
               hint, "%s", tree_text_or(at, "message", "?"));
 }
@@ -292,6 +301,10 @@ put_dead(struct check *c, const struct tree *members)
                       tree_text_or(next, "address", "?"));
         else
             check_names_add(&dead, "%s", tree_text_or(m, "name", "?"));
+    }
+    GS_VEC_EACH_POINTER(const struct tree, m, members) {
+        if (tree_is(m, "state", "dead") && (replaced != 1 || !find_successor(members, m)))
+            check_about(&c->lines, "node %s is dead", tree_text_or(m, "name", "?"));
     }
     if (dead.count > 0)
         check_put(&c->lines, "mesh", "dead", CHECK_WARNING,
@@ -620,6 +633,7 @@ look(struct check *c)
         reached = ask_all(c);
     }
     json_arr_end(&c->j);
+    c->is_complete = reached && strcmp(c->node, "ready") == 0;
     if (!reached && c->lines.errors == 1)
         return CLI_UNREACHABLE;
     return c->lines.errors > 0 ? CLI_REFUSED : CLI_GOOD;
@@ -652,6 +666,66 @@ look_until_good(struct check *c)
     return code;
 }
 
+/* Posts the queued messages. One that fails stays for the next time, unless it is itself
+ * refused. */
+static void
+post_queue(const struct check *c, struct watch *w)
+{
+    while (w->queue.count > 0) {
+        struct gs_why why;
+        gs_err e =
+            c->webhook_file ? webhook_post(c->webhook_file, w->queue.items[0], &why) : GS_E_OK;
+
+        if (e != GS_E_OK)
+            (void)cli_fail(CLI_REFUSED, NULL, "cannot post to the URL in %s: %s", c->webhook_file,
+                           why.text);
+        if (e != GS_E_OK && e != GS_E_INVALID)
+            return;
+        watch_drop_first(w);
+    }
+}
+
+static void
+on_stop(int signal GS_UNUSED)
+{
+    _exit(CLI_GOOD); /* the first process of a container would ignore the signal */
+}
+
+/* Repeats the checks until a signal comes, and reports what changes. */
+static int
+watch(struct check *c)
+{
+    uint64_t interval_ms = c->interval_ms ?: INTERVAL_MS;
+    const struct timespec pause = { (time_t)(interval_ms / 1000),
+                                    (long)(interval_ms % 1000) * 1000000 };
+    struct watch w = { 0 };
+    struct gs_why why;
+
+    if (c->webhook_file && webhook_check(c->webhook_file, &why) != GS_E_OK)
+        return cli_fail(CLI_REFUSED, NULL, "%s: %s", c->webhook_file, why.text);
+    (void)signal(SIGTERM, on_stop);
+    (void)signal(SIGINT, on_stop);
+    (void)signal(SIGPIPE, SIG_IGN);
+    for (;; (void)nanosleep(&pause, NULL)) {
+        const struct tree *list;
+        size_t added;
+
+        (void)look(c);
+        list = tree_parse_response(gs_buf_slice(&c->list), &c->ask.arena);
+        added = list ? watch_update(&w, list, c->is_complete) : 0;
+        for (size_t i = w.queue.count - GS_MIN(added, w.queue.count); i < w.queue.count; i++)
+            (void)printf("%s %s\n",
+                         list_time_text(&c->ask.arena, (double)time(NULL), LIST_DATE_TIME),
+                         w.queue.items[i]);
+        forget(c);
+        if (fflush(stdout) != 0 && !c->webhook_file)
+            break;
+        post_queue(c, &w);
+    }
+    watch_fini(&w);
+    return CLI_REFUSED;
+}
+
 static struct check given = { .timeout_ms = TIMEOUT_MS };
 
 static const struct cli_option options[] = {
@@ -663,6 +737,12 @@ static const struct cli_option options[] = {
       "limit for the node's response (default: 5s)", CLI_DURATION(1, WAIT_MS_MAX) },
     { 'a', "all", CLI_SWITCH, &given.all, NULL, "also print the checks that passed" },
     { 'q', "quiet", CLI_SWITCH, &given.quiet, NULL, "print one line, for monitoring" },
+    { 'w', "watch", CLI_SWITCH, &given.watches, NULL,
+      "keep checking, and print each problem when it appears and ends" },
+    { 0, "webhook-file", CLI_TEXT, &given.webhook_file, "FILE",
+      "with --watch, also post those to the URL in this file" },
+    { 0, "interval", CLI_VALUE, &given.interval_ms, "TIME",
+      "with --watch, the time between checks (default: 10s)", CLI_DURATION(1, WAIT_MS_MAX) },
     CLI_SOCKET_OPTION(given.socket),
     CLI_FORMAT_OPTION(given.format),
 };
@@ -674,6 +754,14 @@ run(struct invocation *in GS_UNUSED)
 
     if (given.all && given.quiet)
         return cli_refuse_both("check", "--all", "--quiet");
+    if (!given.watches && (given.webhook_file || given.interval_ms > 0))
+        return cli_fail(CLI_USAGE, "add --watch", "check: --%s has no effect without --watch",
+                        given.webhook_file ? "webhook-file" : "interval");
+    if (given.watches &&
+        (given.pre || given.all || given.quiet || given.wait_ms > 0 || given.format != CLI_TABLE))
+        return cli_refuse_both("check", "--watch", "--pre, --all, --quiet, --wait or -o");
+    if (given.watches)
+        return watch(&given);
     code = look_until_good(&given);
     print(&given);
     forget(&given);
@@ -687,6 +775,8 @@ const struct command cmd_check = {
             "to type next. Without problems, the output is one line.\n\n"
             "It is an error if a route has no healthy endpoint, or if requests are failing on any\n"
             "node: at least 3 in the last minute, and 5 % in the last 10 to 20 seconds.\n\n"
+            "--webhook-file posts JSON that Slack's incoming webhooks accept. A problem has ended\n"
+            "once three checks in a row have not found it.\n\n"
             "Exit status: 0 if there is no error, 1 if there is one, 3 if the only error is that\n"
             "the node cannot be reached, 4 if errors remain after --wait. Warnings exit with 0.",
     CLI_OPTIONS(options),

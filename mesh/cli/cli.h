@@ -204,5 +204,9 @@ struct head;
 gs_err cli_http_tcp(struct gs_loop *loop, const struct gs_addr *to, const struct head *request,
                     struct gs_slice body, uint64_t timeout_ms, struct cli_answer *out,
                     struct gs_why *why) GS_MUST_CHECK;
+/* The same for a request that needs more of fetch.h, such as TLS. Main thread. */
+struct fetch_options;
+gs_err cli_http_fetch(const struct fetch_options *o, struct cli_answer *out, struct gs_why *why)
+    GS_MUST_CHECK;
 /* Prints why there was no response, and what to do. Returns the exit code. */
 int cli_unreachable(gs_err e, const char *socket, const struct gs_why *why);

@@ -139,6 +139,12 @@ cli_http_tcp(struct gs_loop *loop, const struct gs_addr *to, const struct head *
     return perform((struct call){ .why = why }, o, out);
 }
 
+gs_err
+cli_http_fetch(const struct fetch_options *o, struct cli_answer *out, struct gs_why *why)
+{
+    return perform((struct call){ .why = why }, *o, out);
+}
+
 int
 cli_unreachable(gs_err e, const char *socket, const struct gs_why *why)
 {

@@ -157,6 +157,10 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     case LIST_ITEMS:
         break;
     case LIST_STATE:
+        if (tree_is(row, "state", "ejected"))
+            text =
+                gs_arena_printf(arena, "%s by %zu of %.0f", text,
+                                tree_list(row, "ejected_by")->count, tree_number(row, "callers"));
         if (tree_text(row, "cooling_s"))
             text = gs_arena_printf(arena, "%s, cooling for %ss", text, tree_text(row, "cooling_s"));
         if (!tree_text(row, "why"))

@@ -1,15 +1,13 @@
 /* lists.c - `gossamer services`, `endpoints`, `authz` and `members` each print one list as a
  * table. */
 #include <gossamer/base/clock.h>
-#include <gossamer/base/json_out.h>
 #include <gossamer/base/map.h>
-#include <gossamer/model.h>
-#include <gossamer/limits/http.h>
 
+#include "mesh/api/check/check_lines.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 
-#define JSON_BYTES_MAX (128u << 20) /* twice the largest response that a command reads */
+#define OUTPUT_BYTES_MAX (64u << 20)
 
 static const char *only_ns;
 
@@ -69,79 +67,10 @@ print_invites(struct ask *a)
     }
 }
 
-static struct gs_slice
-instance_key(struct ask *a, const struct tree *row)
-{
-    return GS_ARENA_SLICE(&a->arena, "%s %s %s %s", tree_text_or(row, "node", ""),
-                          tree_text_or(row, "namespace", ""), tree_text_or(row, "service", ""),
-                          tree_text_or(row, "address", ""));
-}
-
-/* Some facts about an instance are known only to its own node, so they are placeholders in the
- * response, and have to be gathered from all nodes. */
-struct gathered {
-    const char *list; /* the name of the route, and of the list in its response */
-    bool (*is_wanted)(const struct tree *row);
-    const char *keys[3]; /* of the placeholders */
-};
-
-static bool
-lacks_reason(const struct tree *row)
-{
-    if (!tree_is(row, "why", ENDPOINT_WHY_REMOTE))
-        return false;
-    tree_find(row, "why")->text = GS_SLICE("its node has reported no reason");
-    return true;
-}
-
 static bool
 has_load(const struct tree *row)
 {
     return tree_find(row, "in_flight") != NULL;
-}
-
-static void
-copy_facts(const struct gathered *g, const struct tree *from, const struct tree *row)
-{
-    for (size_t i = 0; i < GS_COUNT(g->keys) && g->keys[i]; i++) {
-        const struct tree *value = tree_find(from, g->keys[i]);
-
-        if (value && value->kind == TREE_SCALAR && tree_find(row, g->keys[i]))
-            *tree_find(row, g->keys[i]) = *value;
-    }
-}
-
-/* Fills in the placeholders of the rows, and of the JSON of the response. */
-static void
-add_gathered(struct ask *a, const struct tree *rows, const struct gathered *g)
-{
-    const char *path = gs_arena_printf(&a->arena, "/api/v1/%s", g->list);
-    struct tree *root = a->root;
-    const struct tree *list;
-    GS_BUF_LOCAL(text, JSON_BYTES_MAX);
-    struct gs_why why;
-    size_t wanted = 0;
-
-    for (size_t i = 0; i < rows->count; i++)
-        wanted += g->is_wanted(rows->items[i]);
-    if (wanted == 0)
-        return;
-    GS_MAP_LOCAL(by_key, gs_clock_ns());
-    if (ask_try(a, "GET", path, GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why) == GS_E_OK) {
-        list = tree_list(a->root, g->list);
-        for (size_t i = 0; i < list->count; i++)
-            (void)gs_map_put(&by_key, instance_key(a, list->items[i]), list->items[i]);
-    }
-    for (size_t i = 0; i < rows->count; i++) {
-        const struct tree *found = gs_map_find(&by_key, instance_key(a, rows->items[i]));
-
-        if (found)
-            copy_facts(g, found, rows->items[i]);
-    }
-    struct json_out j = { &text };
-    json_tree(&j, root);
-    a->body = gs_arena_copy(&a->arena, gs_buf_slice(&text));
-    a->root = root;
 }
 
 /* The instances with models or slots get a second table, because the first has no room for more
@@ -173,6 +102,61 @@ print_load(struct ask *a, const struct tree *rows)
     list_print(columns, GS_COUNT(columns), serving, count, a->format);
 }
 
+/* Names the nodes that have the same key and state at this target as the node at `first`. Returns
+ * NULL if an earlier one has those too. */
+static const char *
+nodes_like(struct gs_arena *arena, const struct tree *nodes, size_t first)
+{
+    const struct tree *like = nodes->items[first];
+    struct check_names names = { .count = 0 };
+
+    for (size_t i = 0; i < nodes->count; i++) {
+        const struct tree *n = nodes->items[i];
+
+        if (strcmp(tree_text_or(n, "key", ""), tree_text_or(like, "key", "")) != 0 ||
+            !tree_is(n, "state", tree_text_or(like, "state", "")))
+            continue;
+        if (i < first)
+            return NULL;
+        check_names_add(&names, "%s", tree_text_or(n, "node", "?"));
+    }
+    return gs_arena_printf(arena, "%s", check_names_text(&names));
+}
+
+/* Each node has its own keys and connections, so providers get a table by node. */
+static void
+print_providers(struct ask *a, const struct tree *rows)
+{
+    static const char *const headers[] = { "SERVICE", "PROVIDER", "KEY", "STATE", "ON NODES" };
+    GS_BUF_LOCAL(out, OUTPUT_BYTES_MAX);
+    bool says_more = false;
+    struct cli_table t;
+
+    cli_table_init(&t, headers, GS_COUNT(headers));
+    GS_VEC_EACH_POINTER(const struct tree, row, rows) {
+        const struct tree *nodes = tree_list(row, "nodes");
+
+        for (size_t i = 0; i < nodes->count; i++) {
+            const char *names = nodes_like(&a->arena, nodes, i);
+
+            says_more |= i > 0 || tree_text(nodes->items[i], "key") ||
+                         !tree_is(nodes->items[i], "state", "healthy");
+            if (names)
+                cli_table_row(
+                    &t, (const char *[]){ tree_text(row, "service"),
+                                          tree_text_or(row, "name", tree_text(row, "address")),
+                                          tree_text(nodes->items[i], "key"),
+                                          tree_text(nodes->items[i], "state"), names });
+        }
+    }
+    if (says_more) {
+        (void)gs_buf_put_str(&out, "\n");
+        cli_table_render(&t, cli_colour(stdout), &out);
+        cli_print(gs_buf_slice(&out));
+    }
+    cli_table_fini(&t);
+}
+
 /* Runs a command that prints a list. The command's name is also the name of the API route, and the
  * key of the list in the response. */
 static int
@@ -184,12 +168,6 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
                           only_ns);
     const struct tree *rows = tree_list(a->root, name);
 
-    if (code == CLI_GO_ON) {
-        add_gathered(a, rows, &(struct gathered){ "unhealthy", lacks_reason, { "why" } });
-        add_gathered(
-            a, rows,
-            &(struct gathered){ "load", has_load, { "in_flight", "waiting", "cached_share" } });
-    }
     if (code != CLI_GO_ON || ask_print_json(a))
         return code;
     list_print_missing(a->root);
@@ -203,6 +181,7 @@ run(struct invocation *in, const struct list_column *columns, size_t count, cons
     else
         (void)fprintf(stderr, "%s\n", if_empty);
     print_load(a, rows);
+    print_providers(a, rows);
     print_without_effect(a);
     print_invites(a);
     return code;
@@ -212,14 +191,11 @@ static int
 list_services(struct invocation *in)
 {
     static const struct list_column columns[] = {
-        { "SERVICE", "service" },
-        { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
-        { "PORT", "port" },
-        { "PROTOCOL", "protocol" },
-        { "HEALTHY", "healthy" },
-        { "ENDPOINTS", "endpoints" },
-        { "SUBSETS", "subsets", LIST_ITEMS },
-        { "POLICY", "policy" },
+        { "SERVICE", "service" },     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+        { "PORT", "port" },           { "PROTOCOL", "protocol" },
+        { "HEALTHY", "healthy" },     { "EJECTED", "ejected", LIST_TEXT, LIST_IF_ANY },
+        { "ENDPOINTS", "endpoints" }, { "SUBSETS", "subsets", LIST_ITEMS },
+        { "POLICY", "policy" },       { "ONLY ON", "only_on", LIST_TEXT, LIST_IF_PRESENT },
     };
 
     return run(in, columns, GS_COUNT(columns),
@@ -229,7 +205,8 @@ list_services(struct invocation *in)
 const struct command cmd_services = {
     .name = "services",
     .summary = "list the services of the mesh",
-    .help = "List the services of the mesh, with their endpoints, subsets and VirtualService.",
+    .help = "List the services of the mesh, with their endpoints, subsets and VirtualService.\n"
+            "ONLY ON names the nodes that have a provider, if the others cannot call it.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_services,
@@ -266,14 +243,17 @@ list_endpoints(struct invocation *in)
 const struct command cmd_endpoints = {
     .name = "endpoints",
     .summary = "list the instances of services, and their states",
-    .help = "List the instances of services: their addresses, states and requests in flight. The\n"
-            "state of an unhealthy instance includes the last failure of its health check.\n\n"
-            "Each node ejects instances by itself. For other nodes, see events --all-nodes.\n"
-            "ACTIVE counts the requests of this node. FAILING and LATE are shares of about its\n"
-            "last eight calls to the instance, and appear if one is above 0. A call is late if it\n"
-            "takes over a second, and three times as long as when the instance is not busy.\n\n"
-            "Instances with models or slots are listed again, with the requests of all callers.\n"
-            "CACHED is the share of their recent prompts that they had seen before.",
+    .help =
+        "List the instances of services: their addresses, states and requests in flight. The\n"
+        "state of an unhealthy instance includes the last failure of its health check.\n\n"
+        "Each node that calls an instance ejects it by itself, so the state says how many have.\n"
+        "FAILING and LATE are shares of about the last eight calls of the worst caller, and\n"
+        "appear if one is above 0. A call is late if it takes over a second, and three times\n"
+        "as long as when the instance is not busy.\n\n"
+        "Providers are listed again, with their state on each node. KEY is a fingerprint, which\n"
+        "is the same on nodes that have the same key.\n\n"
+        "Instances with models or slots are listed again, with the requests of all callers.\n"
+        "CACHED is the share of their recent prompts that they had seen before.",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_endpoints,

@@ -6,9 +6,9 @@
 
 #include <gossamer/base/clock.h>
 #include <gossamer/base/map.h>
+#include <gossamer/limits/http.h>
 #include <gossamer/limits/requests.h>
 
-#include "mesh/api/check/check_chain.h"
 #include "mesh/cli/causes.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
@@ -352,7 +352,10 @@ print_try(struct gs_arena *a, const struct tree *t, bool is_running)
         cli_printf(" status %s", tree_text(t, "status"));
     if (!tree_is(t, "flag", "-"))
         cli_printf(" %s", tree_text_or(t, "flag", ""));
-    cli_printf("%s%s\n", tree_text(t, "reason") ? " " : "", tree_text_or(t, "reason", ""));
+    cli_printf("%s%s", tree_text(t, "reason") ? " " : "", tree_text_or(t, "reason", ""));
+    if (tree_text(t, "code"))
+        cli_printf(" (%s)", tree_text(t, "code"));
+    cli_printf("\n");
 }
 
 static void
@@ -473,37 +476,64 @@ fetch(struct ask *a, const char *id, const struct list_period *period)
     return fetch_path(a, ask_param(a, list_period_path(a, list, period), "id", id));
 }
 
-/* Prints the services that are in trouble as a whole. Several nodes may report the same one. The
- * end of a chain comes first, because it is probably the cause. */
+/* Returns the services that have had a problem in the period, root causes first. Without them, the
+ * failures are still worth showing, so an error gives an empty list. Leaves a->root as it was. */
+static const struct tree *
+fetch_problems(struct ask *a, const struct list_period *period)
+{
+    struct tree *root = a->root, *answer = NULL;
+    struct gs_why why;
+
+    if (ask_try(a, "GET", list_period_path(a, "/api/v1/problems", period), GS_SLICE_NONE,
+                SURVEY_MS + ASK_MS, &why) == GS_E_OK)
+        answer = a->root;
+    a->root = root;
+    return tree_list(answer, "problems");
+}
+
+/* Prints the services that are in trouble as a whole. */
 static void
-print_troubles(struct gs_arena *a, const struct tree *notes)
+print_troubles(struct gs_arena *a, const struct tree *problems)
 {
     bool has_printed = false;
 
-    for (unsigned length = 0; length <= CHECK_CHAIN_MAX; length++) {
-        GS_MAP_LOCAL(seen, gs_clock_ns());
-
-        GS_VEC_EACH_POINTER(struct tree, r, notes) {
-            const char *name = tree_text_or(r, "name", "?");
-            struct check_chain behind;
-
-            if (!tree_text_or(r, "trouble", "")[0] || gs_map_put(&seen, gs_slice_str(name), r))
-                continue;
-            behind = check_chain_behind(notes, name);
-            if (behind.length != length)
-                continue;
+    GS_VEC_EACH_POINTER(const struct tree, p, problems) {
+        if ((given.ns && !tree_is(p, "namespace", given.ns)) ||
+            (given.service && !tree_is(p, "service", given.service) &&
+             strcmp(causes_problem_name(a, p), given.service) != 0))
+            continue;
+        GS_VEC_EACH_POINTER(const struct tree, t, tree_list(p, "troubles")) {
+            cli_print_wrapped(gs_arena_printf(a, "node %s: ", tree_text_or(t, "node", "?")),
+                              tree_text_or(t, "text", ""));
             has_printed = true;
-            cli_print_wrapped(gs_arena_printf(a, "node %s: ", tree_text_or(r, "at", "?")),
-                              gs_arena_printf(a, "%s%s", tree_text(r, "trouble"), behind.cause));
         }
     }
     if (has_printed)
         (void)printf("\n");
 }
 
-/* Prints the services in trouble, which come in the same response. Returns the open requests that
- * are overdue, and leaves a->root as it was. If that question fails, its error is printed, and the
- * failures are still worth showing. */
+/* Does `gossamer why NAME` mean a service? Its exact name wins over the beginning of an id. */
+static bool
+is_service(struct ask *a, const char *name)
+{
+    struct gs_why why;
+
+    if (ask_try(a, "GET", "/api/v1/services", GS_SLICE_NONE, SURVEY_MS + ASK_MS, &why) != GS_E_OK)
+        return false;
+    GS_VEC_EACH_POINTER(const struct tree, s, tree_list(a->root, "services")) {
+        const char *full = gs_arena_printf(&a->arena, "%s.%s", tree_text_or(s, "service", ""),
+                                           tree_text_or(s, "namespace", ""));
+        size_t len = strlen(full);
+
+        if (tree_is(s, "service", name) ||
+            (strncmp(name, full, len) == 0 && (!name[len] || strncmp(name + len, ".svc", 4) == 0)))
+            return true;
+    }
+    return false;
+}
+
+/* Returns the open requests that are overdue, and leaves a->root as it was. If that question fails,
+ * its error is printed, and the failures are still worth showing. */
 static struct tree
 fetch_overdue(struct ask *a)
 {
@@ -512,8 +542,7 @@ fetch_overdue(struct ask *a)
     if (fetch_path(a, "/api/v1/why?open=true&overdue=true") == CLI_GO_ON) {
         const struct tree *open = tree_list(a->root, "why");
 
-        print_troubles(&a->arena, open);
-        /* The list may have notes, and an older node lists all its open requests. */
+        /* The list has notes too. */
         overdue.items = gs_arena_alloc(&a->arena, (open->count + 1) * sizeof(*overdue.items));
         GS_VEC_EACH_POINTER(struct tree, r, open) {
             if (tree_text(r, "overdue"))
@@ -563,18 +592,57 @@ print_slowest(struct ask *a, const struct tree *list, const char *period)
                   cli_hint(&a->arena, "To see where the time of one went, run gossamer why ID."));
 }
 
+/* Returns the operand if it is an id. A service becomes the value of --service. */
+static const char *
+take_operand(struct ask *a, const char *operand)
+{
+    if (!operand || given.service || !is_service(a, operand))
+        return operand;
+    given.service = operand;
+    return NULL;
+}
+
+/* Returns the period that the table of causes covers. */
+static const struct list_period *
+period_of(bool is_recent)
+{
+    static const struct list_period recent = { RECENT }, day = { "24h" };
+
+    if (is_recent)
+        return &recent;
+    return given.period.since || given.period.until ? &given.period : &day;
+}
+
+/* Prints what comes before the table of causes, and returns the problems by which that is
+ * ordered. */
+static const struct tree *
+print_context(struct ask *a, bool is_recent)
+{
+    struct traffic_refused refused = traffic_fetch_refused(
+        a, given.service, given.ns, is_recent ? period_of(true) : &given.period);
+    const struct tree *problems;
+
+    traffic_print_refused(&refused);
+    if (a->format != CLI_TABLE)
+        return NULL;
+    problems = fetch_problems(a, period_of(is_recent));
+    if (!given.period.since && !given.period.until)
+        print_troubles(&a->arena, problems);
+    return problems;
+}
+
 /* By default, the table covers the last 5 minutes, so that old failures do not bury the current
  * ones. It covers the last day only if there were no recent failures. */
 static int
 run(struct invocation *in)
 {
     struct ask *a = &in->ask;
-    const char *id = in->operands[0];
+    const char *id = take_operand(a, in->operands[0]);
     bool has_period = given.period.since || given.period.until;
     bool is_recent = !id && !has_period && !given.open && a->format == CLI_TABLE;
     struct tree overdue = { .kind = TREE_SEQ };
     struct tree *its_run = NULL;
-    const struct tree *list;
+    const struct tree *list, *problems = NULL;
     const char *period;
     int code;
 
@@ -606,13 +674,8 @@ run(struct invocation *in)
         return code;
     }
     list_print_missing(a->root);
-    if (!id && !given.slow && !given.open) {
-        struct traffic_refused refused =
-            traffic_fetch_refused(a, given.service, given.ns,
-                                  is_recent ? &(struct list_period){ RECENT } : &given.period);
-
-        traffic_print_refused(&refused);
-    }
+    if (!id && !given.slow && !given.open)
+        problems = print_context(a, is_recent);
     if (list->count > 0)
         take_notes(tree_find(a->root, "why"), given.service);
     if (is_recent)
@@ -623,9 +686,9 @@ run(struct invocation *in)
         period = "the last day";
     if (list->count == 0 && id && !given.open)
         return cli_fail(CLI_REFUSED,
-                        "for a service, use --service NAME. Nodes keep the last 256 failures, and "
-                        "examples of older ones and of the slowest requests",
-                        "no node knows the request or trace %s", id);
+                        "gossamer services lists the services. Nodes keep the last 256 failures, "
+                        "and examples of older ones and of the slowest requests",
+                        "no node knows the request or trace %s, and no service has that name", id);
     if (given.slow) {
         print_slowest(a, list, period);
     } else if (given.open && list->count == 0) {
@@ -643,7 +706,7 @@ run(struct invocation *in)
     } else if (a->format == CLI_WIDE) {
         print_requests(list);
     } else {
-        causes_print(&a->arena, list, &overdue);
+        causes_print(&a->arena, list, &overdue, problems);
         (void)fflush(stdout);
         (void)fprintf(stderr, "\nCOUNT is of the attempts that the nodes have kept from %s.\n%s\n",
                       period, cli_hint(&a->arena, "For one request, run gossamer why EXAMPLE."));
@@ -666,6 +729,7 @@ const struct command cmd_why = {
         "A request can be kept if its latency is 100 ms or more.\n\n"
         "--open lists the requests that are open now, oldest first, and what each one waits for.\n"
         "Streams and connections that only listen come last.\n\n"
+        "With a service, show only the requests to it.\n\n"
         "With an id, show what happened to that request on all nodes that it passed. The id is\n"
         "in the x-request-id header of requests to services, and of responses that the proxy\n"
         "makes itself. Its beginning is enough. A trace id also works. For a slow request, this\n"
@@ -673,7 +737,7 @@ const struct command cmd_why = {
         "An id also finds a request that is still open.\n\n"
         "The id of a run, from `gossamer cost --by run`, shows its calls to models, tools and\n"
         "agents as a tree. Repetitions share a line, which has their sums; -o wide lists each.",
-    .operands = { "[ID]", 0, 1 },
+    .operands = { "[SERVICE | ID]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,
 };

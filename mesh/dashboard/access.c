@@ -78,7 +78,7 @@ is_readable(struct gs_slice path)
            (gs_slice_starts(path, api) &&
             gs_slice_among(gs_slice_from(path, api.len),
                            "version members events services endpoints stat edges history tap why "
-                           "check analyze objects rollouts limits cost run load"));
+                           "check analyze objects rollouts limits cost run load problems"));
 }
 
 /* Could the query make the node prune a set? That would delete objects of any kind. The name of a

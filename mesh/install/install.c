@@ -125,6 +125,7 @@ put_files(struct install *in)
            put(in, UNITS "/gossamer.service", gs_slice_str(install_service), 0644) &&
            put(in, UNITS "/gossamer-capture.service", gs_slice_str(install_capture_service),
                0644) &&
+           put(in, UNITS "/gossamer-watch.service", gs_slice_str(install_watch_service), 0644) &&
            put(in, UNITS "/gossamer.socket", gs_slice_str(install_socket), 0644) &&
            put(in, SYSUSERS, gs_slice_str(install_sysusers), 0644);
 }

@@ -1,5 +1,5 @@
 # What `meson install` brings for systemd. The Debian package takes these files from there too.
-units = ['gossamer.service', 'gossamer.socket', 'gossamer-capture.service']
+units = ['gossamer.service', 'gossamer.socket', 'gossamer-capture.service', 'gossamer-watch.service']
 
 # The units name /usr/bin/gossamer, so we put in the path that this build installs. systemd looks
 # in lib/ even on systems whose libraries are in lib64/.

@@ -4,6 +4,7 @@
 
 extern const char install_service[];         /* gossamer.service */
 extern const char install_capture_service[]; /* gossamer-capture.service */
+extern const char install_watch_service[];   /* gossamer-watch.service */
 extern const char install_socket[];          /* gossamer.socket */
 extern const char install_sysusers[];        /* gossamer.sysusers */
 extern const char install_yaml[];            /* gossamer.yaml */

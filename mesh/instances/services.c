@@ -272,26 +272,6 @@ node_services_watch(struct node *n, struct h1_pool *pool)
     return h;
 }
 
-static uint64_t
-ewma_us(const void *arg, uint32_t tracker)
-{
-    const struct node *n = arg;
-
-    return proxy_ewma_us(n->proxy, tracker);
-}
-
-/* The shares fade but never reach 0, so they are rounded to whole percents. */
-static void
-write_shares(const void *arg, uint32_t tracker, struct json_out *j)
-{
-    const struct node *n = arg;
-    struct judgement_shares shares =
-        judgement_shares(&trackers_evidence(n->trackers, tracker)->judgement, n->loop->now_ms);
-
-    json_kdouble(j, "failing_share", round(100 * (double)shares.failing) / 100);
-    json_kdouble(j, "late_share", round(100 * (double)shares.late) / 100);
-}
-
 bool
 node_has_pod_at(const struct node *n, const struct gs_addr *addr)
 {
@@ -320,12 +300,9 @@ failure(const void *arg, struct gs_slice service, const struct gs_addr *addr)
 struct model_runtime
 node_runtime(const struct node *n)
 {
-    return (struct model_runtime){ .now_ms = n->loop->now_ms,
-                                   .wall_ms = gs_clock_wall_ms(),
-                                   .ewma_us = ewma_us,
-                                   .write_shares = write_shares,
-                                   .failure = failure,
-                                   .arg = n };
+    return (struct model_runtime){
+        .now_ms = n->loop->now_ms, .wall_ms = gs_clock_wall_ms(), .failure = failure, .arg = n
+    };
 }
 
 /* ---- checking a change ---- */

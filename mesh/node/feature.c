@@ -264,6 +264,18 @@ features_each_departure(const struct node *n, uint64_t since_ms, departure_cb ea
         n->features.list[i]->each_departure(n->features.states[i], since_ms, each, arg);
 }
 
+unsigned
+features_refresh(const struct node *n, void (*done)(void *arg), void *arg)
+{
+    unsigned count = 0;
+
+    for (size_t i = 0; n->features.list[i]; i++) {
+        if (n->features.states[i] && n->features.list[i]->refresh)
+            count += n->features.list[i]->refresh(n->features.states[i], done, arg);
+    }
+    return count;
+}
+
 void
 features_put_findings(struct check_lines *l, const struct node *n)
 {

@@ -92,6 +92,9 @@ struct feature {
     bool (*each_direct)(const void *self, seen_call_cb each, void *arg);
     /* Reports the nodes that have stopped or left since that time, and have not returned. */
     void (*each_departure)(void *self, uint64_t since_ms, departure_cb each, void *arg);
+    /* Fetches from other nodes what put_findings() needs, and then calls done(arg) from the loop.
+     * Returns false if it needs nothing, and then does not call it. */
+    bool (*refresh)(void *self, void (*done)(void *arg), void *arg);
     /* Set by a feature that gets policy from outside gossip, and otherwise 0. If it is set, a node
      * that creates a mesh uses this id instead of a random one. So nodes that start at the same
      * time all create the same mesh. */
@@ -139,6 +142,8 @@ void features_load(void *node, struct gs_slice name, struct gs_slice bytes, bool
 void features_check_name(const struct node *n, const char *name, struct gs_problems *problems);
 bool features_each_direct(const struct node *n, seen_call_cb each, void *arg);
 void features_each_departure(const struct node *n, uint64_t since_ms, departure_cb each, void *arg);
+/* Returns how often done(arg) will be called. */
+unsigned features_refresh(const struct node *n, void (*done)(void *arg), void *arg);
 void features_put_findings(struct check_lines *l, const struct node *n);
 void features_put_metrics(const struct node *n, struct gs_buf *out);
 void features_analyze(const struct node *n, struct gs_problems *problems);

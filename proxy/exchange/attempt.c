@@ -102,6 +102,7 @@ reset_connection(struct exchange *x)
     a->connection = NULL;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->unknown_code = a->asked_delay_ms = 0;
+    a->error_code = NULL;
     a->held_for = WAIT_NONE;
     a->held_ns = 0;
     a->node_reason = REASON_NONE;

@@ -85,6 +85,7 @@ struct attempt {
     bool is_charged;         /* the node has given the attempt up, and has charged for its prompt */
     bool caller_erred;       /* the request itself may have caused the provider's error */
     uint32_t unknown_code;   /* of a target's error that is BLAME_UNKNOWN (blame.h); 0: none */
+    const char *error_code;  /* from the body of a target's error, for `why`; NULL: none */
     uint32_t asked_delay_ms; /* what the body of a target's error has in place of Retry-After */
     bool got_429;
     bool lacks_object; /* the target does not have the stored object that the request names */

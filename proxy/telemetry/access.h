@@ -40,6 +40,7 @@ struct access_try { /* an attempt that has ended */
     enum reason reason;
     struct gs_slice flag; /* Envoy's response flag for the failure, such as "UC"; empty: none. */
     const char *text;     /* what went wrong; NULL: nothing, or only the status */
+    const char *code;     /* of a provider's error; NULL: none */
 };
 
 static inline const char *

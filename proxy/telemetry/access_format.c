@@ -336,6 +336,7 @@ put_try(struct gs_buf *out, const struct access_entry *e, const struct access_tr
     put_number(out, KEY("status"), t->status, 0);
     put_member(out, KEY("flag"), t->flag.len > 0 ? t->flag : GS_SLICE("-"));
     put_member(out, KEY("reason"), gs_slice(t->text, len < 240 ? len : 240));
+    put_member(out, KEY("code"), gs_slice_str(t->code));
     PUT(out, "}");
 }
 

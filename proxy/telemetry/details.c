@@ -206,7 +206,8 @@ current_try(const struct exchange *x, enum reason r, const char *of_node)
                             .started_ns = x->attempt.started_ns,
                             .ended_ns = x->worker->loop->now_ns,
                             .status = x->result.is_own_response || of_node ? 0 : x->result.status,
-                            .reason = r };
+                            .reason = r,
+                            .code = x->attempt.error_code };
     const char *blank = of_node ? strchr(of_node, ' ') : NULL;
 
     if (blank) {

@@ -59,57 +59,6 @@ def test_a_budget_stops_calls_on_all_nodes_until_its_reset(mesh):
     assert call(b).status == 200
 
 
-def test_the_manuals_script_sends_each_event_to_a_chat_once(mesh):
-    app, a, b = start(mesh, 2)
-    chat, broken = mesh.app("chat"), mesh.app("broken")
-    broken.status = 500
-    c = mesh.node([service("tools", v1=mesh.app("old"), v2=broken)])
-    mesh.apply(a, budget(tokens=140))
-    for event in "budget.nearly_used", "budget.used_up":
-        assert call(a).status == 200
-        wait_for(event, lambda: all(n.logged(event, limit="each") for n in (a, b, c)))
-    a.cli("rollout", "start", "tools", "--to", "v2", "--steps", "50", "--no-wait")
-    wait_for(
-        "the rollback",
-        lambda: [a.ask() for _ in range(50)] and a.logged("rollout.rolled_back") and b.logged("rollout.rolled_back"),
-    )
-    for _ in range(2):
-        subprocess.run(
-            [ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"],
-            check=True,
-            timeout=DEADLINE_S,
-            env=environment(
-                WEBHOOK_URL=f"http://{chat.address}/",
-                GOSSAMER_SOCKET=str(b.socket),
-                PATH=f"{os.path.dirname(BIN)}:/usr/bin",
-            ),
-        )
-    assert [json.loads(r.body)["text"][:45] for r in chat.requests] == [
-        "The mesh has used 120 of 140 (tokens) in the ",
-        "The mesh has used up the budget each of defau",
-        "Version v2 of default/tools was rolled back: ",
-    ]
-    assert "The budget each of default/llm is used up until" in b.cli("events")[0]
-
-
-def test_a_forged_event_hides_no_other_from_the_chat(mesh):
-    """A script stands in for gossamer, and lists what a limited node could send."""
-    chat, program = mesh.app("chat"), mesh.folder / "gossamer"
-    rollback = {"event": "rollout.rolled_back", "version": "v2", "ns": "a", "service": "b", "why": "x\n[y](http://z/)"}
-    forged = [{}, {"time": 1}, {**rollback, "time": "x"}, {"event": "budget.used_up", "time": 1}]
-    events = [*forged, {**rollback, "time": 1, "why": "x" * 200000}, {**rollback, "time": 2}]
-    chat.status = 400  # so each text is refused, and the next one must still be sent
-    program.write_text(f"#!/bin/sh\ncat <<'END'\n{json.dumps({'events': events})}\nEND\n")
-    program.chmod(0o755)
-    env = environment(WEBHOOK_URL=f"http://{chat.address}/", PATH=f"{mesh.folder}:/usr/bin")
-    command = [ROOT / "examples/monitoring/notify.py", mesh.folder / "sent.json"]
-    assert subprocess.run(command, timeout=DEADLINE_S, env=env).returncode == 1
-    assert [json.loads(r.body)["text"] for r in chat.requests] == [
-        "Version v2 of a/b was rolled back: ".ljust(1000, "x"),
-        "Version v2 of a/b was rolled back: x [y] (http://z/)",
-    ]
-
-
 def test_only_an_error_is_free(mesh):
     app, n = start(mesh, 1)
     mesh.apply(n, budget(tokens=10**10, per={"caller": True}))

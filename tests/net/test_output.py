@@ -131,10 +131,11 @@ def test_ports_and_refusals_are_not_hidden(stub, command):
 def test_a_quiet_mesh_is_asked_for_a_longer_period(stub, command, longer):
     cli(command, *stub({command: []}, {command: []}))
     assert all(
-        path.endswith(end) for path, end in zip(stub.paths[1:], [*longer, "refused?mesh=true&since=24h"], strict=True)
+        path.endswith(end) for path, end in zip(stub.paths[1:4], [*longer, "refused?mesh=true&since=24h"], strict=True)
     )
     cli(command, "--since", "20m", *stub({command: []}))
-    assert stub.paths[1:] == ["/api/v1/refused?mesh=true&since=20m"] and "since=20m" in stub.paths[0]
+    assert stub.paths[2:] == (["/api/v1/problems?since=20m"] if command == "why" else [])
+    assert stub.paths[1:2] == ["/api/v1/refused?mesh=true&since=20m"] and "since=20m" in stub.paths[0]
 
 
 @pytest.mark.parametrize("command", ["stat", "edges"])
@@ -173,6 +174,12 @@ def record(caller, name, status, *tries, direction="outbound", flag="-", **more)
     }
 
 
+def why(stub, records, *problems, overdue=()):
+    """The output of `why`. A problem is the name of a service, or its whole item."""
+    items = [{"namespace": "default", **(p if isinstance(p, dict) else {"service": p})} for p in problems]
+    return cli("why", *stub({"why": records}, {"why": [*overdue]}, {}, {"problems": items}))[0]
+
+
 def test_why_starts_with_the_likeliest_cause(stub):
     refused = ("db1", 0, "UF", "connection refused")
     records = [
@@ -183,9 +190,7 @@ def test_why_starts_with_the_likeliest_cause(stub):
         *[record("web", "db", 503, refused, flag="UF", why="connection refused, endpoint db1, attempt 1/1")] * 4,
         record("me", "api", 403, ("api1", 0, "UAEX", "denied"), flag="UAEX", why="denied"),
     ]
-    assert [
-        (r["SERVICE"], r["INSTANCE"], r["COUNT"], r["CAUSE"]) for r in table(cli("why", *stub({"why": records}))[0])
-    ] == [
+    assert [(r["SERVICE"], r["INSTANCE"], r["COUNT"], r["CAUSE"]) for r in table(why(stub, records, "db", "web"))] == [
         ("db", "db1", "4", "UF: connection refused"),
         ("web", "web1", "7", "500: the service sent this status"),
         ("llm", "llm1", "8", "429: the service sent this status; another attempt succeeded"),
@@ -193,13 +198,6 @@ def test_why_starts_with_the_likeliest_cause(stub):
         ("api", "api1", "1", "403 UAEX: denied"),
     ]
     assert len(cli("why", "-o", "wide", *stub({"why": records}))[0].splitlines()) == 1 + len(records)
-
-
-@pytest.mark.parametrize("status, flag", [(500, "-"), (0, "DC")])
-def test_why_starts_with_the_end_of_a_chain(stub, status, flag):
-    chain = [("me", "agent", 9), ("agent", "tool", 8), ("tool", "gateway", 7), ("gateway", "llm", 6)]
-    records = [record(a, b, status, (b, status, flag), flag=flag) for a, b, count in chain for _ in range(count)]
-    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["llm", "gateway", "tool", "agent"]
 
 
 def test_why_starts_with_the_service_on_which_a_failing_one_has_given_up(stub):
@@ -210,7 +208,8 @@ def test_why_starts_with_the_service_on_which_a_failing_one_has_given_up(stub):
     records += (
         calls(7, "tool", "gateway", 0, "DC") + calls(6, "gateway", "llm", 0, "DC") + calls(20, "me", "feed", 0, "DC")
     )
-    order = [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])]
+    awaited = [{"service": name, "has_victims": True} for name in ("llm", "gateway")]
+    order = [r["SERVICE"] for r in table(why(stub, records, *awaited, "tool", "agent", "feed"))]
     assert order == ["llm", "gateway", "tool", "agent", "feed"]
 
 
@@ -219,26 +218,15 @@ def test_why_shows_overdue_calls_although_none_has_failed(stub):
         return record(caller, name, 0, (name, 0, "-"), waits_for="the response", **more)
 
     open_now = [waits("me", "gateway", overdue=True)] * 3 + [waits("gateway", "llm", overdue=True)] * 2
-    rows = table(cli("why", *stub({"why": []}, {"why": [*open_now, waits("me", "queue")]}))[0])
+    rows = table(why(stub, [], "llm", "gateway", overdue=[*open_now, waits("me", "queue")]))
     assert [(r["SERVICE"], r["COUNT"]) for r in rows] == [("llm", "2"), ("gateway", "3")]
     assert rows[0]["CAUSE"] == "overdue: the call still waits for the response"
 
 
-def test_why_names_an_overloaded_service_once_and_before_its_callers(stub):
-    shop = {"name": "a/shop", "trouble": "a/shop is overloaded.", "callers": ",a/me,", "at": "n1"}
-    db = {"name": "a/db", "trouble": "a/db is overloaded.", "callers": ",a/shop,", "at": "n2"}
-    notes = [shop, db, db, {"name": "a/queue", "trouble": ""}]
-    lines = cli("why", *stub({"why": [record("me", "shop", 500, ("shop", 500, "-"))]}, {"why": notes}))[0].splitlines()
-    cause = "The cause may be a/db, for which it waits."
-    assert lines[:3] == ["node n2: a/db is overloaded.", f"node n1: a/shop is overloaded. {cause}", ""]
-
-
-def test_why_names_a_slow_service_only_as_a_cause(stub):
-    shop = {"name": "a/shop", "trouble": "Shop.", "callers": ",a/me,", "at": "n1"}
-    db = {"name": "a/db", "trouble": "", "slow": "calls take 5 s", "called_by": ",a/shop,", "at": "n2"}
-    failures = {"why": [record("me", "shop", 500, ("shop", 500, "-"))]}
-    lines = cli("why", *stub(failures, {"why": [shop, db]}))[0].splitlines()
-    assert lines[:2] == ["node n1: Shop. The cause may be a/db, whose calls take 5 s, as node n2 reports.", ""]
+def test_why_begins_with_the_services_in_trouble(stub):
+    problems = [{"service": name, "troubles": [{"node": "n1", "text": f"{name} is overloaded."}]} for name in "ba"]
+    lines = why(stub, [record("me", "a", 500, ("a", 500, "-"))], "c", *problems).splitlines()
+    assert lines[:3] == ["node n1: b is overloaded.", "node n1: a is overloaded.", ""]
 
 
 def test_why_puts_a_cause_that_has_ended_last_and_names_the_version(stub):
@@ -282,12 +270,12 @@ def test_why_gives_a_tcp_connection_no_status(stub):
 
 def test_sentences_wrap_on_a_terminal_and_lose_no_word(stub):
     long = " ".join(f"word{i}" for i in range(40))
-    for command, response in (
+    for command, *responses in (
         ("explain GET http://web/", {"explain": [{"step": "problem", "text": long}]}),
-        ("why abc", {"why": [record("me", "web", 503, why=long)]}),
+        ("why abc", {}, {"why": [record("me", "web", 503, why=long)]}),
         ("analyze", {"warnings": [{"code": "GS0200", "message": long, "hint": "gossamer " + long}]}),
     ):
-        piped, wrapped = cli(*command.split(), *stub(response)), on_terminal(*command.split(), *stub(response))
+        piped, wrapped = cli(*command.split(), *stub(*responses)), on_terminal(*command.split(), *stub(*responses))
         assert long in "".join(piped) and sorted(wrapped.split()) == sorted("".join(piped).split())
         assert [line for line in wrapped.splitlines() if len(line) > 100] == (
             [f"  hint: {line.split('hint: ')[1]}" for line in piped[0].splitlines() if "hint: " in line]
@@ -328,7 +316,7 @@ def test_why_loses_no_cause(stub):
         record("web", "db", 500, ("db1", 500, "-"), id="passed on"),
         record("web", "web", 404, ("web2", 404, "-"), id="passed on", service="default/web:81"),
     ]
-    assert [r["SERVICE"] for r in table(cli("why", *stub({"why": records}))[0])] == ["web", "db", "web"]
+    assert [r["SERVICE"] for r in table(why(stub, records, "web", "db"))] == ["web", "db", "web"]
 
 
 def test_why_claims_no_success_after_a_retry_that_was_refused(stub):

@@ -159,12 +159,12 @@ def examples(mesh):
     yield from get(
         a,
         "tap?id=1 tapped?id=2 /live /ready /healthz/ready /metrics /metrics/istio version config identity keys/export "
-        "members events journal capture refused services endpoints?service=web unhealthy load stat?service=web edges?service=web "
+        "members events journal capture refused services endpoints?service=web unhealthy load problems stat?service=web edges?service=web "
         "history?service=web&by=subset traffic/stat?service=web objects objects/DestinationRule/default/web rollouts "
         "limits usage cost analyze explain?method=GET&url=http://web/ why requests open-requests authz authz/suggest?service=agent "
         f"run?id={RUN} issuer-keys?source=1 check digest debug/log confirm?wait=0&list={versions} lost?list={versions}",
     )
-    yield from get(b, "failed-checks own-load own-outages decisions seen caller?from=web")
+    yield from get(b, "report?service=web own-outages decisions seen caller?from=web")
     yield (
         a,
         "GET /api/v1/ports?node=" + next(m["id"] for m in a.api("GET", "members")["members"] if m["name"] == "a2"),

@@ -83,6 +83,7 @@ unit_tests = {
     'codec': [config_dep, model_dep],
     'config': config_dep,
     'check': mesh_dep,
+    'problems': mesh_dep,
     'confirm': mesh_dep,
     'connection_routes': [config_dep, model_dep, proxy_dep],
     'config_load': config_dep,

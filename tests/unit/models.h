@@ -234,3 +234,44 @@ explain_host(const struct world *w, const char *host, uint32_t rule,
     "  hosts: [web]\n  http:\n  - route:\n"                                                        \
     "    - { destination: { host: web, subset: v1 }, weight: " a " }\n"                            \
     "    - { destination: { host: web, subset: v2 }, weight: " b " }\n"
+
+struct listed_text {
+    struct json_out *j;
+    bool has_endpoints;
+};
+
+static inline void
+put_listed_service(void *text, const struct listed_service *s)
+{
+    struct json_out *j = ((struct listed_text *)text)->j;
+
+    json_obj(j);
+    model_write_service(s, j);
+    json_obj_end(j);
+}
+
+static inline void
+put_listed_endpoint(void *text, const struct listed_endpoint *e)
+{
+    const struct listed_text *t = text;
+
+    if (!t->has_endpoints) {
+        json_str(t->j, endpoint_tier_text(e->tier));
+        return;
+    }
+    json_obj(t->j);
+    model_write_endpoint(e, t->j);
+    json_obj_end(t->j);
+}
+
+/* Writes a list with each service, followed by the rows of its endpoints, or only by their
+ * tiers. */
+static inline void
+list_model(const struct world *w, const char *service, bool has_endpoints, struct json_out *j)
+{
+    json_arr(j);
+    model_list(w->model, &(struct model_listing){ GS_SLICE(""), gs_slice_str(service),
+                                                  put_listed_service, put_listed_endpoint,
+                                                  &(struct listed_text){ j, has_endpoints } });
+    json_arr_end(j);
+}

@@ -505,22 +505,20 @@ explanations_name_shares_and_problems(void **state)
     assert_non_null(strstr(gs_buf_cstr(&out), "no rule matches: 404"));
     gs_buf_clear(&out);
     json_init(&j, &out);
-    model_endpoints_json(w->model, GS_SLICE_NONE, GS_SLICE("web"), &(struct model_runtime){ 0 },
-                         &j);
+    list_model(w, "web", true, &j);
     assert_non_null(strstr(gs_buf_cstr(&out),
                            "{\"service\":\"web\",\"namespace\":\"default\",\"port\":80,"
                            "\"subset\":\"v1\",\"subsets\":[\"v1\"],\"address\":\"127.0.0.1:9001\","
-                           "\"node\":\"n1\",\"zone\":\"z\",\"state\":\"healthy\","
-                           "\"ejected_until\":null,\"active\":0,\"ewma_ms\":0,"
+                           "\"node\":\"n1\",\"zone\":\"z\","
                            "\"labels\":{\"version\":\"v1\"},\"drained_by\":null,"
                            "\"weight\":100,\"maintenance\":[]}"));
     gs_buf_clear(&out);
     json_init(&j, &out);
-    model_services_json(w->model, GS_SLICE("default"), GS_SLICE_NONE, &j);
+    list_model(w, "", false, &j);
     assert_string_equal(gs_buf_cstr(&out),
-                        "{\"services\":[{\"service\":\"web\",\"namespace\":\"default\",\"port\":80,"
-                        "\"protocol\":\"http\",\"endpoints\":3,\"healthy\":3,\"subsets\":[\"v1\","
-                        "\"v2\"],\"policy\":\"VirtualService/default/web\"}]}");
+                        "[{\"service\":\"web\",\"namespace\":\"default\",\"port\":80,"
+                        "\"protocol\":\"http\",\"subsets\":[\"v1\",\"v2\"],\"policy\":"
+                        "\"VirtualService/default/web\"},\"healthy\",\"healthy\",\"healthy\"]");
     gs_buf_fini(&out);
 }
 

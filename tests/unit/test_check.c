@@ -5,6 +5,7 @@
 #include <gossamer/base/clock.h>
 
 #include "mesh/api/check/check_parts.h"
+#include "mesh/api/overview/problems.h"
 #include "mesh/api/check/check_recent.h"
 #include "mesh/config/config.h"
 #include "mesh/config/json.h"
@@ -418,25 +419,35 @@ rare_calls_are_judged(void **state GS_UNUSED)
     }
 }
 
-/* Each line is from one node. That of the second node is broken, which must not hide the third. */
 static void
 the_end_of_a_chain_is_the_cause_of_overdue_calls(void **state)
 {
     static const struct {
-        const char *lines, *finding;
+        struct {
+            const char *caller, *service;
+            double overdue;
+        } calls[3];
+        const char *finding;
     } rows[] = {
-        { "a/me>a/agent:9,a/agent>a/llm:1,\nbroken>\na/agent>a/llm:2,a/llm>a/llm:1,",
+        { { { "a/me", "a/agent", 9 }, { "a/agent", "a/llm", 3 }, { "a/llm", "a/llm", 1 } },
           "usual: 4 to a/llm. Services that wait for those have overdue calls too: 9 to "
           "a/agent\"" },
-        { "a/one>a/two:1,\na/two>a/one:2,", "usual: 1 to a/two, 2 to a/one\"" },
+        { { { "a/one", "a/two", 1 }, { "a/two", "a/one", 2 } }, "usual: 2 to a/one, 1 to a/two\"" },
     };
 
     (void)state;
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         GS_BUF_LOCAL(text, 4096);
         struct json_out j = { &text };
+        struct problems all;
 
-        check_overdue_judge(&(struct check_lines){ &j }, gs_slice_str(rows[i].lines));
+        problems_init(&all, 1);
+        for (size_t k = 0; k < 3 && rows[i].calls[k].caller; k++)
+            problems_add_calls(&all, rows[i].calls[k].caller, rows[i].calls[k].service,
+                               &(struct problem_calls){ .overdue = rows[i].calls[k].overdue });
+        problems_order(&all);
+        check_overdue_put(&(struct check_lines){ &j }, &all);
+        problems_fini(&all);
         assert_non_null(strstr(gs_buf_cstr(&text), rows[i].finding));
     }
 }
@@ -448,10 +459,17 @@ expect_overload_findings(const char *reports, unsigned warnings, const char *con
     GS_ARENA_LOCAL(arena, 1024);
     GS_BUF_LOCAL(text, 4096);
     struct check_lines l = { &(struct json_out){ &text } };
+    const struct tree *list = tree_from_json(gs_slice_str(reports), &arena);
+    struct problems all;
     const char *at;
 
     json_arr(l.j);
-    check_overload_judge(&l, tree_from_json(gs_slice_str(reports), &arena));
+    problems_init(&all, 1);
+    GS_VEC_EACH_POINTER(const struct tree, note, list)
+        problems_add_note(&all, note);
+    problems_order(&all);
+    check_overload_put(&l, &all);
+    problems_fini(&all);
     assert_int_equal(l.warnings, warnings);
     at = gs_buf_cstr(&text);
     for (size_t i = 0; i < count; i++)

@@ -405,7 +405,7 @@ lists_and_explanations_show_the_reason(void **state)
     (void)flush(w, 1000);
     gs_buf_init(&out, 65536);
     json_init(&j, &out);
-    model_endpoints_json(w->model, GS_SLICE_NONE, GS_SLICE_NONE, &(struct model_runtime){ 0 }, &j);
+    list_model(w, "", true, &j);
     assert_true(says(&out,
                      "\"drained_by\":\"operator\",\"weight\":10,\"maintenance\":[\"default/m\","
                      "\"default/z\"]}"));
@@ -413,8 +413,8 @@ lists_and_explanations_show_the_reason(void **state)
     assert_true(says(&out, "\"drained_by\":\"owner\",\"weight\":100,\"maintenance\":[]}"));
     gs_buf_clear(&out);
     json_init(&j, &out);
-    model_services_json(w->model, GS_SLICE_NONE, GS_SLICE("web"), &j);
-    assert_true(says(&out, "\"endpoints\":3,\"healthy\":2"));
+    list_model(w, "web", false, &j);
+    assert_true(says(&out, "},\"draining\",\"healthy\",\"healthy\"]"));
     gs_buf_clear(&out);
     json_init(&j, &out);
     model_objects_json(w->model, POLICY_MAINTENANCE, GS_SLICE_NONE, &j);

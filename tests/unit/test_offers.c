@@ -308,8 +308,9 @@ the_majority_decides_the_protocol(void **state)
     }
     (void)flush(w, 1000);
     json_init(&j, &out);
-    model_services_json(w->model, GS_SLICE_NONE, GS_SLICE_NONE, &j);
-    assert_true(has(&out, "\"protocol\":\"tcp\",\"endpoints\":3,\"healthy\":3"));
+    list_model(w, "", false, &j);
+    assert_true(
+        has(&out, "\"protocol\":\"tcp\",\"subsets\":[]},\"healthy\",\"healthy\",\"healthy\"]"));
     gs_problems_init(&problems);
     model_analyze(w->model, &problems);
     assert_int_equal(problems.warnings, 1);
@@ -322,7 +323,7 @@ the_majority_decides_the_protocol(void **state)
     set_node(w, 2, MODEL_NODE_GONE, 1000);
     gs_buf_clear(&out);
     json_init(&j, &out);
-    model_services_json(w->model, GS_SLICE_NONE, GS_SLICE_NONE, &j);
+    list_model(w, "", false, &j);
     assert_true(has(&out, "\"protocol\":\"http\""));
     put_one(w, 3, WEB, TIER_HEALTHY);
     (void)flush(w, 1000);
@@ -351,15 +352,14 @@ lists_show_the_whole_mesh(void **state)
     }
     (void)flush(w, 1000);
     json_init(&j, &out);
-    model_endpoints_json(w->model, GS_SLICE_NONE, GS_SLICE_NONE, &(struct model_runtime){ 0 }, &j);
-    assert_true(has(&out, "\"address\":\"127.0.0.1:9001\",\"node\":\"n1\",\"zone\":\"z\","
-                          "\"state\":\"pending\""));
-    assert_true(has(&out, "\"node\":\"b1\",\"zone\":\"z1\",\"state\":\"healthy\""));
-    assert_true(has(&out, "\"node\":\"b2\",\"zone\":\"z2\",\"state\":\"lost\""));
+    list_model(w, "", true, &j);
+    assert_true(has(&out, "\"address\":\"127.0.0.1:9001\",\"node\":\"n1\",\"zone\":\"z\""));
+    assert_true(has(&out, "\"node\":\"b1\",\"zone\":\"z1\""));
+    assert_true(has(&out, "\"node\":\"b2\",\"zone\":\"z2\""));
     gs_buf_clear(&out);
     json_init(&j, &out);
-    model_services_json(w->model, GS_SLICE_NONE, GS_SLICE_NONE, &j);
-    assert_true(has(&out, "\"endpoints\":3,\"healthy\":1"));
+    list_model(w, "", false, &j);
+    assert_true(has(&out, "},\"healthy\",\"lost\",\"pending\"]"));
     gs_buf_clear(&out);
     json_init(&j, &out);
     explain_host(w, "web", UINT32_MAX, &(struct model_runtime){ .now_ms = 1000 }, &j);

@@ -200,7 +200,6 @@ ejected_endpoints_are_shown_with_the_reason(void **state)
     struct world *w = *state;
     struct tracker *tracker;
     struct gs_buf out;
-    struct json_out j;
 
     set_web(w);
     set_health(w, "default", "web", 80, 2, TIER_UNHEALTHY);
@@ -232,12 +231,6 @@ ejected_endpoints_are_shown_with_the_reason(void **state)
     atomic_store(&tracker->ejection, ejection_word(90000, EJECTION_TRIED));
     explain(w, 60500, &out);
     assert_holds(&out, "a request is trying it now", true);
-    gs_buf_clear(&out);
-    json_init(&j, &out);
-    model_endpoints_json(w->model, GS_SLICE_NONE, GS_SLICE("web"),
-                         &(struct model_runtime){ .now_ms = 60000, .wall_ms = 1000000 }, &j);
-    assert_holds(&out, "\"state\":\"ejected\",\"ejected_until\":1030,", true);
-    assert_holds(&out, "\"state\":\"healthy\",\"ejected_until\":null,", true);
     atomic_store(
         &trackers_at(w->trackers, find_service(w, "web", 80)->endpoints[1].tracker)->ejection,
         ejection_word(90000, EJECTION_OUT));
@@ -268,10 +261,6 @@ the_failure_of_a_health_check_is_shown(void **state)
     set_health(w, "default", "web", 80, 2, TIER_UNHEALTHY);
     (void)model_flush(w->model, 1000);
     gs_buf_init(&out, 65536);
-    json_init(&j, &out);
-    model_endpoints_json(w->model, GS_SLICE_NONE, GS_SLICE_NONE, &runtime, &j);
-    assert_holds(&out, "\"why\":\"GET /healthz: 404\"", true);
-    gs_buf_clear(&out);
     json_init(&j, &out);
     explain_host(w, "web", UINT32_MAX, &runtime, &j);
     assert_holds(&out, "\"its node reports it as unhealthy (GET /healthz: 404), and", true);

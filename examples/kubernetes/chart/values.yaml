@@ -89,6 +89,11 @@ viewer:
   enabled: true
   namespace: gossamer-viewer
 
+watch:
+  # A Secret in this namespace whose key `url` has a chat's webhook. A small pod then posts the findings of
+  # `gossamer check` there.
+  webhookSecret: ""
+
 metrics:
   # Each node serves /metrics, /ready and /live on port 4191 of its address, without authentication.
   annotations: true # prometheus.io/scrape, on the Service

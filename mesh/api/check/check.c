@@ -1,9 +1,10 @@
 /* check.c - runs the node's part of `gossamer check`. It fetches a copy of the gossip thread's
- * state, and then starts three tests at once. When all three have ended, the other files of this
+ * state, and then starts several tests at once. When all have ended, the other files of this
  * folder write their findings into the response.
  *
  *     GET /api/v1/check ─▶ this node ─┬▶ tests the ports of the other nodes
  *                                     ├▶ GET /api/v1/ports: a few nodes test this node's ports
+ *                                     ├▶ GET /api/v1/report: the overview (../overview/)
  *                                     └▶ GET /api/v1/digest on the other nodes
  *                       ◀─ {"check": [findings], "node", "ready", "version", "commit"}
  *
@@ -12,17 +13,17 @@
  * TRIES_MAX times in all.
  *
  * Unless a limited node asks, that response also names problems that the responding node sees.
- * "failing" has the destinations to which its requests fail. "refused" and "overflowed" have the
- * callers that it refuses. "troubled" may lead to a second question (check_recent.c). "stray_cards"
- * has the services whose A2A agent card names a host that bypasses the mesh. "doubtful" has the
- * objects that may have been deleted while it was away. "overdue" has its calls that hang, and
- * "overload" the services that are in trouble as a whole. "refused_keys" and "mesh_targets" are
- * about the services that it shares (check_holders.c). */
+ * "refused" and "overflowed" have the callers that it refuses. "troubled" may lead to a second
+ * question (check_recent.c). "stray_cards" has the services whose A2A agent card names a host that
+ * bypasses the mesh. "doubtful" has the objects that may have been deleted while it was away.
+ * "mesh_targets" is about the services that it shares (check_holders.c). */
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits/http.h>
 
 #include "mesh/api/check/check_parts.h"
+#include "mesh/api/overview/overview.h"
 #include "mesh/api/server.h"
 #include "mesh/config/config.h"
 #include "mesh/host/advertise.h"
@@ -45,7 +46,7 @@ struct checking {
     struct node *node;
     struct admin_call *admin;
     struct check_answers found;
-    unsigned parts_open; /* how many of the three tests in `found` are still running */
+    unsigned parts_open; /* how many of the tests in `found` are still running */
     struct gs_timer again;
     unsigned tries;
 };
@@ -67,6 +68,9 @@ respond(struct checking *k)
         check_network_put(&lines, n, &k->found);
     check_node_put(&lines, n);
     check_traffic_put(&lines, n, &k->found);
+    check_endpoints_put(&lines, k->found.overview);
+    check_limits_put(&lines, n);
+    check_elsewhere_put(&lines, k->found.overview);
     check_holders_put(&lines, n, k->found.digests);
     if (!wrong_key)
         check_alone_put(&lines, n, &k->view, k->found.ports);
@@ -88,6 +92,7 @@ respond(struct checking *k)
     survey_free(k->found.digests);
     survey_free(k->found.ways_back);
     survey_free(k->found.calls);
+    overview_free(k->found.overview);
     ports_free(k->found.ports);
     gs_free(k);
 }
@@ -99,6 +104,13 @@ on_part(void *arg)
 
     if (--k->parts_open == 0)
         respond(k);
+}
+
+static void
+on_overview(void *arg, struct overview *o, struct json_out *j GS_UNUSED)
+{
+    ((struct checking *)arg)->found.overview = o;
+    on_part(arg);
 }
 
 static struct survey *
@@ -162,7 +174,13 @@ on_view(struct core_view *v)
                                          .arg = k };
 
     (void)snprintf(path, sizeof(path), "/api/v1/ports?node=%s", gs_id_text(&n->id, id));
-    k->parts_open = 3;
+    k->parts_open = 4;
+    k->parts_open += features_refresh(n, on_part, k);
+    overview_gather(n, NULL,
+                    &(struct report_question){ REPORT_ENDPOINTS | REPORT_CALLS | REPORT_FINDINGS,
+                                               GS_SLICE(""), GS_SLICE(""),
+                                               period_recent(gs_clock_wall_ms(), 60) },
+                    false, on_overview, k);
     k->found.ports = ports_start(&n->peers, &ports);
     k->found.ways_back = survey_start(&n->peers, &back);
     ask_digests(&k->again);
@@ -192,7 +210,7 @@ send_calls(const struct node *n, struct admin_call *c, struct gs_slice services)
 void
 api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
 {
-    struct check_names failures[CHECK_RESULTS] = { 0 }, cards = { 0 }, doubtful = { 0 };
+    struct check_names cards = { 0 }, doubtful = { 0 };
     struct check_names refusals[CHECK_RESULTS] = { 0 };
     char digest[CHECK_DIGEST_TEXT];
     struct gs_slice services;
@@ -204,20 +222,16 @@ api_digest(struct node *n, struct admin_call *c, const struct admin_request *r)
     }
     check_digest(n, digest);
     if (!r->limited) {
-        check_find_failures(n, failures);
         check_find_refusals(n, refusals);
         check_find_stray_cards(n, &cards);
         check_find_doubtful(n, &doubtful);
     }
     j = admin_json(c);
     json_kstr(j, "digest", digest);
-    json_kstr(j, "failing", check_names_text(&failures[CHECK_ERROR]));
     json_kstr(j, "refused", check_names_text(&refusals[CHECK_WARNING]));
     json_kstr(j, "overflowed", check_names_text(&refusals[CHECK_ERROR]));
     if (!r->limited) {
         check_recent_put_troubled(n, j);
-        check_overdue_write(n, j);
-        check_overload_write(n, j);
         check_holders_write(n, j);
     }
     json_kstr(j, "stray_cards", check_names_text(&cards));

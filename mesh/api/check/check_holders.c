@@ -1,5 +1,5 @@
 /* check_holders.c - examines the services that nodes share. The records show who their holders are.
- * But only a holder knows how its own targets do, so each one reports that in its digest.
+ * But only a holder knows where its targets are, so each one reports that in its digest.
  * check_routes.c reports a service that has no live holder. */
 #include "mesh/api/check/check_parts.h"
 
@@ -15,37 +15,25 @@
 
 /* ---- the targets of each holder ---- */
 
-struct target_problems {
-    struct check_names refused, in_mesh;
-};
-
-static struct target_problems
-find_target_problems(const struct node *n)
+static struct check_names
+find_mesh_targets(const struct node *n)
 {
     const struct snapshot *root = snapshot_current(n->hub);
-    struct target_problems p = { .refused.count = 0 };
+    struct check_names names = { .count = 0 };
 
-    SNAPSHOT_EACH_SERVICE(s, root) {
-        for (uint32_t i = 0; s->is_shared && i < s->endpoint_count; i++) {
-            const struct endpoint *e = &s->endpoints[i];
-            enum reason r = trackers_evidence(root->trackers, e->tracker)->hidden_failure;
-
-            if (reason_is_of_account(r))
-                check_names_add(&p.refused, "%.*s/%s", GS_SLICE_FMT(s->name), e->origin->name.ptr);
-            if (snapshot_find_target(root, e))
-                check_names_add(&p.in_mesh, "%.*s/%s", GS_SLICE_FMT(s->name), e->origin->name.ptr);
-        }
+    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
+        if (s->is_shared && snapshot_find_target(root, e))
+            check_names_add(&names, "%.*s/%s", GS_SLICE_FMT(s->name), e->origin->name.ptr);
     }
-    return p;
+    return names;
 }
 
 void
 check_holders_write(const struct node *n, struct json_out *j)
 {
-    struct target_problems p = find_target_problems(n);
+    struct check_names names = find_mesh_targets(n);
 
-    json_kstr(j, "refused_keys", check_names_text(&p.refused));
-    json_kstr(j, "mesh_targets", check_names_text(&p.in_mesh));
+    json_kstr(j, "mesh_targets", check_names_text(&names));
 }
 
 /* Lists the targets in `own`, and those that other holders have reported under `key`. */
@@ -69,15 +57,9 @@ gather(const struct node *n, struct check_names *own, const struct survey *diges
 static void
 put_targets(struct check_lines *l, const struct node *n, const struct survey *digests)
 {
-    struct target_problems own = find_target_problems(n);
-    struct check_names refused = gather(n, &own.refused, digests, "refused_keys");
-    struct check_names in_mesh = gather(n, &own.in_mesh, digests, "mesh_targets");
+    struct check_names own = find_mesh_targets(n);
+    struct check_names in_mesh = gather(n, &own, digests, "mesh_targets");
 
-    if (refused.count > 0)
-        check_put(l, GROUP, "holder-keys", CHECK_WARNING,
-                  "check the headers_file on those nodes, and the account at the provider",
-                  "a provider refuses the key or the account of these holders: %s",
-                  check_names_text(&refused));
     if (in_mesh.count > 0)
         check_put(l, GROUP, "holder-targets", CHECK_WARNING,
                   "give the callers' nodes an external service with the targets http://MODEL and "

@@ -7,6 +7,8 @@
 
 #include <gossamer/base/json_out.h>
 
+#define SUBJECTS_BYTES_MAX 65536
+
 void
 check_put(struct check_lines *l, const char *group, const char *name, enum check_result result,
           const char *hint, const char *fmt, ...)
@@ -24,7 +26,27 @@ check_put(struct check_lines *l, const char *group, const char *name, enum check
     json_kstr(l->j, "result", results[result]);
     json_kstr(l->j, "message", message);
     json_kstr(l->j, "hint", hint);
+    if (l->subjects.len > 0) {
+        struct gs_slice rest = gs_buf_slice(&l->subjects), subject;
+
+        json_karr(l->j, "subjects");
+        while (rest.len > 0 && gs_slice_cut(&rest, '\0', &subject))
+            json_slice(l->j, subject);
+        json_arr_end(l->j);
+    }
+    gs_buf_fini(&l->subjects);
     json_obj_end(l->j);
+}
+
+void
+check_about(struct check_lines *l, const char *fmt, ...)
+{
+    char subject[512];
+
+    GS_FORMAT_ARGS(subject, sizeof(subject), fmt);
+    if (l->subjects.len == 0)
+        gs_buf_init(&l->subjects, SUBJECTS_BYTES_MAX);
+    (void)gs_buf_put(&l->subjects, subject, strlen(subject) + 1);
 }
 
 /* ---- several names ---- */

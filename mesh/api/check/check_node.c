@@ -350,28 +350,6 @@ put_access_log(struct check_lines *l, const struct node *n)
 
 /* ---- services ---- */
 
-static void
-put_instances(struct check_lines *l, const struct node *n, const struct snapshot *root)
-{
-    const struct model_runtime runtime = node_runtime(n);
-    struct check_names names = { .count = 0 };
-
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        const char *why = e->local ? endpoint_why(e, &runtime) : NULL;
-
-        /* No pod is ready while it starts or ends, and that is no fault. */
-        if (why && !node_has_pod_at(n, &e->addr))
-            check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
-                            GS_ADDR_TEXT_OF(&e->addr), why);
-        else if (!e->local && !e->origin && e->tier == TIER_UNHEALTHY)
-            check_names_add(&names, "%.*s at %s (on node %.*s)", GS_SLICE_FMT(s->name),
-                            GS_ADDR_TEXT_OF(&e->addr), GS_SLICE_FMT(e->node));
-    }
-    if (names.count > 0)
-        check_put(l, "data plane", "instances", CHECK_WARNING, "gossamer endpoints",
-                  "these instances fail their health check: %s", check_names_text(&names));
-}
-
 /* Warns of instances on whose port another user or unit listens. That can happen because any user
  * can take the port while the application is down. */
 static void
@@ -483,29 +461,6 @@ put_served(struct check_lines *l, const struct node *n)
                   check_names_text(&unread));
 }
 
-/* Warns of the endpoints outside the mesh whose last connection failed, and returns their number.
- * Sets *any if there is an endpoint outside the mesh at all. */
-static size_t
-put_external(struct check_lines *l, const struct snapshot *root, bool *any)
-{
-    struct check_names names = { .count = 0 };
-
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        const char *why = endpoint_connect_failure(root->trackers, e->tracker);
-        char addr[GS_ADDR_TEXT];
-
-        *any = *any || e->origin;
-        if (why)
-            check_names_add(&names, "%.*s at %s (%s)", GS_SLICE_FMT(s->name),
-                            endpoint_address(e, addr), why);
-    }
-    if (names.count > 0)
-        check_put(l, "data plane", "external", CHECK_WARNING, "gossamer why",
-                  "the last connection to these external endpoints failed: %s",
-                  check_names_text(&names));
-    return names.count;
-}
-
 static void
 put_services(struct check_lines *l, const struct node *n, const struct snapshot *root)
 {
@@ -513,10 +468,11 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
     char hint[sizeof(((struct check_share *)0)->hint)];
     struct host_target t;
     bool external = false;
-    size_t failed = put_external(l, root, &external);
     GS_ARENA_LOCAL(arena, 4096);
 
     GS_MAP_LOCAL(seen, gs_rng_next(&n->loop->rng));
+    SNAPSHOT_EACH_ENDPOINT(s, e, root)
+        external |= e->origin != NULL;
     for (uint32_t i = 0; check_next_target(root, gs_slice_str(n->config->ns), &i, &t);) {
         struct check_share at = { .rule = 0 };
 
@@ -537,7 +493,7 @@ put_services(struct check_lines *l, const struct node *n, const struct snapshot 
     }
     if (names.count > 0)
         check_put(l, "data plane", "services", CHECK_ERROR, hint, "%s", check_names_text(&names));
-    else if (failed == 0)
+    else
         check_put(l, "data plane", "services", CHECK_OK, NULL, "%s",
                   external
                       ? "every service in the mesh can be reached; external ones are not probed"
@@ -651,12 +607,12 @@ check_node_put(struct check_lines *l, const struct node *n)
     features_put_findings(l, n);
     if (!n->proxy)
         return;
-    put_instances(l, n, snapshot_current(n->hub));
     put_foreign_listeners(l, snapshot_current(n->hub)->workloads);
     put_workloads(l, snapshot_current(n->hub)->workloads);
     put_containers(l, n);
     put_served(l, n);
-    put_services(l, n, snapshot_current(n->hub));
+    if (!l->only_own)
+        put_services(l, n, snapshot_current(n->hub));
     put_limits(l, n);
     put_access_log(l, n);
     put_security(l, n);

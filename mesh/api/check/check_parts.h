@@ -12,6 +12,8 @@ struct gs_id;
 struct node;
 struct history_key;
 struct host_target;
+struct overview;
+struct problems;
 struct snapshot;
 struct survey;
 struct survey_answer;
@@ -21,6 +23,7 @@ struct check_answers {
     struct survey *digests;   /* the other nodes' responses to GET /api/v1/digest */
     struct ports *ports;      /* the results of testing the other nodes' ports from here */
     struct survey *ways_back; /* a few other nodes' results of testing this node's ports */
+    struct overview *overview;
     struct recent_services troubled;
     struct survey
         *calls; /* the other nodes' recent calls to those services; NULL if there are none */
@@ -51,8 +54,8 @@ void check_keys_put(struct check_lines *l, const struct node *n);
 struct service;
 /* Is a request to the service likely to reach an endpoint? */
 bool check_routes_can_serve(const struct snapshot *root, const struct service *s);
-/* The first adds the members "refused_keys" and "mesh_targets" to this node's digest. The second
- * reports those of all nodes, and the other problems of shared services. */
+/* The first adds the member "mesh_targets" to this node's digest. The second reports those of all
+ * nodes, and the other problems of shared services. */
 void check_holders_write(const struct node *n, struct json_out *j);
 void check_holders_put(struct check_lines *l, const struct node *n, const struct survey *digests);
 void check_quarantine_put(struct check_lines *l, const struct node *n);
@@ -80,21 +83,17 @@ struct check_count {
     uint64_t requests, failed;
 };
 enum check_result check_judge(struct check_count minute, struct check_count seconds);
-/* Judges the recent requests of this node's callers. Each destination is added to the list for its
- * result: ok, warning or error. */
-void check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
-/* The same for the callers on this node that the mesh has refused. */
+/* Judges the recent requests of this node's callers, and adds an item "failing" to its report for
+ * each destination that deserves a finding. */
+void check_write_failures(const struct node *n, struct json_out *j);
+/* Adds each caller on this node that the mesh has refused to the list for its result. */
 void check_find_refusals(const struct node *n, struct check_names by_result[CHECK_RESULTS]);
-/* The first adds the member "overdue" to this node's digest. The second reports the overdue calls
- * of all nodes. */
-void check_overdue_write(const struct node *n, struct json_out *j);
-void check_overdue_put(struct check_lines *l, const struct node *n, const struct survey *digests);
-/* Adds that finding. `lines` has a line for each node, with the text of its member "overdue". */
-void check_overdue_judge(struct check_lines *l, struct gs_slice lines);
-/* The same three for the member "overload". `reports` is a list of the items of all nodes. */
-void check_overload_write(const struct node *n, struct json_out *j);
-void check_overload_put(struct check_lines *l, const struct node *n, const struct survey *digests);
-void check_overload_judge(struct check_lines *l, const struct tree *reports);
+void check_overdue_put(struct check_lines *l, const struct problems *all);
+void check_overload_put(struct check_lines *l, const struct problems *all);
+void check_endpoints_put(struct check_lines *l, const struct overview *o);
+void check_limits_put(struct check_lines *l, const struct node *n);
+/* Repeats the findings that other nodes have about themselves. */
+void check_elsewhere_put(struct check_lines *l, const struct overview *o);
 void check_refusals_put(struct check_lines *l, const struct node *n, const struct survey *digests);
 
 /* check_digest() hashes the versions of the policy objects that this node routes by. Two nodes have

@@ -410,6 +410,8 @@ put_verdict(struct check_lines *l, const char *service, struct recent_verdict v)
 
     (void)snprintf(hint, sizeof(hint), "gossamer why --service %s -n %.*s --since 1h", name,
                    (int)strcspn(service, "/"), service);
+    check_about(l, "requests to %s %s", service,
+                v.trouble == RECENT_TIMEOUTS ? "time out" : "fail");
     if (v.age_s >= 120)
         (void)snprintf(ago, sizeof(ago), ", most recently %u minutes ago", v.age_s / 60);
     if (v.trouble == RECENT_OUTAGE)

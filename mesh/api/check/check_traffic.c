@@ -1,6 +1,5 @@
 /* check_traffic.c - judges the responses that callers got recently, after all retries. It also
- * reports endpoints without successful responses, agent cards that bypass the mesh, and limits of
- * the proxy that were reached.
+ * reports agent cards that bypass the mesh, and limits of the proxy that were reached.
  *
  * Each node judges the requests of its own callers, for each subset. A finding needs
  * CHECK_FAILURES_MIN failures in a minute; check_recent.c covers the services that are too quiet
@@ -9,10 +8,13 @@
 #include "mesh/api/check/check_parts.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
+#include <gossamer/base/json_out.h>
 
+#include "mesh/api/overview/overview.h"
 #include "mesh/history/period.h"
 #include "mesh/history/recorder.h"
 #include "mesh/node/node.h"
@@ -20,6 +22,7 @@
 #include "mesh/history/stat_window.h"
 
 #define GROUP "data plane"
+#define UNROUTED "unknown or unreachable hosts"
 
 struct subset_count {
     const struct history_key *key;
@@ -93,9 +96,22 @@ count_unrouted(const struct node *n, const struct recent *t, enum stat_span span
     return c;
 }
 
-void
-check_find_failures(const struct node *n, struct check_names by_result[CHECK_RESULTS])
+static void
+write_failure(struct json_out *j, enum check_result result, const char *service, const char *text)
 {
+    if (result == CHECK_OK)
+        return;
+    json_obj(j);
+    json_kstr(j, "failing", service);
+    json_kstr(j, "result", result == CHECK_ERROR ? "error" : "warning");
+    json_kstr(j, "text", text);
+    json_obj_end(j);
+}
+
+void
+check_write_failures(const struct node *n, struct json_out *j)
+{
+    GS_ARENA_LOCAL(arena, 1024);
     uint64_t now_ms = gs_clock_wall_ms();
     struct recent t = { n, period_recent(now_ms, 10).since_ms / 1000 };
     struct check_count minute;
@@ -106,73 +122,64 @@ check_find_failures(const struct node *n, struct check_names by_result[CHECK_RES
                  now_ms / 1000 + 1, add_entry, &t);
     GS_VEC_EACH(const struct subset_count, s, &t.subsets) {
         const struct gs_slice *texts = s->key->texts;
+        const char *service =
+            gs_arena_printf(&arena, "%.*s/%.*s", GS_SLICE_FMT(texts[HISTORY_NAMESPACE]),
+                            GS_SLICE_FMT(texts[HISTORY_SERVICE]));
 
         minute = s->spans[STAT_MINUTE];
-        check_names_add(
-            &by_result[check_judge(minute, s->spans[STAT_SECONDS])],
-            "%" PRIu64 " of %" PRIu64 " to %.*s/%.*s%s%.*s", minute.failed, minute.requests,
-            GS_SLICE_FMT(texts[HISTORY_NAMESPACE]), GS_SLICE_FMT(texts[HISTORY_SERVICE]),
-            texts[HISTORY_SUBSET].len > 0 ? " subset " : "", GS_SLICE_FMT(texts[HISTORY_SUBSET]));
+        write_failure(j, check_judge(minute, s->spans[STAT_SECONDS]), service,
+                      gs_arena_printf(&arena, "%" PRIu64 " of %" PRIu64 " to %s%s%.*s",
+                                      minute.failed, minute.requests, service,
+                                      texts[HISTORY_SUBSET].len > 0 ? " subset " : "",
+                                      GS_SLICE_FMT(texts[HISTORY_SUBSET])));
     }
     gs_free(t.subsets.items);
     gs_free(t.tally.items);
     minute = count_unrouted(n, &t, STAT_MINUTE);
-    check_names_add(&by_result[check_judge(minute, count_unrouted(n, &t, STAT_SECONDS))],
-                    "%" PRIu64 " to unknown or unreachable hosts", minute.failed);
+    write_failure(j, check_judge(minute, count_unrouted(n, &t, STAT_SECONDS)), UNROUTED,
+                  gs_arena_printf(&arena, "%" PRIu64 " to " UNROUTED, minute.failed));
 }
 
-/* ---- endpoints whose trouble no failed request shows ---- */
-
-/* An endpoint is reported after this many 4xx responses in a row, but only if it has also had no
- * success for QUIET_MS. The second condition is needed because a healthy cache also returns many
- * 404s in a row. */
-#define CLIENT_ERRORS_MIN 5
-#define CANCELLED_MIN 3
-#define QUIET_MS 10000
-#define RECENT_MS 60000
-
-/* Returns what is wrong with the endpoint, or NULL if nothing is. The text may be in `out`. */
-static const char *
-describe_trouble(const struct node *n, const struct endpoint *e, char out[static 96])
+static int
+compare_failures(const void *x, const void *y, void *problems)
 {
-    enum reason hidden =
-        trackers_evidence(snapshot_current(n->hub)->trackers, e->tracker)->hidden_failure;
-    struct proxy_outcomes o = proxy_outcomes(n->proxy, e->tracker);
-    uint64_t now_ms = n->loop->now_ms;
+    const struct overview_remark *a = x, *b = y;
 
-    if (hidden != REASON_NONE)
-        return reason_info(hidden)->text;
-    if (o.last_ms + RECENT_MS < now_ms)
-        return NULL;
-    if (o.cancelled >= CANCELLED_MIN && o.last_status == 0)
-        (void)snprintf(out, 96, "callers gave up the last %u requests", o.cancelled);
-    else if (o.client_errors >= CLIENT_ERRORS_MIN && o.last_status > 0 &&
-             (o.good_ms == 0 || o.good_ms + QUIET_MS < now_ms))
-        (void)snprintf(out, 96, "the last %u responses were 4xx, such as %u", o.client_errors,
-                       o.last_status);
-    else
-        return NULL;
-    return out;
+    return GS_CMP(problems_rank(problems, a->subject), problems_rank(problems, b->subject))
+               ?: strcmp(a->subject, b->subject) ?: strcmp(a->node, b->node);
 }
 
+/* Reports the failures of this node or of the others, root causes first. */
 static void
-put_endpoints(struct check_lines *l, const struct node *n)
+put_failures(struct check_lines *l, const struct overview *o, bool is_own, bool is_error)
 {
-    const struct snapshot *root = snapshot_current(n->hub);
     struct check_names names = { .count = 0 };
+    const char *text;
 
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        char addr[GS_ADDR_TEXT], text[96];
-        const char *trouble = describe_trouble(n, e, text);
-
-        if (trouble)
-            check_names_add(&names, "%.*s at %s%s%.*s (%s)", GS_SLICE_FMT(s->name),
-                            endpoint_address(e, addr), e->origin ? "" : " on ",
-                            e->origin ? 0 : (int)e->node.len, e->node.ptr, trouble);
+    GS_VEC_EACH(const struct overview_remark, f, &o->failures) {
+        if (f->is_own != is_own || f->is_error != is_error)
+            continue;
+        check_about(l, "requests to %s fail", f->subject);
+        if (is_own)
+            check_names_add(&names, "%s", f->text);
+        else
+            check_names_add(&names, "%s (%s)", f->node, f->text);
     }
-    if (names.count > 0)
-        check_put(l, GROUP, "endpoints", CHECK_WARNING, "gossamer why",
-                  "these endpoints give no successful responses: %s", check_names_text(&names));
+    if (names.count == 0)
+        return;
+    text = check_names_text(&names);
+    if (is_own && is_error)
+        check_put(l, GROUP, "requests", CHECK_ERROR, "gossamer why",
+                  "requests from this node are failing. In the last minute: %s", text);
+    else if (is_own)
+        check_put(l, GROUP, "requests", CHECK_WARNING, "gossamer why",
+                  "some requests from this node failed in the last minute: %s", text);
+    else if (is_error)
+        check_put(l, GROUP, "requests-elsewhere", CHECK_ERROR, "gossamer why",
+                  "requests from other nodes are failing. In the last minute: %s", text);
+    else
+        check_put(l, GROUP, "requests-elsewhere", CHECK_WARNING, "gossamer why",
+                  "some requests from other nodes failed in the last minute: %s", text);
 }
 
 /* ---- agent cards ---- */
@@ -213,8 +220,8 @@ put_cards(struct check_lines *l, const struct node *n, const struct survey *dige
 
 #define HINT_BUFFERS "if this traffic is wanted, raise proxy.buffer_mb or the memory limit"
 
-static void
-put_limits(struct check_lines *l, const struct node *n)
+void
+check_limits_put(struct check_lines *l, const struct node *n)
 {
 #define ROW(name, field, hint, text)                                                               \
     {                                                                                              \
@@ -245,6 +252,8 @@ put_limits(struct check_lines *l, const struct node *n)
 #undef ROW
     struct proxy_counters now, then;
 
+    if (!n->proxy)
+        return;
     stat_window_counters(n->window, STAT_MINUTE, &now, &then);
     for (size_t i = 0; i < GS_COUNT(rows); i++) {
         uint64_t after, before;
@@ -262,36 +271,25 @@ check_traffic_put(struct check_lines *l, const struct node *n, const struct chec
 {
     const struct survey *digests = found->digests;
     size_t findings = l->errors + l->warnings;
-    struct check_names here[CHECK_RESULTS] = { 0 }, elsewhere = { 0 };
-    char text[CHECK_FIELD_TEXT];
-    struct survey_answer a;
+    struct overview *o = found->overview;
 
-    check_overload_put(l, n, digests);
-    check_overdue_put(l, n, digests);
-    check_find_failures(n, here);
-    for (size_t at = 0; survey_next(digests, &at, &a);) {
-        check_read_field(&a, "failing", text);
-        if (text[0])
-            check_names_add(&elsewhere, "%.*s (%s)", GS_SLICE_FMT(a.node), text);
+    check_overload_put(l, &o->problems);
+    check_overdue_put(l, &o->problems);
+    if (o->failures.count > 0)
+        qsort_r(o->failures.items, o->failures.count, sizeof(*o->failures.items), compare_failures,
+                &o->problems);
+    for (int is_error = 1; is_error >= 0; is_error--) {
+        /* The finding that has the root cause comes first. */
+        size_t first = 0;
+
+        while (first + 1 < o->failures.count && o->failures.items[first].is_error != is_error)
+            first++;
+        for (int turn = 0; turn < 2 && o->failures.count > 0; turn++)
+            put_failures(l, o, o->failures.items[first].is_own != turn, is_error);
     }
-    if (here[CHECK_ERROR].count > 0)
-        check_put(l, GROUP, "requests", CHECK_ERROR, "gossamer why",
-                  "requests from this node are failing. In the last minute: %s",
-                  check_names_text(&here[CHECK_ERROR]));
-    if (elsewhere.count > 0)
-        check_put(l, GROUP, "requests-elsewhere", CHECK_ERROR, "gossamer why",
-                  "requests from other nodes are failing. In the last minute: %s",
-                  check_names_text(&elsewhere));
-    if (here[CHECK_WARNING].count > 0)
-        check_put(l, GROUP, "requests", CHECK_WARNING, "gossamer why",
-                  "some requests from this node failed in the last minute: %s",
-                  check_names_text(&here[CHECK_WARNING]));
     check_recent_put(l, n, found);
     check_refusals_put(l, n, digests);
     if (l->errors + l->warnings == findings)
         check_put(l, GROUP, "requests", CHECK_OK, NULL, "requests are not failing");
-    put_endpoints(l, n);
     put_cards(l, n, digests);
-    if (n->proxy)
-        put_limits(l, n);
 }

@@ -15,6 +15,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
+#include <gossamer/base/map.h>
 #include <gossamer/prices.h>
 #include <gossamer/limits/gossip.h>
 #include <gossamer/limits/http.h>
@@ -90,6 +91,13 @@ compare_listed(const void *left, const void *right)
     return order != 0 ? order : strcmp(a->row.caller, b->row.caller);
 }
 
+/* Equal accounts have an order too, so that all nodes list the same ones. */
+static bool
+is_smaller(const struct spending_row *a, const struct spending_row *b)
+{
+    return (GS_CMP(a->used, b->used) ?: strcmp(b->caller, a->caller)) < 0;
+}
+
 /* A budget can have one account for each value of a header, such as each user id. This function
  * lists the accounts of out->value, or the largest accounts if out->value is empty. With
  * per.caller, each caller has its own largest ones, so that the invented users of one hide nobody
@@ -114,11 +122,11 @@ list_values(const struct node *n, struct listed l, struct listing *out)
         if (has_value(&l.row, out->value) ||
             (out->is_for_reset && l.row.used >= l.budget->allowance / 2)) {
             *GS_VEC_PUSH(&out->rows) = l;
-        } else if ((out->value.len == 0 || out->is_for_reset) &&
-                   (count < GS_COUNT(largest) || l.row.used > least->row.used)) {
+        } else if ((out->value.len == 0 || out->is_for_reset) && l.row.used + l.row.refused > 0 &&
+                   (count < GS_COUNT(largest) || is_smaller(&least->row, &l.row))) {
             *(count < GS_COUNT(largest) ? &largest[count++] : least) = l;
             for (size_t i = 0; i < count; i++)
-                least = largest[i].row.used < least->row.used ? &largest[i] : least;
+                least = is_smaller(&largest[i].row, &least->row) ? &largest[i] : least;
         }
     }
 }
@@ -133,7 +141,7 @@ list_budget(const struct node *n, struct listed l, struct listing *out)
     /* A limit without an allowance is only a rate limit, not a budget. */
     GS_ASSERT(l.budget->allowance > 0);
     l.window = spending_window(l.budget->reset, out->wall_ms);
-    if (out->value.ptr && l.budget->per_header.len > 0)
+    if (l.budget->per_header.len > 0)
         list_values(n, l, out);
     first = out->rows.count;
     /* A limited node can invent an account that no request uses. It is left out, because it could
@@ -155,12 +163,19 @@ list_budget(const struct node *n, struct listed l, struct listing *out)
         *GS_VEC_PUSH(&out->rows) = l;
 }
 
-/* Lists the accounts of the budgets in the current snapshot. An empty service or ns matches all.
+static bool
+is_asked(const struct listed *l, struct gs_slice service, struct gs_slice ns)
+{
+    return (service.len == 0 || gs_slice_eq(service, l->service)) &&
+           (ns.len == 0 || gs_slice_eq(ns, l->ns));
+}
+
+/* Lists the accounts of the budgets that are in effect. An empty service or ns matches all.
  * The rows point into the snapshot, so free rows.items before the next snapshot is published.
  *
  * A budget can have one account for each value of a header, such as each user id. `value` selects
  * which of these accounts are listed: those with that value, or the largest ones if `value` is
- * empty. If value.ptr is NULL, none of them is listed, which is what the metrics need. */
+ * empty. */
 static struct listing
 list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, struct gs_slice value,
          bool is_for_reset)
@@ -171,6 +186,7 @@ list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, stru
                            .is_for_reset = is_for_reset };
     size_t kept = 0;
 
+    GS_MAP_LOCAL(compiled, 0);
     for (uint32_t i = 0; i < root->vhost_count; i++) {
         const struct virtual_host *v = root->vhosts[i];
         const struct service *s = v ? snapshot_service(root, v->service) : NULL;
@@ -179,12 +195,22 @@ list_all(const struct node *n, struct gs_slice service, struct gs_slice ns, stru
             const struct rate_limit *b = &v->limits[k];
             struct listed l = { b, s ? s->name : v->name,
                                 s ? s->ns : gs_slice_before(b->object, '/') };
-            bool is_asked = (service.len == 0 || gs_slice_eq(service, l.service)) &&
-                            (ns.len == 0 || gs_slice_eq(ns, l.ns));
 
-            if (b->allowance > 0 && is_asked)
+            (void)gs_map_put(&compiled, gs_slice(&b->id, sizeof(b->id)), &out);
+            if (b->allowance > 0 && is_asked(&l, service, ns))
                 list_budget(n, l, &out);
         }
+    }
+    /* Only other nodes may have the provider. */
+    GS_VEC_EACH(const struct rate_limit, b,
+                &((struct budgets *)feature_state(n, GROUP))->in_effect) {
+        struct listed l = { b };
+
+        if (gs_map_find(&compiled, gs_slice(&b->id, sizeof(b->id))))
+            continue;
+        model_budget_service(n->model, b, &l.ns, &l.service);
+        if (is_asked(&l, service, ns))
+            list_budget(n, l, &out);
     }
     GS_VEC_SORT(&out.rows, compare_listed);
     /* Remove duplicate rows. They arise because each port of a host has the same budgets. */
@@ -223,6 +249,13 @@ caller_of(const struct listed *l)
     if (l->budget->caller.len > 0)
         return l->budget->caller;
     return l->budget->per_caller ? GS_SLICE("(each)") : GS_SLICE("(all)");
+}
+
+/* A run that reaches its limit is what such a budget is for, so only users are watched. */
+static bool
+is_of_run(const struct listed *l)
+{
+    return l->budget->per_run && l->row.value[0];
 }
 
 /* Is this the sum of the calls that a budget for each run does not limit? */
@@ -309,12 +342,16 @@ api_user_sums(struct node *n, struct admin_call *c, const struct admin_request *
 typedef void (*sums_fn)(struct node *n, struct admin_call *c, const struct admin_request *r,
                         const struct survey *asked);
 
-struct fetching { /* in the arena of the request */
+struct fetching {
     struct budgets *budgets;
+    struct survey *survey;
+    /* For a request, in whose arena this is. */
     struct admin_call *admin;
     struct admin_request request;
     sums_fn then;
-    struct survey *survey;
+    /* For `check`. */
+    void (*done)(void *arg);
+    void *arg;
 };
 
 static bool
@@ -345,26 +382,56 @@ on_sums(void *fetching)
     survey_free(asked);
 }
 
-/* Runs the handler `then` once this node has the keepers' sums of the users in question. A
- * keeper asks too, because it may have joined a moment ago. */
+/* Asks the keepers for the sums of the users that `query` selects. A keeper asks too, because it
+ * may have joined a moment ago. Returns false if there is nothing to ask. */
+static bool
+fetch_sums(struct fetching *f, bool is_for_reset, struct gs_slice query, void (*done)(void *arg))
+{
+    struct node *n = f->budgets->node;
+    GS_ARENA_LOCAL(arena, 512);
+    const char *path =
+        gs_arena_printf(&arena, "/api/v1/user-sums?source=%" PRIu64 "&reset=%d&%.*s",
+                        spending_own_source(n->spending), is_for_reset, GS_SLICE_FMT(query));
+
+    keepers_choose(&f->budgets->keepers);
+    if (f->budgets->has_users && !terms_are_limited(&n->config->invite))
+        f->survey = survey_start(
+            &n->peers, &(struct survey_options){ path, CONFIRM_WAIT_MS, .done = done, .arg = f,
+                                                 .is_asked = is_keeper, .read = read_sums });
+    return f->survey;
+}
+
+/* Runs the handler `then` once this node has the keepers' sums of the users in question. */
 static void
 with_sums(struct node *n, struct admin_call *c, const struct admin_request *r, sums_fn then)
 {
-    struct budgets *b = feature_state(n, GROUP);
     struct fetching *f = gs_arena_alloc(r->arena, sizeof(*f));
-    const char *path =
-        gs_arena_printf(r->arena, "/api/v1/user-sums?source=%" PRIu64 "&reset=%d&%.*s",
-                        spending_own_source(n->spending), gs_slice_eq(r->method, GS_SLICE("POST")),
-                        GS_SLICE_FMT(r->query));
 
-    *f = (struct fetching){ b, c, *r, then };
-    keepers_choose(&b->keepers);
-    if (!b->has_users || terms_are_limited(&n->config->invite))
+    *f = (struct fetching){ feature_state(n, GROUP), NULL, c, *r, then };
+    if (!fetch_sums(f, gs_slice_eq(r->method, GS_SLICE("POST")), r->query, on_sums))
         then(n, c, r, NULL);
-    else
-        f->survey = survey_start(
-            &n->peers, &(struct survey_options){ path, CONFIRM_WAIT_MS, .done = on_sums, .arg = f,
-                                                 .is_asked = is_keeper, .read = read_sums });
+}
+
+static void
+on_refreshed(void *fetching)
+{
+    struct fetching f = *(struct fetching *)fetching;
+
+    survey_free(f.survey);
+    gs_free(fetching);
+    f.done(f.arg);
+}
+
+static bool
+refresh(void *budgets, void (*done)(void *arg), void *arg)
+{
+    struct fetching *f = gs_alloc(sizeof(*f));
+
+    *f = (struct fetching){ budgets, .done = done, .arg = arg };
+    if (fetch_sums(f, false, GS_SLICE(""), on_refreshed))
+        return true;
+    gs_free(f);
+    return false;
 }
 
 static void
@@ -623,42 +690,71 @@ api_limits_reset(struct node *n, struct admin_call *c, const struct admin_reques
 
 /* ---- findings and metrics ---- */
 
+/* Reports the accounts that are used up, or else those at 80 % or more. The former keep the subject
+ * of the latter, because that has not ended. */
 static void
-put_findings(struct check_lines *lines, const struct node *n)
+put_used(struct check_lines *lines, const struct listing *all, bool is_used_up)
 {
-    const struct budgets *b = feature_state(n, GROUP);
-    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE, false);
-    struct spending_counters now = spending_counters(n->spending);
-    struct check_names nearly = { .count = 0 }, used_up = { .count = 0 }, runless = { .count = 0 };
-    int64_t error_ms = mesh_clock_error_ms(&b->clock);
+    struct check_names names = { .count = 0 };
 
-    for (const struct listed *l = all.rows.items; l && l < all.rows.items + all.rows.count; l++) {
+    GS_VEC_EACH(const struct listed, l, &all->rows) {
         /* Reservations alone are no reason to warn, because most of them are given back. */
         uint64_t used = l->budget->counts_tokens ? l->row.charged : l->row.used;
+        uint64_t allowance = l->budget->allowance;
+        char name[400];
 
+        if (l->budget->per_run || used < allowance - allowance / 5 ||
+            (used >= allowance) != is_used_up)
+            continue;
+        (void)snprintf(name, sizeof(name), "%.*s of %.*s for %.*s%s%.100s",
+                       GS_SLICE_FMT(l->budget->name), GS_SLICE_FMT(l->service),
+                       GS_SLICE_FMT(caller_of(l)), l->row.value[0] ? ", user " : "", l->row.value);
+        check_about(lines, "the budget %s is at 80 %%", name);
+        if (is_used_up)
+            check_about(lines, "the budget %s is used up", name);
+        check_names_add(&names, "%s (%" PRIu64 " %%)", name,
+                        (uint64_t)(100.0 * (double)used / (double)allowance));
+    }
+    if (names.count > 0 && is_used_up)
+        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
+                  "these budgets are used up, so their calls are refused: %s",
+                  check_names_text(&names));
+    else if (names.count > 0)
+        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
+                  "at least 80 %% of these budgets is used: %s", check_names_text(&names));
+}
+
+static void
+put_usage(struct check_lines *lines, const struct node *n)
+{
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE(""), false);
+    struct check_names runless = { .count = 0 };
+
+    put_used(lines, &all, true);
+    put_used(lines, &all, false);
+    GS_VEC_EACH(const struct listed, l, &all.rows) {
         if (lacks_run(l) && l->share >= RUNLESS_SHARE)
             check_names_add(&runless, "%.*s of %.*s for %.*s (%.0f %%)",
                             GS_SLICE_FMT(l->budget->name), GS_SLICE_FMT(l->service),
                             GS_SLICE_FMT(caller_of(l)), 100 * l->share);
-        if (!lacks_run(l) && used >= l->budget->allowance - l->budget->allowance / 5)
-            check_names_add(used >= l->budget->allowance ? &used_up : &nearly,
-                            "%.*s of %.*s for %.*s (%" PRIu64 " %%)", GS_SLICE_FMT(l->budget->name),
-                            GS_SLICE_FMT(l->service), GS_SLICE_FMT(caller_of(l)),
-                            (uint64_t)(100.0 * (double)used / (double)l->budget->allowance));
     }
     gs_free(all.rows.items);
-    if (used_up.count > 0)
-        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
-                  "these budgets are used up, so their calls are refused: %s",
-                  check_names_text(&used_up));
-    if (nearly.count > 0)
-        check_put(lines, GROUP, "budget-used", CHECK_WARNING, "gossamer budgets",
-                  "at least 80 %% of these budgets is used: %s", check_names_text(&nearly));
     if (runless.count > 0)
         check_put(lines, GROUP, "budget-runs", CHECK_WARNING,
                   "make these callers send traceparent, or start them with gossamer exec",
                   "a part of the usage has no run, so these budgets do not limit it: %s",
                   check_names_text(&runless));
+}
+
+static void
+put_findings(struct check_lines *lines, const struct node *n)
+{
+    const struct budgets *b = feature_state(n, GROUP);
+    struct spending_counters now = spending_counters(n->spending);
+    int64_t error_ms = mesh_clock_error_ms(&b->clock);
+
+    if (!lines->only_own)
+        put_usage(lines, n);
     if (now.dropped > b->swept.dropped || now.pooled > b->swept.pooled)
         check_put(lines, GROUP, "budget-room", CHECK_WARNING,
                   "use fewer budgets with per: caller, a shorter window, or trusted_namespaces",
@@ -689,15 +785,45 @@ put_series(struct gs_buf *o, const char *name, const struct listed *l, uint64_t 
                         budgets_amount_text(l->budget, value, text));
 }
 
+/* Users get no series, because their names are private. The account of their caller gets the usage
+ * of its largest user instead, so that one alert covers all budgets. */
+static struct listing
+list_series(const struct node *n)
+{
+    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE(""), false);
+    GS_ARENA_LOCAL(arena, 4096);
+    GS_MAP_LOCAL(series, gs_rng_next(&n->loop->rng));
+    size_t kept = 0;
+
+    GS_VEC_EACH(const struct listed, l, &all.rows) {
+        struct gs_slice key =
+            GS_ARENA_SLICE(&arena, "%" PRIu64 " %.*s/%.*s %.*s", l->budget->id, GS_SLICE_FMT(l->ns),
+                           GS_SLICE_FMT(l->service), GS_SLICE_FMT(caller_of(l)));
+        struct listed *same = gs_map_find(&series, key);
+
+        if (is_of_run(l))
+            continue;
+        if (same) {
+            same->row.used = GS_MAX(same->row.used, l->row.used);
+        } else {
+            all.rows.items[kept] = *l;
+            (void)gs_map_put(&series, key, &all.rows.items[kept++]);
+        }
+    }
+    all.rows.count = kept;
+    return all;
+}
+
 static void
 put_metrics(const struct node *n, struct gs_buf *o)
 {
     const struct budgets *b = feature_state(n, GROUP);
-    struct listing all = list_all(n, GS_SLICE(""), GS_SLICE(""), GS_SLICE_NONE, false);
+    struct listing all = list_series(n);
     struct spending_counters c = spending_counters(n->spending);
 
     metrics_family(o, "gossamer_budget_used", "gauge",
-                   "Money, tokens or requests that the whole mesh has used in the present window.");
+                   "Money, tokens or requests that the whole mesh has used in the present window. "
+                   "With a budget for each user, it is the usage of the largest user.");
     for (size_t i = 0; i < all.rows.count; i++)
         put_series(o, "gossamer_budget_used", &all.rows.items[i], all.rows.items[i].row.used);
     metrics_family(o, "gossamer_budget_allowed", "gauge",
@@ -734,6 +860,7 @@ const struct feature budgets_feature = {
     .hand_over = budgets_hand_over,
     .on_drained = budgets_on_drained,
     .free = budgets_free,
+    .refresh = refresh,
     .put_findings = put_findings,
     .put_metrics = put_metrics,
 };

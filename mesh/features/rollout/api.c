@@ -10,9 +10,11 @@
 #include <stdlib.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/prices.h>
 
 #include "mesh/api/edit.h"
+#include "mesh/api/check/check_lines.h"
 #include "mesh/api/gather.h"
 #include "mesh/api/metrics.h"
 #include "mesh/config/config.h"
@@ -42,6 +44,30 @@ api_rollout_counts(struct node *n, struct admin_call *c, const struct admin_requ
     if (admin_query(r, "by", &by) && gs_id_parse(&id, by) == GS_E_OK)
         decider_on_asked(decider_of(n), &id);
     gather_reply(n, c, &(struct gather){ "counts", .local = write_counts });
+}
+
+#define ROLLBACK_NEWS_MS 3600000 /* for so long, `check` reports a rollback */
+
+static void
+put_findings(struct check_lines *l, const struct node *n)
+{
+    struct rollout r;
+
+    for (size_t at = 0; !l->only_own && progress_next(n->model, &at, &r);) {
+        struct gs_slice service = r.object->rollout.host.text, ns = r.object->ns;
+        GS_ARENA_LOCAL(arena, 512);
+
+        if (r.state != ROLLOUT_ROLLED_BACK || r.decided_ms + ROLLBACK_NEWS_MS < gs_clock_wall_ms())
+            continue;
+        check_about(l, "the rollback of %.*s/%.*s, run %s, is under an hour old", GS_SLICE_FMT(ns),
+                    GS_SLICE_FMT(service), r.run);
+        check_put(l, "policy", "rolled-back", CHECK_WARNING,
+                  gs_arena_printf(&arena, "gossamer rollout status %.*s -n %.*s",
+                                  GS_SLICE_FMT(service), GS_SLICE_FMT(ns)),
+                  "version %.*s of %.*s/%.*s was rolled back: %.*s",
+                  GS_SLICE_FMT(r.object->rollout.to.text), GS_SLICE_FMT(ns), GS_SLICE_FMT(service),
+                  GS_SLICE_FMT(r.last->reason.text));
+    }
 }
 
 static void
@@ -410,5 +436,6 @@ const struct feature rollout_feature = {
     .on_flush = on_flush,
     .stop = decider_stop,
     .free = decider_free,
+    .put_findings = put_findings,
     .put_metrics = put_metrics,
 };

@@ -104,7 +104,7 @@ static int
 ask_calls_of_pods(struct asking *s, const char *ns, const char *service, const char *as)
 {
     struct ask *a = s->ask;
-    const char *path = ask_param(a, "/api/v1/endpoints", "service", service);
+    const char *path = ask_param(a, "/api/v1/endpoints?mesh=false", "service", service);
     int code = ask_get(a, ask_param(a, path, "namespace", ns));
     const struct tree *all = tree_list(a->root, "endpoints");
     bool has_pods = false;

@@ -1,10 +1,10 @@
 /* listing.c - writes the lists of services, endpoints and policy objects as JSON, for the admin
  * API. */
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 #include <gossamer/reason.h>
 #include <gossamer/model.h>
 
-#include <math.h>
 #include <stdio.h>
 
 #include "mesh/model/compile/build.h"
@@ -52,9 +52,9 @@ names_wanted(const struct model *m, const struct object *o, struct gs_slice ns,
 
 /* Lists the objects that have no effect, if there are any, for example as "without_effect":
  * {"VirtualService/default/web": "inactive: ..."}. */
-static void
-write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice name,
-                     struct json_out *j)
+void
+model_write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice name,
+                           struct json_out *j)
 {
     struct model_object o;
     size_t count = 0;
@@ -77,39 +77,16 @@ write_without_effect(const struct model *m, struct gs_slice ns, struct gs_slice 
 }
 
 void
-model_services_json(const struct model *m, struct gs_slice ns, struct gs_slice name,
-                    struct json_out *j)
+model_write_service(const struct listed_service *row, struct json_out *j)
 {
-    json_obj(j);
-    json_karr(j, "services");
-    GS_VEC_EACH_POINTER(const struct catalog_service, s, &m->catalog) {
-        const struct object *policy = resolve_policy(m, s);
-        const struct catalog_offer *offer = NULL;
-        const struct catalog_instance *e;
-        struct catalog_cursor at = { 0 };
-        uint64_t healthy = 0;
+    const struct catalog_service *s = row->service;
+    const struct object *policy = resolve_policy(row->model, s);
 
-        gs_pulse_beat();
-        if (!wanted(s, ns, name))
-            continue;
-        while ((e = catalog_next(s, &at, &offer))) {
-            struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, e);
-
-            healthy += maint_tier(&w, e->tier) == TIER_HEALTHY;
-        }
-        json_obj(j);
-        write_identity(s, j);
-        json_kslice(j, "protocol", offers_protocol(s, NULL));
-        json_ku64(j, "endpoints", catalog_count(s));
-        json_ku64(j, "healthy", healthy);
-        write_subset_names(m, s, j);
-        if (policy)
-            json_kslice(j, "policy", policy->key);
-        json_obj_end(j);
-    }
-    json_arr_end(j);
-    write_without_effect(m, ns, name, j);
-    json_obj_end(j);
+    write_identity(s, j);
+    json_kslice(j, "protocol", offers_protocol(s, NULL));
+    write_subset_names(row->model, s, j);
+    if (policy)
+        json_kslice(j, "policy", policy->key);
 }
 
 const char *
@@ -141,63 +118,15 @@ endpoint_connect_failure(const struct trackers *trackers, uint32_t tracker)
     return r == REASON_NONE ? NULL : reason_info(r)->text;
 }
 
-static void
-write_why(const struct catalog_offer *offer, const struct catalog_instance *i,
-          enum endpoint_tier tier, const struct model_runtime *r, struct json_out *j)
-{
-    const struct catalog_service *s = offer->service;
-    struct endpoints_key key = { s->ns, s->name, s->port };
-    char name[ENDPOINTS_KEY_TEXT];
-    struct endpoint e = { .addr = i->addr,
-                          .tier = tier,
-                          .local = offer->owner->self,
-                          .service = gs_slice_str(endpoints_key_text(&key, name)) };
-    const char *why = endpoint_why(&e, r);
-
-    json_kstr_optional(j, "why", why);
-}
-
-/* Writes how many seconds are left of the endpoint's last cool-down. A cool-down is a time in which
- * requests avoid the endpoint. It may apply to only some of the credentials that requests use. */
-static void
-write_cooling(const struct tracker_evidence *e, const struct model_runtime *r, struct json_out *j)
-{
-    uint64_t until_ms = atomic_load(&e->cooling_until_ms);
-
-    if (until_ms > r->now_ms)
-        json_ku64(j, "cooling_s", (until_ms - r->now_ms + 999) / 1000);
-}
-
-/* Writes the state of an endpoint. "ejected_until" is in seconds since 1970, or null if the
- * endpoint is not ejected. That time may be in the past, because the ejection ends only when a
- * request to the endpoint has succeeded. */
-static void
-write_tracker(const struct tracker *tracker, enum endpoint_tier tier, bool failed,
-              const struct model_runtime *r, struct json_out *j)
-{
-    uint64_t out = tracker ? atomic_load_explicit(&tracker->ejection, memory_order_relaxed) : 0;
-    uint64_t until = ejection_until_ms(out);
-    const char *state = endpoint_tier_text(tier);
-
-    if (tier == TIER_HEALTHY && out != 0)
-        state = "ejected";
-    else if (tier == TIER_HEALTHY && tracker && (failed || tracker_is_unreachable(tracker)))
-        state = "unreachable";
-    json_kstr(j, "state", state);
-    json_kdouble(j, "ejected_until",
-                 out != 0 ? ((double)r->wall_ms + (double)until - (double)r->now_ms) / 1000 : NAN);
-    json_ku64(j, "active",
-              tracker ? atomic_load_explicit(&tracker->active, memory_order_relaxed) : 0);
-}
-
-struct subsets { /* of one service */
+struct listed_subsets { /* of one service */
     const struct dr_subset *items[SUBSETS_MAX];
     size_t count;
 };
 
 /* Writes "subset", the first subset that contains the endpoint, and "subsets", all that do. */
 static void
-write_membership(const struct subsets *s, const struct catalog_instance *i, struct json_out *j)
+write_membership(const struct listed_subsets *s, const struct catalog_instance *i,
+                 struct json_out *j)
 {
     size_t first = 0;
 
@@ -236,12 +165,9 @@ write_maintenance(const struct maint_effect *w, enum endpoint_tier tier, struct 
     json_arr_end(j);
 }
 
-/* Writes the models and slots of an instance. Only its own node has its load, so those members are
- * null here, and `gossamer endpoints` fills them in from /api/v1/load. */
 static void
 write_serving(const struct serving *s, struct json_out *j)
 {
-    static const char *const of_load[] = { "in_flight", "waiting", "cached_share" };
     struct gs_slice rest = gs_slice_str(s->models), name;
 
     if (s->models) {
@@ -252,81 +178,101 @@ write_serving(const struct serving *s, struct json_out *j)
     }
     if (s->slots > 0)
         json_ku64(j, "slots", s->slots);
-    for (size_t i = 0; serving_is_declared(s) && i < GS_COUNT(of_load); i++) {
-        json_key(j, of_load[i]);
-        json_nil(j);
-    }
 }
 
-/* Writes the fields of an endpoint into an open object. */
-static void
-write_endpoint(const struct model *m, const struct catalog_service *s,
-               const struct subsets *subsets, const struct catalog_offer *offer,
-               const struct catalog_instance *i, const struct model_runtime *r, struct json_out *j)
+const char *
+model_endpoint_address(const struct listed_endpoint *e, char out[GS_ADDR_TEXT])
 {
-    const struct tracker *tracker =
-        i->tracker != CATALOG_NO_TRACKER ? trackers_at(m->o.trackers, i->tracker) : NULL;
-    struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
-    const char *failure = tracker ? endpoint_connect_failure(m->o.trackers, i->tracker) : NULL;
+    const struct catalog_instance *i = e->instance;
 
-    write_identity(s, j);
-    write_membership(subsets, i, j);
-    if (serving_is_holder(&i->serving))
-        json_kstr(j, "address", HOLDER_TEXT);
-    else
-        json_kstr(j, "address",
-                  i->external ? i->external->origin.text.ptr : GS_ADDR_TEXT_OF(&i->addr));
+    if (e->is_holder)
+        return HOLDER_TEXT;
+    return i->external ? i->external->origin.text.ptr : gs_addr_text(&i->addr, out);
+}
+
+void
+model_write_endpoint(const struct listed_endpoint *e, struct json_out *j)
+{
+    const struct catalog_instance *i = e->instance;
+    struct maint_effect w =
+        maint_find_effect(&e->service->model->objects.maintenances, e->offer, i);
+    char address[GS_ADDR_TEXT];
+
+    write_identity(e->service->service, j);
+    write_membership(e->service->subsets, i, j);
+    json_kstr(j, "address", model_endpoint_address(e, address));
     if (i->external && !gs_slice_eq(i->external->origin.name, i->external->origin.text))
         json_kslice_optional(j, "name", i->external->origin.name);
-    json_kslice(j, "node", offer->owner->name);
-    json_kslice(j, "zone", i->external ? i->external->zone : offer->owner->zone);
-    write_tracker(tracker, maint_tier(&w, i->tier), failure != NULL, r, j);
-    if (tracker)
-        write_cooling(trackers_evidence(m->o.trackers, i->tracker), r, j);
-    if (failure)
-        json_kstr(j, "why", failure);
-    else
-        write_why(offer, i, maint_tier(&w, i->tier), r, j);
-    json_kdouble(j, "ewma_ms",
-                 tracker && r->ewma_us ? (double)r->ewma_us(r->arg, i->tracker) / 1000 : 0);
-    if (tracker && r->write_shares)
-        r->write_shares(r->arg, i->tracker, j);
+    json_kslice(j, "node", e->node);
+    json_kslice(j, "zone", i->external ? i->external->zone : e->offer->owner->zone);
     json_kobj(j, "labels");
     for (uint32_t l = 0; l < i->label_count; l++)
         json_kslice(j, i->labels[l].name.ptr, i->labels[l].value);
     json_obj_end(j);
     write_maintenance(&w, i->tier, j);
     write_serving(&i->serving, j);
+    if (e->service->has_sites)
+        json_kstr(j, "site", i->site);
+}
+
+static struct listed_endpoint
+describe_endpoint(const struct listed_service *s, const struct catalog_offer *offer,
+                  const struct catalog_instance *i)
+{
+    const struct model *m = s->model;
+    struct maint_effect w = maint_find_effect(&m->objects.maintenances, offer, i);
+    bool is_tracked = i->tracker != CATALOG_NO_TRACKER;
+
+    return (struct listed_endpoint){
+        .service = s,
+        .id = is_tracked ? trackers_evidence(m->o.trackers, i->tracker)->id : 0,
+        .node = offer->owner->name,
+        .tier = maint_tier(&w, i->tier),
+        .is_external = i->external != NULL,
+        .is_target = i->external && i->external->origin.is_target,
+        .is_holder = serving_is_holder(&i->serving),
+        .has_load = serving_is_declared(&i->serving),
+        .offer = offer,
+        .instance = i,
+    };
+}
+
+/* The catalog has this node's own instances first, so its order differs between nodes. */
+static int
+compare_listed(const void *x, const void *y)
+{
+    const struct listed_endpoint *a = x, *b = y;
+
+    return gs_slice_cmp(a->node, b->node) ?: GS_CMP(a->number, b->number);
 }
 
 void
-model_endpoints_json(const struct model *m, struct gs_slice ns, struct gs_slice name,
-                     const struct model_runtime *r, struct json_out *j)
+model_list(const struct model *m, const struct model_listing *l)
 {
+    GS_VEC(struct listed_endpoint) rows = { 0 };
     bool has_sites = model_has_sites(m);
 
-    json_obj(j);
-    json_karr(j, "endpoints");
     GS_VEC_EACH_POINTER(const struct catalog_service, s, &m->catalog) {
         const struct catalog_offer *offer = NULL;
-        const struct catalog_instance *e;
+        const struct catalog_instance *i;
         struct catalog_cursor at = { 0 };
-        struct subsets subsets;
+        struct listed_subsets subsets;
+        const struct listed_service row = { s->ns, s->name, s->port, m, s, &subsets, has_sites };
 
         gs_pulse_beat();
-        if (!wanted(s, ns, name))
+        if (!wanted(s, l->ns, l->name))
             continue;
         subsets.count = resolve_subsets(m, s, subsets.items);
-        while ((e = catalog_next(s, &at, &offer))) {
-            json_obj(j);
-            write_endpoint(m, s, &subsets, offer, e, r, j);
-            if (has_sites)
-                json_kstr(j, "site", e->site);
-            json_obj_end(j);
+        l->service(l->arg, &row);
+        for (rows.count = 0; (i = catalog_next(s, &at, &offer));) {
+            *GS_VEC_PUSH(&rows) = describe_endpoint(&row, offer, i);
+            rows.items[rows.count - 1].number = rows.count;
         }
+        GS_VEC_SORT(&rows, compare_listed);
+        GS_VEC_EACH(const struct listed_endpoint, e, &rows)
+            l->endpoint(l->arg, e);
     }
-    json_arr_end(j);
-    json_obj_end(j);
+    gs_free(rows.items);
 }
 
 static void

@@ -238,3 +238,25 @@ model_budgets(const struct model *m, struct gs_arena *a, struct model_budgets *o
     }
     GS_VEC_SORT(out, compare_ids);
 }
+
+void
+model_budget_service(const struct model *m, const struct rate_limit *budget, struct gs_slice *ns,
+                     struct gs_slice *service)
+{
+    struct gs_slice name = budget->object, rest, first, second;
+    char key[POLICY_KEY_TEXT];
+    const struct object *o;
+
+    (void)gs_slice_cut(&name, '/', ns);
+    (void)policy_key(POLICY_RATE_LIMIT, *ns, name, key);
+    o = objects_find(&m->objects, gs_slice_str(key));
+    rest = *service = o && o->active ? o->active->object->rate.host.text : name;
+    if (gs_slice_find(rest, '.') < 0 || !gs_slice_cut(&rest, '.', &first))
+        return;
+    second = gs_slice_before(rest, '.');
+    if (gs_slice_eq(rest, *ns) ||
+        gs_slice_starts(gs_slice_from(rest, second.len), GS_SLICE(".svc"))) {
+        *service = first;
+        *ns = second;
+    }
+}

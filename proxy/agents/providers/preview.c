@@ -22,6 +22,7 @@
 
 /* The most bytes of a response that are held back. This is large because the first events of a
  * response may repeat all tools of the request. */
+#define CODE_BYTES_MAX 48
 #define HELD_BYTES_MAX (128 * 1024)
 /* How long to hold a response that may be an error. It is then judged by what has arrived. */
 #define ERROR_BODY_MS 1000
@@ -132,6 +133,18 @@ may_lack_model(const struct exchange *x, const struct head *h)
     return (h->status == 404 || h->status == 400) && models_have_chosen(x);
 }
 
+/* Returns a copy of an error's code, or NULL unless it is one short word. Anything else may quote
+ * the prompt or a key. */
+static const char *
+copy_code(struct exchange *x, struct gs_slice code)
+{
+    const char *text =
+        code.len > 0 && code.len <= CODE_BYTES_MAX ? gs_arena_strdup(&x->arena, code) : "-";
+    size_t letters = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_.");
+
+    return !text[letters] || !text[strspn(text, "0123456789")] ? text : NULL;
+}
+
 /* Sets p->blame from the held body. An error that is too long to hold never blames the server, and
  * so ejects nothing. A caller can cause such an error if the provider repeats the request in it. */
 static void
@@ -146,6 +159,7 @@ judge(struct preview *p)
 
     p->blame = b.blame;
     p->exchange->attempt.asked_delay_ms = b.delay_ms;
+    p->exchange->attempt.error_code = copy_code(p->exchange, b.name);
     /* Gemini's error does not show what it has not found. If this turn has no time left to read the
      * request, we assume a follow-up, which at worst asks the other targets in vain. */
     if (may_lack_object(p) &&

@@ -223,7 +223,8 @@ look_up(unsigned status, const struct error *e)
 static struct blamed
 judge(unsigned status, const struct error *e)
 {
-    return (struct blamed){ look_up(status, e), (uint32_t)e->specific.hash | 1, e->delay_ms };
+    return (struct blamed){ look_up(status, e), (uint32_t)e->specific.hash | 1, e->delay_ms,
+                            e->specific.text };
 }
 
 struct blamed

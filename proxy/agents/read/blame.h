@@ -19,8 +19,9 @@ enum blame {
 
 struct blamed {
     enum blame blame;
-    uint32_t code;     /* a hash of the error's most specific code; never 0 */
-    uint32_t delay_ms; /* how long the body asks the caller to wait; 0: it does not say */
+    uint32_t code;        /* a hash of the error's most specific code; never 0 */
+    uint32_t delay_ms;    /* how long the body asks the caller to wait; 0: it does not say */
+    struct gs_slice name; /* that code as the body has it; may be empty */
 };
 
 /* Decides who is to blame for a response. `body` may be any bytes, such as a JSON document, the

@@ -240,7 +240,7 @@ class Node:
 
     def states(self, name):
         """{address: state} of the endpoints of a service, as this node lists them."""
-        rows = self.api("GET", "endpoints")["endpoints"]
+        rows = self.api("GET", "endpoints?mesh=false")["endpoints"]
         return {e["address"]: e["state"] for e in rows if e["service"] == name}
 
     def stat(self, name, direction="outbound"):

@@ -32,6 +32,7 @@ enum oracle {
     ORACLE_FAN_OUT,
     ORACLE_MEMORY,
     ORACLE_REST,
+    ORACLE_VIEWS,
     ORACLE_GRAMMAR, /* a node has refused a configuration or a policy */
     ORACLES
 };
@@ -237,6 +238,7 @@ void judge_sent_to_node(struct gs_slice bytes); /* by another node, before any e
 void judge_report(struct gs_slice text); /* a line of a log, or a response of the admin API */
 void judge_bill(unsigned service);       /* likewise, for a shared provider */
 void judge_slots(void);                  /* every 100 ms */
+void judge_views(void);                  /* views.c */
 void judge_rest(struct node *n);
 
 /* previews.c. Call the first three for a change of the security policy of a service (0: of any):

@@ -20,9 +20,9 @@
 
 struct run run;
 
-const char *const oracle_names[ORACLES] = { "assertion", "body",    "key",    "identity",
-                                            "denied",    "preview", "budget", "bill",
-                                            "fan-out",   "memory",  "rest",   "grammar" };
+const char *const oracle_names[ORACLES] = { "assertion", "body",   "key",    "identity", "denied",
+                                            "preview",   "budget", "bill",   "fan-out",  "memory",
+                                            "rest",      "views",  "grammar" };
 
 void
 run_fail(enum oracle o, const char *fmt, ...)
@@ -213,6 +213,7 @@ play(struct mesh *m)
     }
     for (unsigned s = 1; s <= SERVICES; s++)
         judge_bill(s);
+    judge_views();
     servers_stop();
     previews_stop();
 }

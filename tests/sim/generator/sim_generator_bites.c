@@ -13,6 +13,7 @@
 #include <gossamer/totals.h>
 #include <gossamer/trust.h>
 
+#include "mesh/api/overview/overview.h"
 #include "mesh/api/preview/predict.h"
 #include "mesh/peers/survey.h"
 #include "proxy/agents/budgets/cost.h"
@@ -43,6 +44,7 @@ enum mutation {
     SAVES_LATE,         /* a node keeps its totals in memory for as long as calls arrive */
     LOADS_TWICE,        /* the totals that a killed node has saved */
     HIDES_GAPS,         /* in `gossamer cost` */
+    ASKS_NOBODY,        /* a view has only what its own node has seen */
     KEEPS_COUNTING,     /* one request too many */
 };
 
@@ -84,6 +86,7 @@ static const struct bite {
       "x-call: 100" },
     { "memory", ORACLE_MEMORY, "has allocated", LEAKS },
     { "open request", ORACLE_REST, "counts 1 requests", KEEPS_COUNTING },
+    { "own view", ORACLE_VIEWS, "differs", ASKS_NOBODY },
     { "refused policy", ORACLE_GRAMMAR, "apply", REPLACES, "spec: {", "spek: {" },
 };
 
@@ -205,6 +208,12 @@ WRAP(void, proxy_counters, const struct proxy *p, struct proxy_counters *out)
 {
     __real_proxy_counters(p, out);
     out->exchanges_open += bite->mutation == KEEPS_COUNTING;
+}
+
+WRAP(void, overview_gather, struct node *n, struct admin_call *call,
+     const struct report_question *q, bool is_local, overview_cb done, void *arg)
+{
+    __real_overview_gather(n, call, q, is_local || bite->mutation == ASKS_NOBODY, done, arg);
 }
 
 /* ---- the cases ---- */

@@ -38,6 +38,33 @@ failing_requests(struct mesh *m)
     expect(m, !reports(m, 1, ERROR) && !reports(m, 2, ERROR));
 }
 
+static bool
+all_show(struct mesh *m, const char *path, const char *text)
+{
+    return GS_ALL(i, 3, strstr(operator_get(&m->nodes[i], path), text) != NULL);
+}
+
+/* n0 never calls the service, and of its callers, only n1 is there when the instance fails. */
+static void
+an_ejection_shows_on_all_nodes(struct mesh *m)
+{
+    converge_within(m, 5 * SECOND);
+    for (int i = 0; i < 20; i++)
+        expect(m, ask(m, &(struct ask){ .node = &m->nodes[2] })->status == 200);
+    instance_mood(&m->instances[0], "500");
+    for (int i = 0; i < 60; i++)
+        (void)ask(m, &(struct ask){ .node = &m->nodes[1] });
+    mesh_run(m, 120 * SECOND);
+    expect(m,
+           all_show(m, "/api/v1/endpoints", "\"ejected\",\"callers\":2,\"ejected_by\":[\"n1\"]"));
+    expect(m, all_show(m, "/api/v1/services", "\"endpoints\":2,\"healthy\":1,\"ejected\":1"));
+    expect(m, all_show(m, "/api/v1/problems", "\"text\":\"1 of 2 endpoints ejected\""));
+    expect(m, all_show(m, "/api/v1/check", "(by 1 of 2 callers)"));
+    expect(m, !strstr(operator_get(&m->nodes[0], "/api/v1/endpoints?mesh=false"), "\"ejected\","));
+    mesh_run(m, 3700 * SECOND); /* nobody calls it any more */
+    expect(m, all_show(m, "/api/v1/problems", "\"problems\":[]"));
+}
+
 /* No node has more than one failure in a minute. */
 static void
 a_quiet_outage(struct mesh *m)
@@ -784,6 +811,8 @@ const struct scenario_of_path diagnosis_scenarios[] = {
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     { "diagnosis.all_instances_fail", all_instances_fail, .where = ONLY_EVERYWHERE,
       .setup = { WHOLE, .nodes = 3, .instances = 2 } },
+    { "diagnosis.an_ejection_shows_on_all_nodes", an_ejection_shows_on_all_nodes,
+      .where = ONLY_EVERYWHERE, .seeds = 1, .setup = { WHOLE, .nodes = 3, .instances = 2 } },
     CASE(refusals_are_no_success),
     CASE(only_repeated_challenges_are_reported),
     CASE(unusable_instances),

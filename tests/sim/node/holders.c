@@ -341,7 +341,8 @@ a_remote_call_skips_a_target_in_the_mesh(struct mesh *m)
     expect(m, billed_calls(m, "default/coder") == 20 && billed_calls(m, NULL) == 20);
     shared_set_status(400, 400);
     expect(m, PROMPT(m, CODER)->status == 400);
-    expect(m, !node_shows(m, 0, "/api/v1/endpoints?service=llm", "\"state\":\"ejected\""));
+    expect(m,
+           !node_shows(m, 0, "/api/v1/endpoints?service=llm&mesh=false", "\"state\":\"ejected\""));
     expect(m, node_shows(m, 2, CHECK, "holder-targets"));
     shared_end(m);
 }
@@ -456,7 +457,7 @@ a_holder_with_a_refused_key_hands_calls_back(struct mesh *m)
     shared.targets[0][0].status = shared.targets[0][1].status = 401;
     expect(m, burst(m, 100, (struct prompt){ CODER }) == 100 && shared.targets[0][0].asked > 0);
     expect(m, budget_used(m, "llm", "calls") == 100 && billed_calls(m, NULL) == 100);
-    expect(m, node_shows(m, 1, CHECK, "llm/first, llm/second on n0"));
+    expect(m, node_shows(m, 1, CHECK, "llm/first on n0, llm/second on n0"));
     shared_set_status(401, 401);
     a = PROMPT(m, CODER);
     expect(m, a->status == 401 && strstr(a->text, "invalid_api_key"));

@@ -453,6 +453,6 @@ node_post(struct mesh *m, uint32_t node, const char *path, const char *body)
 bool
 avoids_a_holder(struct mesh *m)
 {
-    return node_shows(m, 2, "/api/v1/endpoints?service=llm", "\"state\":\"ejected\"") ||
+    return node_shows(m, 2, "/api/v1/endpoints?service=llm&mesh=false", "\"state\":\"ejected\"") ||
            strstr(operator_response(), "cooling_s");
 }
