@@ -8,8 +8,8 @@
 #include <cmocka.h>
 
 #include "mesh/api/overview/problems.h"
-#include "mesh/cli/watch.h"
-#include "mesh/cli/webhook.h"
+#include "mesh/cli/check/watch.h"
+#include "mesh/cli/check/webhook.h"
 #include "mesh/config/json.h"
 
 #define CALLS(from, to, ...)                                                                       \

@@ -1,6 +1,6 @@
 /* check_machine.c - checks the folders, keys, limits and ports that a node needs to start. It tests
  * them as the node would use them: for example, it binds each port and closes it again. */
-#include "mesh/cli/check_machine.h"
+#include "mesh/cli/check/check_machine.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
 /* webhook.c - one blocking POST, with TLS and the corporate proxy of the environment. */
-#include "mesh/cli/webhook.h"
+#include "mesh/cli/check/webhook.h"
 
 #include <netdb.h>
 #include <unistd.h>

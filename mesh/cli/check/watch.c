@@ -1,6 +1,6 @@
 /* watch.c - a problem is a subject of a finding (check_about()), or else the finding's name. Its
  * message does not identify it, because that has figures that change. */
-#include "mesh/cli/watch.h"
+#include "mesh/cli/check/watch.h"
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
