@@ -52,7 +52,6 @@ static int
 unknown(const struct command *group, const char *prefix, const char *name)
 {
     static const char *const elsewhere[][2] = {
-        { "status", "gossamer check" },
         { "logs", "journalctl -u gossamer, gossamer events, or gossamer tap for requests" },
         { "start", "systemctl start gossamer, or gossamer run" },
         { "stop", "systemctl stop gossamer" },

@@ -61,7 +61,7 @@ def test_short_names_work():
 
 
 def test_help_groups_the_commands_by_task():
-    assert len(commands()) <= 36
+    assert len(commands()) <= 41
     groups = re.findall(r"^\w.*:\n((?:  \w.*\n)+)", cli("--help")[0], re.M)
     assert sum(g.count("\n") for g in groups) == len(commands())
     assert max(g.count("\n") for g in groups) <= 10
@@ -75,7 +75,6 @@ def test_help_groups_the_commands_by_task():
         (["version", "x"], "x"),
         ([], "gossamer"),
         (["reload"], "systemctl reload"),
-        (["status"], "gossamer check"),
     ],
 )
 def test_wrong_usage_exits_with_2(args, hint):

@@ -59,7 +59,7 @@ def test_each_node_reports_why_an_instance_is_unhealthy(mesh):
     a.healthy = False
     mesh.wait_endpoints("tools", {a.address: "unhealthy"})
     assert re.search(rf"{a.address} +n1 +unhealthy: .*503", other.cli("endpoints")[0])
-    assert f"tools at {a.address} (on node n1)" in str(other.api("GET", "check"))
+    assert re.search(rf"tools at {a.address} \(.*503\) on n1", str(other.api("GET", "check")))
 
 
 def test_an_instance_is_used_after_its_first_good_check(mesh):

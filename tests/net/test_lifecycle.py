@@ -102,7 +102,7 @@ def test_a_node_without_a_proxy(mesh):
     for address in (n.outbound, n.inbound):
         with pytest.raises(ConnectionRefusedError):
             Client(address)
-    assert n.json("services") == {"services": []}
+    assert n.json("services") == {"missing": [], "services": []}
 
 
 def test_the_log_as_text(mesh):

@@ -40,7 +40,7 @@ def test_a_node_without_the_provider_shows_its_keys_errors_and_budgets(mesh):
     assert table[0][0] not in Viewer(other).cli("endpoints", "llm")[0]
     assert other.json("services")["services"][0]["only_on"] == "n1, n2, n3"
     assert re.search(r"llm +first +n2 .*\(invalid_api_key\)", other.cli("why", "llm")[0])
-    assert "llm at first on n2 (the provider refused" in other.cli("check")[0]
+    assert "llm at first (the provider refused this node's key) on n2" in other.cli("check")[0]
     wait_for("the user's budget", lambda: "each of llm for (all), user bob (92 %)" in other.cli("check")[0])
     assert old.counter("gossamer_budget_used", limit="each") == 120 and b"bob" not in old.request("GET", "/metrics")[1]
 

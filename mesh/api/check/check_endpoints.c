@@ -36,9 +36,8 @@ add_unhealthy(struct search *s, const struct overview_endpoint *e)
         return;
     check_about(s->lines, "%.*s at %s on %.*s is unhealthy", GS_SLICE_FMT(e->service->name),
                 e->address, GS_SLICE_FMT(e->node));
-    check_names_add(&s->names, "%.*s at %s on %.*s%s%s%s", GS_SLICE_FMT(e->service->name),
-                    e->address, GS_SLICE_FMT(e->node), e->state->why ? " (" : "",
-                    e->state->why ?: "", e->state->why ? ")" : "");
+    check_names_add(&s->names, "%.*s at %s (%s) on %.*s", GS_SLICE_FMT(e->service->name),
+                    e->address, e->state->why ?: "no reason is known", GS_SLICE_FMT(e->node));
 }
 
 /* An instance is named with its own node, and a provider with the nodes on which it fails. */
@@ -77,6 +76,9 @@ add_endpoint(void *search, const struct overview_endpoint *e)
         check_names_add(&s->names, "%.*s at %s on %.*s (by %u of %u callers)",
                         GS_SLICE_FMT(service), e->address, GS_SLICE_FMT(on), e->state->ejected_by,
                         e->state->callers);
+    else if (e->is_external)
+        check_names_add(&s->names, "%.*s at %s (%s) on %.*s", GS_SLICE_FMT(service), e->address,
+                        words, GS_SLICE_FMT(on));
     else
         check_names_add(&s->names, "%.*s at %s on %.*s (%s)", GS_SLICE_FMT(service), e->address,
                         GS_SLICE_FMT(on), words);
