@@ -20,7 +20,7 @@
 #define OWN_HLC_MAX (UINT64_MAX / 2)
 
 /* How many transaction lists one tick checks for being obsolete. A list names the objects that one
- * transaction wrote, and checking it takes up to APPLY_OBJECTS_MAX lookups. */
+ * transaction wrote, and checking it takes up to TRANSACTION_OBJECTS_MAX lookups. */
 #define LISTS_PER_TICK 16
 #define LISTS_AFTER_MS 500
 /* Surplus tombstones are dropped after this time, so that many deletions share one search. */
@@ -467,9 +467,10 @@ transaction_event(struct records *g, const struct record *r, struct gossip_event
     struct gossip_transaction *t = &out->transaction;
 
     if (!g->members)
-        g->members = gs_calloc(APPLY_OBJECTS_MAX, sizeof(*g->members));
+        g->members = gs_calloc(TRANSACTION_OBJECTS_MAX, sizeof(*g->members));
     if (transaction_key_parse(r->current->r.key, &t->id) != GS_E_OK ||
-        wire_read_members(r->current->r.value, g->members, APPLY_OBJECTS_MAX, &t->count) != GS_E_OK)
+        wire_read_members(r->current->r.value, g->members, TRANSACTION_OBJECTS_MAX, &t->count) !=
+            GS_E_OK)
         /* A peer has sent an invalid list, so there is no event. The records of the transaction are
          * not affected, because each is stored by itself. */
         return false;

@@ -8,10 +8,13 @@
 #include "gossip/records/records.h"
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/map.h>
 
 #include "gossip/records/transaction.h"
 
 /* ---- operators ---- */
+
+#define RING_OBJECTS (TRANSACTION_OBJECTS_MAX - 1) /* that each transaction of a ring writes */
 
 /* One operation of an operator's transaction, which has been checked but not written yet. */
 struct draft {
@@ -58,7 +61,8 @@ draft_op(const struct records *g, const struct gossip_op *op, struct draft *d, s
         return refuse_version(op, gone ? NULL : d->former, why);
     if (op->remove && gone)
         return gs_refuse(why, GS_E_NOT_FOUND, "%.*s does not exist", GS_SLICE_FMT(op->key));
-    is_same = !op->remove && !gone && p->kind == op->kind && gs_slice_eq(p->value, op->value);
+    is_same = !op->remove && !gone && p->kind == op->kind && gs_slice_eq(p->value, op->value) &&
+              (op->born_hlc == 0 || op->born_hlc == p->born_hlc);
     /* Peers refuse the version of a doubtful object, so an operator who wants it needs a new
      * one. */
     d->unchanged =
@@ -73,20 +77,18 @@ draft_all(struct records *g, const struct gossip_op *ops, size_t n, struct draft
     /* A transaction that only deletes may use the part of the store that is reserved for deletions.
      * The loop below changes `room` if it finds any other operation. */
     enum store_room room = STORE_ROOM_RESERVED;
-    /* `unsent` counts the keys that will be added to the store. A transaction with several
+    /* `unsent` counts the keys that will be added to the store. Each transaction with several
      * operations adds one more key, for the record that lists the objects that it wrote. */
-    size_t bytes = 0, unsent = n > 1;
+    size_t bytes = 0, unsent = n > TRANSACTION_OBJECTS_MAX ? n / RING_OBJECTS + 1 : n > 1;
+    GS_MAP_LOCAL(keys, 0);
 
     for (size_t i = 0; i < n; i++) {
         gs_err e = draft_op(g, &ops[i], &drafts[i], why);
 
         if (e != GS_E_OK)
             return e;
-        for (size_t k = 0; k < i; k++) {
-            if (gs_slice_eq(ops[k].key, ops[i].key))
-                return gs_refuse(why, GS_E_INVALID, "%.*s is listed twice",
-                                 GS_SLICE_FMT(ops[i].key));
-        }
+        if (gs_map_put(&keys, ops[i].key, &drafts[i]))
+            return gs_refuse(why, GS_E_INVALID, "%.*s is listed twice", GS_SLICE_FMT(ops[i].key));
         if (!ops[i].remove)
             room = STORE_ROOM_EDIT;
         unsent += !drafts[i].former;
@@ -134,6 +136,7 @@ write_op(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct goss
         if (!former->r.tombstone)
             w.r.born_hlc = former->r.born_hlc;
     }
+    w.r.born_hlc = op->born_hlc ?: w.r.born_hlc;
     w.r.version.generation = GS_MAX(w.r.version.generation, wall_ms);
     GS_ASSERT(version_make(&w, &v) == GS_E_OK); /* draft_op() has checked the limits */
     *member = (struct gossip_member){ .key = op->key, .version = v->r.version, .hash = v->r.hash };
@@ -168,14 +171,34 @@ count_changes(const struct draft *drafts, size_t n)
     return changes;
 }
 
+/* How the changed objects of one write are divided into transactions. */
+struct division {
+    uint64_t hlc;
+    size_t changes, each; /* `each` is how many a transaction writes, except for the last one */
+};
+
+/* The id of the transaction that writes the changed object with this index; 0 if it needs none. */
+static uint64_t
+id_at(const struct records *g, const struct division *d, size_t at)
+{
+    return d->changes > 1 ? transaction_id(&g->self, d->hlc) + at / d->each ?: 1 : 0;
+}
+
+/* How many objects that transaction lists. In a ring, that includes the first one of the next. */
+static uint32_t
+count_at(const struct division *d, size_t at)
+{
+    return (uint32_t)GS_MIN(d->each, d->changes - at / d->each * d->each) + (d->each < d->changes);
+}
+
 static void
 write_all(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct gossip_op *ops,
           size_t n, const struct draft *drafts, struct gossip_put_result *results)
 {
     uint32_t changes = count_changes(drafts, n);
-    struct gossip_member *members = gs_calloc(n, sizeof(*members));
-    uint64_t hlc = changes > 0 ? hlc_next(&g->clock, wall_ms) : 0;
-    uint64_t id = changes > 1 ? transaction_id(&g->self, hlc) : 0;
+    struct gossip_member *members = gs_calloc(n + 1, sizeof(*members));
+    const struct division d = { changes > 0 ? hlc_next(&g->clock, wall_ms) : 0, changes,
+                                changes > TRANSACTION_OBJECTS_MAX ? RING_OBJECTS : changes };
     size_t written = 0;
 
     for (size_t i = 0; i < n; i++) {
@@ -185,13 +208,15 @@ write_all(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct gos
             results[i].tag = version_tag(&drafts[i].former->current->r.hash);
             continue;
         }
-        write_op(g, now_ms, wall_ms, &ops[i], hlc, id, id != 0 ? changes : 0, &members[written]);
+        write_op(g, now_ms, wall_ms, &ops[i], d.hlc, id_at(g, &d, written),
+                 changes > 1 ? count_at(&d, written) : 0, &members[written]);
         results[i].tag = version_tag(&members[written].hash);
         results[i].version = members[written++].version;
     }
     GS_ASSERT(written == changes);
-    if (id != 0)
-        write_list(g, now_ms, id, hlc, members, written);
+    members[written] = members[0];
+    for (size_t at = 0; changes > 1 && at < changes; at += d.each)
+        write_list(g, now_ms, id_at(g, &d, at), d.hlc, members + at, count_at(&d, at));
     gs_free(members);
 }
 
@@ -203,7 +228,7 @@ records_put(struct records *g, uint64_t now_ms, uint64_t wall_ms, const struct g
     gs_err e;
 
     if (n == 0 || n > APPLY_OBJECTS_MAX)
-        return gs_refuse(why, GS_E_LIMIT, "a transaction must have 1 to %d objects, not %zu",
+        return gs_refuse(why, GS_E_LIMIT, "a change must have 1 to %d objects, not %zu",
                          APPLY_OBJECTS_MAX, n);
     records_note_wall(g, now_ms, wall_ms);
     drafts = gs_calloc(n, sizeof(*drafts));

@@ -64,7 +64,7 @@ transaction_make(uint64_t id, const struct gs_version *when, const struct gossip
     GS_BUF_LOCAL(value, RECORD_LIST_MAX);
     gs_err e;
 
-    GS_ASSERT(count >= 2 && count <= APPLY_OBJECTS_MAX);
+    GS_ASSERT(count >= 2 && count <= TRANSACTION_OBJECTS_MAX);
     e = wire_put_members(&value, members, count);
     if (e == GS_E_OK) {
         w.r.class = GOSSIP_OPERATOR;
@@ -84,12 +84,12 @@ transaction_make(uint64_t id, const struct gs_version *when, const struct gossip
 static struct gs_slice
 find_witness(const struct store *s, struct gs_slice list)
 {
-    struct gossip_member *members = gs_calloc(APPLY_OBJECTS_MAX, sizeof(*members));
+    struct gossip_member *members = gs_calloc(TRANSACTION_OBJECTS_MAX, sizeof(*members));
     size_t count = 0;
     struct gs_slice found = GS_SLICE_NONE;
     bool matters = false;
 
-    if (wire_read_members(list, members, APPLY_OBJECTS_MAX, &count) != GS_E_OK)
+    if (wire_read_members(list, members, TRANSACTION_OBJECTS_MAX, &count) != GS_E_OK)
         count = 0;
     for (size_t i = 0; i < count && !matters; i++) {
         struct store_key k = { .class = GOSSIP_OPERATOR, .key = members[i].key };

@@ -396,7 +396,8 @@ get_ancestry(struct fields *c, struct wire_record *w)
     }
     if (field(c, WIRE_RECORD_TRANSACTION)) {
         r->transaction = get_uint(c, WIRE_RECORD_TRANSACTION, 1, UINT64_MAX);
-        r->transaction_count = (uint32_t)get_uint(c, WIRE_RECORD_MEMBERS, 2, APPLY_OBJECTS_MAX);
+        r->transaction_count =
+            (uint32_t)get_uint(c, WIRE_RECORD_MEMBERS, 2, TRANSACTION_OBJECTS_MAX);
     }
 }
 

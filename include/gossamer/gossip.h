@@ -331,6 +331,8 @@ struct gossip_op {
      * against the current one. No node then lists those as conflicts any more. A new version is
      * written even if the value is the same. */
     bool settle;
+    /* The creation time that the object gets. With 0 it keeps its own, or is created now. */
+    uint64_t born_hlc;
 };
 
 struct gossip_put_result {
@@ -339,7 +341,8 @@ struct gossip_put_result {
     uint32_t tag; /* identifies the version for gossip_record_includes(); only from gossip_put() */
 };
 
-/* Write 1..APPLY_OBJECTS_MAX operator objects as one transaction: all or none.
+/* Write 1..APPLY_OBJECTS_MAX operator objects: all or none. If more than TRANSACTION_OBJECTS_MAX
+ * change, they form a *ring* of transactions, each of which also lists an object of the next.
  * results   n entries, written only on success
  * returns   GS_E_CONFLICT   an if_version does not match; why names the key and its version
  *           GS_E_NOT_FOUND  a key to remove does not exist

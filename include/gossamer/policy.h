@@ -13,6 +13,7 @@
 #include <gossamer/policy_rollout.h>
 #include <gossamer/policy_security.h>
 #include <gossamer/policy_values.h>
+#include <gossamer/base/map.h>
 #include <gossamer/base/problem.h>
 #include <gossamer/base/tree.h>
 #include <gossamer/base/version.h>
@@ -687,7 +688,9 @@ struct policy_object {
     const char *file; /* the manifest file; NULL: the object came from a record */
     /* The manifest's metadata.resourceVersion, which marks an export. It is not stored. */
     struct gs_slice exported_version;
-    union { /* the spec */
+    uint64_t exported_ms; /* its metadata.creationTimestamp if it is an item of a List, or 0 */
+    uint64_t born_hlc;    /* the creation time that a restored object keeps, or 0 */
+    union {               /* the spec */
         struct policy_place place;
         struct virtual_service vs;
         struct http_route route; /* also of a GRPCRoute */
@@ -772,6 +775,9 @@ struct manifest {
     struct gs_arena arena;
     struct policy_object **objects; /* in file order */
     size_t count;
+    struct gs_map by_key; /* policy_key() -> object */
+    size_t objects_max;   /* APPLY_OBJECTS_MAX, unless the caller lowers it */
+    size_t factor;        /* of the limits of one apply: 1, unless the caller raises it */
     struct manifest_skipped *skipped;
     size_t skipped_count;
     size_t values;       /* of all files so far, for APPLY_VALUES_MAX */
@@ -794,6 +800,8 @@ bool manifest_skip_file(struct manifest *m, struct gs_slice text, const struct m
                         struct gs_problems *problems);
 void manifest_init(struct manifest *m);
 void manifest_fini(struct manifest *m);
+const struct policy_object *manifest_find(const struct manifest *m, enum policy_kind kind,
+                                          struct gs_slice ns, struct gs_slice name); /* or NULL */
 /* Reads the documents of one file and adds their objects. It can be called for several files. docs
  * may be freed afterwards. All findings are added to problems. Use no object if there was an error.
  * returns   GS_E_OK, or GS_E_INVALID when there was an error */

@@ -391,6 +391,15 @@ bool spending_restore(struct spending *s, struct gs_slice bytes, uint64_t now_ms
  * limited node, this does for them what spending_inherit() does. */
 bool spending_take_restored(struct spending *s, const struct terms *t, const struct gs_id *node);
 
+/* ---- backups ---- */
+
+/* Appends the shares of all accounts, without reservations. It begins with the account number *at,
+ * which is 0 at first, and advances that. Returns true if more are left than fit into `out`. */
+bool spending_export(struct spending *s, size_t *at, struct gs_buf *out);
+bool spending_is_export(struct gs_slice bytes);
+/* Merges the shares of current windows from such bytes. Merging them again changes nothing. */
+void spending_import(struct spending *s, struct gs_slice bytes, uint64_t now_ms);
+
 /* ---- for operators ---- */
 
 struct spending_row {

@@ -10,6 +10,7 @@
  *
  * All take ?wait= &if_version= &force= &dry_run= &settle=, and apply also ?applyset= &prune=.
  * Unknown parameters are refused: a misspelt one (?dryrun) would change something by mistake. */
+#include <gossamer/limits/api.h>
 #include <gossamer/limits/services.h>
 
 #include "mesh/config/config.h"
@@ -90,7 +91,7 @@ read_file(struct edit *e, struct gs_slice name, struct gs_slice bytes, struct gs
         o.file = gs_arena_strdup(&e->arena, name);
     if (manifest_skip_file(&e->manifest, bytes, &o, &e->problems))
         return;
-    if (tree_parse_yaml(bytes, o.file, &arena, &docs, &e->problems) == GS_E_OK &&
+    if (tree_parse_manifests(bytes, o.file, &arena, &docs, &e->problems) == GS_E_OK &&
         manifest_read(&e->manifest, &docs, &o, &e->problems) != GS_E_OK)
         GS_ASSERT(e->problems.errors > 0);
 }
@@ -130,6 +131,8 @@ read_files(struct edit *e, const struct admin_request *r)
     }
     if (admin_query(r, "namespace", &given) && !gs_slice_eq(given, GS_SLICE("-")))
         e->ns = gs_arena_copy(&e->arena, given);
+    e->manifest.objects_max = r->is_viewer ? VIEWER_OBJECTS_MAX : APPLY_OBJECTS_MAX;
+    e->manifest.factor = r->body.len > ADMIN_BODY_MAX ? APPLY_BULK_FACTOR : 1;
     (void)admin_query(r, "name", &name);
     if (admin_query(r, "files", &files))
         read_parts(e, r, files, ns);

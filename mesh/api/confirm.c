@@ -73,10 +73,10 @@ struct waiting {
     bool answered;
     bool named;
     struct gs_id owner;
-    struct confirm_item items[APPLY_OBJECTS_MAX];
+    struct confirm_item items[TRANSACTION_OBJECTS_MAX];
     size_t count;
     /* result of the last comparison with the model */
-    bool met[APPLY_OBJECTS_MAX];
+    bool met[TRANSACTION_OBJECTS_MAX];
     bool pends, rejected, superseded;
     char why[400];
 };

@@ -87,7 +87,7 @@ static void
 answer(struct edit *e, unsigned status, bool confirmed, const char *why)
 {
     struct edit_confirmation c = { .confirmed = confirmed, .why = why, .others = e->others };
-    struct gs_buf out = { .max = 16u << 20 };
+    struct gs_buf out = { .max = TREE_RESPONSE_MAX };
 
     gs_loop_clock(e->node->loop);
     c.ms = (double)(e->node->loop->now_ns - e->started_ns) / 1e6;
@@ -127,6 +127,10 @@ answer_saved(struct edit *e, bool confirmed)
                     "gossamer get KIND NAME --history shows both; repeat the command to keep yours",
                     "the change of %s %.*s/%.*s lost against a version from another node",
                     policy_kind_name(lost->kind), GS_SLICE_FMT(lost->ns), GS_SLICE_FMT(lost->name));
+    else if (e->sequel && e->sequel->error)
+        admin_error(take_call(e), 507, "GS0507", "repeat the command, here or on another node",
+                    "the policy is restored, but the cost could not be saved: %s",
+                    e->sequel->error);
     else if (e->commit.saved == GS_E_OK)
         answer(e, 200, confirmed, confirmed ? NULL : "has workers that do not use the change yet");
     else
@@ -205,6 +209,7 @@ make_ops(struct edit *e)
         ops[i].settle = e->settle;
         if (ops[i].remove)
             continue;
+        ops[i].born_hlc = e->objects[i]->born_hlc;
         /* Start with an empty buffer. This also clears `failed`, which is set if the previous
          * object was too large. */
         gs_buf_fini(&value);
@@ -223,9 +228,9 @@ is_countable(struct edit *e)
 {
     size_t count = e->object_count + e->delete_count;
 
-    if (count > APPLY_OBJECTS_MAX)
+    if (count > e->manifest.objects_max)
         gs_problems_add(&e->problems, GS_SEV_ERROR, CODE_POLICY_LIMIT, NULL, 0, 0, NULL,
-                        "%zu objects are too many: %d at most", count, APPLY_OBJECTS_MAX);
+                        "%zu objects are too many: %zu at most", count, e->manifest.objects_max);
     for (size_t i = 0; i < e->object_count; i++)
         count -= is_companion(e, e->objects[i]->kind);
     for (size_t i = 0; i < e->delete_count; i++)
@@ -301,12 +306,18 @@ check_ownership(struct edit *e)
 
 /* ---- the commit ---- */
 
+static bool
+awaits_sequel(const struct edit *e)
+{
+    return e->sequel && e->sequel->is_running;
+}
+
 static void
 on_deadline(struct gs_timer *t)
 {
     struct edit *e = GS_CONTAINER(t, struct edit, deadline);
 
-    if (!e->committed && !gs_list_linked(&e->commit.link)) {
+    if ((!e->committed && !gs_list_linked(&e->commit.link)) || awaits_sequel(e)) {
         gs_loop_arm(e->node->loop, t, LOOP_TICK_MS);
         return;
     }
@@ -322,12 +333,20 @@ on_deadline(struct gs_timer *t)
 static void
 maybe_over(struct edit *e)
 {
-    if (!e->committed || (e->call && e->others && !e->heard))
+    if (!e->committed || awaits_sequel(e) || (e->call && e->others && !e->heard))
         return;
     gs_loop_disarm(e->node->loop, &e->deadline);
     if (e->call)
         answer_saved(e, true);
     edit_free(e);
+}
+
+void
+edit_end_sequel(struct edit *e, const char *error)
+{
+    e->sequel->is_running = false;
+    e->sequel->error = error ? gs_arena_strdup(&e->arena, gs_slice_str(error)) : NULL;
+    maybe_over(e);
 }
 
 static void
@@ -361,20 +380,30 @@ flags_of(const struct edit *e, size_t i)
     return is.state == MODEL_PENDING ? CONFIRM_PENDING : 0;
 }
 
+/* A request names at most TRANSACTION_OBJECTS_MAX objects. The objects of an edit take effect
+ * together, so a larger one names those that it has changed, or every few of them. */
 static void
 ask_others(struct edit *e)
 {
-    struct confirm_item items[APPLY_OBJECTS_MAX], contents[APPLY_OBJECTS_MAX];
-    size_t count = e->object_count + e->delete_count;
+    struct confirm_item items[TRANSACTION_OBJECTS_MAX], contents[TRANSACTION_OBJECTS_MAX];
+    size_t all = e->object_count + e->delete_count, changed = 0, count = 0, stride;
     char key[POLICY_KEY_TEXT];
+    bool skips_unchanged;
 
-    GS_ASSERT(count <= GS_COUNT(items));
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < all; i++)
+        changed += !e->outcomes[i].unchanged;
+    skips_unchanged = all > GS_COUNT(items) && changed > 0;
+    stride = ((skips_unchanged ? changed : all) + GS_COUNT(items) - 1) / GS_COUNT(items);
+    for (size_t i = 0, seen = 0; i < all; i++) {
         const struct edit_outcome *o = &e->outcomes[i];
 
+        if ((skips_unchanged && o->unchanged) || seen++ % stride != 0)
+            continue;
+        GS_ASSERT(count < GS_COUNT(items));
         (void)policy_key(o->key.kind, o->key.ns, o->key.name, key);
-        items[i] = confirm_item(gs_slice_str(key), &o->version, flags_of(e, i));
-        contents[i] = confirm_content(gs_slice_str(key), o->tag, o->value, items[i].flags);
+        items[count] = confirm_item(gs_slice_str(key), &o->version, flags_of(e, i));
+        contents[count] = confirm_content(gs_slice_str(key), o->tag, o->value, items[count].flags);
+        count++;
     }
     e->others = confirm_start(&e->node->peers, &(struct confirm_options){ .items = items,
                                                                           .contents = contents,
@@ -395,6 +424,10 @@ commit(struct edit *e)
     gs_loop_arm(e->node->loop, &e->deadline, e->wait_ms > LOOP_TICK_MS ? e->wait_ms : LOOP_TICK_MS);
     (void)node_records_flush(e->node->records);
     ask_others(e);
+    if (e->sequel) {
+        e->sequel->is_running = true;
+        e->sequel->start(e);
+    }
     node_commit(e->node, &e->commit);
     release_space(e);
 }
@@ -579,6 +612,8 @@ begin(struct edit *e)
 
     if (refuse_if_stopping(e))
         return;
+    if (e->sequel && e->problems.errors == 0)
+        e->sequel->choose(e);
     if (e->plan && e->problems.errors == 0)
         plan(e);
     else if (e->problems.errors == 0)
@@ -588,6 +623,10 @@ begin(struct edit *e)
         return;
     }
     list_outcomes(e);
+    if (e->object_count + e->delete_count == 0 && e->sequel && !e->dry_run) {
+        commit(e);
+        return;
+    }
     if (e->object_count + e->delete_count == 0) {
         answer(e, 200, true, NULL); /* all documents of the files were skipped */
         edit_free(e);
@@ -655,6 +694,7 @@ reserve(struct edit *e)
         gs_buf_fini(&value);
     }
     e->space.growth_bytes = 2 * (bytes + (e->plan ? OBJECT_BYTES_MAX : 0));
+    e->space.growth_bytes += e->sequel ? e->sequel->disk_bytes : 0;
     e->space.done = on_space;
     e->state = EDIT_RESERVING;
     persist_reserve(e->node->persist, &e->space);

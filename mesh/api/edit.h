@@ -11,9 +11,9 @@
  * After the write, all other members are asked whether they use the change (mesh/peers/confirm.h).
  * The response waits for them and for this node, for at most wait_ms.
  *
- * An edit is one transaction. A node handles its edits one after the other up to gossip_put(), so
- * each is checked against the result of the previous one. If the time is up before every worker of
- * this node uses the change, the edit responds anyway, and is freed once they do. */
+ * An edit takes effect as a whole. A node handles its edits one after the other up to gossip_put(),
+ * so each is checked against the result of the previous one. If the time is up before every worker
+ * of this node uses the change, the edit responds anyway, and is freed once they do. */
 #pragma once
 
 #include <gossamer/base/loop.h>
@@ -50,6 +50,19 @@ struct edit_outcome { /* what an edit has done to one object */
  * An edit can be refused and freed in each state before COMMITTING. */
 enum edit_state { EDIT_NEW, EDIT_QUEUED, EDIT_RESERVING, EDIT_ASKING, EDIT_COMMITTING };
 
+struct edit;
+
+/* What a restore adds to an edit. Its objects are written as they are, weights included. */
+struct edit_sequel {
+    void (*choose)(struct edit *e); /* may change the objects, when the edit's turn has come */
+    /* Called once the objects are written. The response waits for edit_end_sequel(). */
+    void (*start)(struct edit *e);
+    void (*put_result)(const struct edit *e, struct json_out *j); /* adds to the response */
+    size_t disk_bytes;                                            /* that start() will write */
+    bool is_running;
+    const char *error;
+};
+
 struct edit {
     struct node *node;
     struct gs_list link; /* in node->edits, until the state is COMMITTING */
@@ -69,6 +82,7 @@ struct edit {
      * those objects already. */
     void (*plan)(struct edit *e);
     void *plan_arg;
+    struct edit_sequel *sequel; /* or NULL */
     /* The namespace that the operator has named, or empty if there is none. The edit must not
      * change an object in another namespace. */
     struct gs_slice ns;
@@ -132,6 +146,9 @@ edit_set_change(struct edit *e, const struct model_change *c)
 /* Runs the edit: checks the change, writes it, waits until the nodes use it, and responds. The edit
  * then frees itself. If e->problems has errors already, the edit is refused instead. */
 void edit_run(struct edit *e);
+
+/* `error` is NULL, or why the sequel could not save its part. The edit may be freed in here. */
+void edit_end_sequel(struct edit *e, const char *error);
 
 /* For changes other than policy: calls the handler if the disk has room, else responds with 507. */
 void edit_if_writable(struct node *n, struct admin_call *c, const struct admin_request *r,

@@ -2,6 +2,8 @@
  * warnings, and the nodes that have not confirmed the change. */
 #include "mesh/api/edit.h"
 
+#include <gossamer/base/alloc.h>
+
 #include "mesh/config/config.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/records/codes.h"
@@ -10,14 +12,14 @@
 #define NOT_SAVED_HINT                                                                             \
     "free some space in state_dir, and repeat the change: a restart would lose it"
 
+/* `subjects` has the edit_object_of() of each problem. */
 static void
-warnings_json(struct json_out *j, const struct edit *e, size_t object)
+warnings_json(struct json_out *j, const struct edit *e, const size_t *subjects, size_t object)
 {
     json_karr(j, "warnings");
-    GS_VEC_EACH(const struct gs_problem, p, &e->problems) {
-        if (p->severity == GS_SEV_WARNING &&
-            edit_object_of(e->objects, e->object_count, p) == object)
-            gs_problem_json(j, p);
+    for (size_t i = 0; i < e->problems.count; i++) {
+        if (e->problems.items[i].severity == GS_SEV_WARNING && subjects[i] == object)
+            gs_problem_json(j, &e->problems.items[i]);
     }
     json_arr_end(j);
 }
@@ -75,7 +77,7 @@ state_json(struct json_out *j, const struct edit *e, const struct edit_outcome *
 }
 
 static void
-applied_json(struct json_out *j, const struct edit *e)
+applied_json(struct json_out *j, const struct edit *e, const size_t *subjects)
 {
     json_karr(j, "applied");
     for (size_t i = 0; i < e->object_count; i++) {
@@ -83,7 +85,7 @@ applied_json(struct json_out *j, const struct edit *e)
         key_json(j, &e->outcomes[i]);
         state_json(j, e, &e->outcomes[i]);
         edit_difference_json(j, e, i);
-        warnings_json(j, e, i);
+        warnings_json(j, e, subjects, i);
         json_obj_end(j);
     }
     json_arr_end(j);
@@ -156,20 +158,27 @@ not_saved_json(struct json_out *j, const struct edit *e)
 void
 edit_answer_json(const struct edit *e, const struct edit_confirmation *c, struct gs_buf *out)
 {
+    size_t *subjects = gs_calloc(e->problems.count + 1, sizeof(*subjects));
     struct json_out j = { out };
+
+    for (size_t i = 0; i < e->problems.count; i++)
+        subjects[i] = edit_object_of(e->objects, e->object_count, &e->problems.items[i]);
     json_obj(&j);
     if (e->commit.saved != GS_E_OK)
         not_saved_json(&j, e);
     if (e->object_count > 0 || e->delete_count == 0)
-        applied_json(&j, e);
+        applied_json(&j, e, subjects);
     if (e->delete_count > 0)
         deleted_json(&j, e);
     skipped_json(&j, &e->manifest);
-    warnings_json(&j, e, SIZE_MAX);
+    if (e->sequel)
+        e->sequel->put_result(e, &j);
+    warnings_json(&j, e, subjects, SIZE_MAX);
     notes_json(&j, e);
     edit_preview_json(e->preview, &j);
     if (e->dry_run)
         json_kbool(&j, "dry_run", true);
     confirmation_json(&j, e, c);
     json_obj_end(&j);
+    gs_free(subjects);
 }

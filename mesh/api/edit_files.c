@@ -6,6 +6,7 @@
 #include "mesh/api/edit.h"
 #include "mesh/api/params.h"
 #include "mesh/model/admin/reapply.h"
+#include "mesh/model/admin/restored.h"
 #include "mesh/model/admin/sets.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
@@ -57,6 +58,9 @@ edit_plan_files(struct edit *e)
     const struct model *m = e->node->model;
     struct model_change c = { e->objects, e->object_count, e->deletes, e->delete_count, e->force };
 
+    /* As in `gossamer restore`, new machines need not run their services yet. */
+    if (e->object_count > 0 && e->set.len == 0 && restored_read_export(m, &e->manifest))
+        c.force = e->force = true;
     if (e->set.len > 0)
         sets_label(&e->manifest, e->set, &e->problems);
     sets_check_moves(m, &c, &e->problems);
@@ -66,7 +70,7 @@ edit_plan_files(struct edit *e)
     }
     e->names_override = GS_ANY(i, c.object_count, c.objects[i]->kind == POLICY_WEIGHT_OVERRIDE) ||
                         GS_ANY(i, c.delete_count, c.deletes[i].kind == POLICY_WEIGHT_OVERRIDE);
-    reapply_plan(m, &c, e->conditional, &e->in_effect, &e->arena, &e->problems);
+    reapply_plan(m, &c, e->conditional || e->sequel, &e->in_effect, &e->arena, &e->problems);
     edit_set_change(e, &c);
 }
 

@@ -24,7 +24,7 @@
 struct question {
     struct gossip_call call;
     struct admin_call *admin;
-    struct confirm_item items[APPLY_OBJECTS_MAX];
+    struct confirm_item items[TRANSACTION_OBJECTS_MAX];
     size_t count;
     struct site_place own; /* where this node is */
     /* The key of the first object whose write has lost a conflict with another edit, or NULL. */

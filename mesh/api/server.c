@@ -628,15 +628,17 @@ on_data(struct side *to, struct gs_slice bytes)
     if (c->early)
         return;
     /* The workers already limit the number and the size of the bodies of other nodes. A common
-     * limit here would let limited nodes lock out full ones. */
+     * limit here would let limited nodes lock out full ones. One body may exceed the limit
+     * alone. */
     if (c->listener->kind != LISTENER_PEERS && c->body.len + bytes.len > OVERLOAD_SMALL_BYTES &&
-        c->listener->body_bytes + bytes.len > ADMIN_HELD_BYTES)
+        c->listener->body_bytes + bytes.len > ADMIN_HELD_BYTES &&
+        c->listener->body_bytes - c->body.len > ADMIN_BODY_MAX)
         refuse_body(c, 503, "GS0503", "too many large requests are in flight; try again");
     else if (gs_buf_put_slice(&c->body, bytes) == GS_E_OK)
         c->listener->body_bytes += bytes.len;
     else
         refuse_body(c, 413, "GS0413",
-                    gs_arena_printf(&c->arena, "the body is larger than %u bytes", ADMIN_BODY_MAX));
+                    gs_arena_printf(&c->arena, "the body is larger than %zu bytes", c->body.max));
 }
 
 static void
@@ -702,6 +704,19 @@ static const struct side_ops call_ops = {
     .resume = on_resume,
 };
 
+/* Only operators may send the policy of a whole mesh. */
+static size_t
+body_max(const struct admin_listener *l, const struct head *h)
+{
+    struct gs_slice path = gs_slice_before(h->path, '?');
+
+    if (l->kind != LISTENER_UNIX)
+        return ADMIN_BODY_MAX;
+    if (gs_slice_among(path, "/api/v1/apply /api/v1/preview /api/v1/delete"))
+        return APPLY_BYTES_MAX;
+    return gs_slice_among(path, "/api/v1/restore") ? BACKUP_BYTES_MAX : ADMIN_BODY_MAX;
+}
+
 static struct side *
 begin(struct http_handler *handler, struct side *answer, struct head *h)
 {
@@ -712,7 +727,7 @@ begin(struct http_handler *handler, struct side *answer, struct head *h)
     c->listener = (struct admin_listener *)(void *)handler;
     c->listener->admin->calls++;
     gs_arena_init(&c->arena, NULL, 0, 2048);
-    gs_buf_init(&c->body, ADMIN_BODY_MAX);
+    gs_buf_init(&c->body, body_max(c->listener, h));
     gs_list_init(&c->deferred_free.link);
     c->head = *h;
     head_keep(&c->head, &c->arena);

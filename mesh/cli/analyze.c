@@ -3,6 +3,7 @@
  * policy in use. The findings are the command's data, so they go to standard output. */
 #include <gossamer/base/json_out.h>
 #include <gossamer/model.h>
+#include <gossamer/limits/api.h>
 #include <gossamer/policy.h>
 
 #include "mesh/api/edit.h"
@@ -22,7 +23,7 @@ read_file(struct manifest *m, struct gs_problems *problems, const struct files_i
     o.file = f->name;
     if (manifest_skip_file(m, f->bytes, &o, problems))
         return;
-    if (tree_parse_yaml(f->bytes, f->name, &arena, &docs, problems) == GS_E_OK &&
+    if (tree_parse_manifests(f->bytes, f->name, &arena, &docs, problems) == GS_E_OK &&
         manifest_read(m, &docs, &o, problems) != GS_E_OK)
         GS_ASSERT(problems->errors > 0);
 }
@@ -66,6 +67,7 @@ analyze_files(const struct files *f, struct manifest_options o, enum cli_format 
     int code;
 
     manifest_init(&m);
+    m.factor = f->bytes > ADMIN_BODY_MAX ? APPLY_BULK_FACTOR : 1;
     for (size_t i = 0; i < f->count; i++)
         read_file(&m, &problems, &f->items[i], o);
     /* Do this even if some documents have errors, because the valid ones may conflict with each

@@ -94,9 +94,10 @@ refused(const struct ask *a)
                     (int)(a->body.len < 200 ? a->body.len : 200), a->body.ptr);
 }
 
-int
-ask_node(struct ask *a, const char *method, const char *path, struct gs_slice body,
-         uint64_t timeout_ms)
+/* Returns CLI_GO_ON for a response with any status. */
+static int
+send_request(struct ask *a, const char *method, const char *path, struct gs_slice body,
+             uint64_t timeout_ms)
 {
     struct gs_why why = { "" };
     gs_err e;
@@ -108,9 +109,24 @@ ask_node(struct ask *a, const char *method, const char *path, struct gs_slice bo
         return cli_fail(CLI_USAGE, NULL, "the names are too long: %u bytes at most",
                         PATH_BYTES_MAX);
     e = ask_try(a, method, path, body, timeout_ms, &why);
-    if (e != GS_E_OK)
-        return cli_unreachable(e, a->socket, &why);
-    return ask_result(a);
+    return e == GS_E_OK ? CLI_GO_ON : cli_unreachable(e, a->socket, &why);
+}
+
+int
+ask_node(struct ask *a, const char *method, const char *path, struct gs_slice body,
+         uint64_t timeout_ms)
+{
+    int code = send_request(a, method, path, body, timeout_ms);
+
+    return code == CLI_GO_ON ? ask_result(a) : code;
+}
+
+int
+ask_bytes(struct ask *a, const char *path, uint64_t timeout_ms)
+{
+    int code = send_request(a, "GET", path, GS_SLICE_NONE, timeout_ms);
+
+    return code == CLI_GO_ON && a->status != 200 ? refused(a) : code;
 }
 
 int

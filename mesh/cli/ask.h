@@ -34,6 +34,8 @@ int ask_node(struct ask *a, const char *method, const char *path, struct gs_slic
 /* Calls ask_node() for a GET, which the node may pass on to all others. So the timeout is
  * ASK_MS longer than such a survey can take. */
 int ask_get(struct ask *a, const char *path);
+/* Like ask_node(), for a GET whose response is a file. That is in a->body. */
+int ask_bytes(struct ask *a, const char *path, uint64_t timeout_ms);
 /* Like ask_node(), but prints nothing. Returns GS_E_OK for a response with any status, and
  * otherwise the error of cli_http(). */
 gs_err ask_try(struct ask *a, const char *method, const char *path, struct gs_slice body,

@@ -11,6 +11,7 @@
 /* The timeout of the request is the time for which the node waits for other nodes to confirm the
  * change, plus this margin for a slow disk or a busy node. */
 #define RESPONSE_MS 10000
+#define BYTES_PER_MS 200 /* a slow node checks at least this much of the files */
 
 /* Prints how a dry run would change the object o of the response, if the node has sent that. */
 static void
@@ -95,11 +96,13 @@ print_result(struct change *c)
 {
     const struct tree *root = c->ask->root;
 
+    if (c->heading)
+        cli_printf("%s\n", c->heading);
     print_objects(c, "applied");
     print_objects(c, "deleted");
     print_objects(c, "skipped");
     if (tree_list(root, "applied")->count + tree_list(root, "deleted")->count == 0)
-        (void)printf("nothing to change\n");
+        (void)printf("nothing to change%s\n", c->heading ? " in the policy" : "");
     print_preview(tree_find(root, "preview"));
     if (c->dry_run)
         (void)printf("dry run: nothing was changed\n");
@@ -145,7 +148,7 @@ change_request(struct change *c, const char *method, const char *path, struct gs
     path = ask_param(c->ask, path, "if_version", c->if_version);
     path = ask_param(c->ask, path, "force", c->force ? "true" : NULL);
     path = ask_param(c->ask, path, "dry_run", c->dry_run ? "true" : NULL);
-    code = ask_node(c->ask, method, path, body, wait_ms + RESPONSE_MS);
+    code = ask_node(c->ask, method, path, body, wait_ms + RESPONSE_MS + body.len / BYTES_PER_MS);
     if (code != CLI_GO_ON)
         return code;
     if (!ask_print_json(c->ask))

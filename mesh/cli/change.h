@@ -12,6 +12,7 @@ struct change {
     /* The word that completes the message "the rollout is ...", such as "paused". The message is
      * printed for a RolloutDecision in the change. If this is NULL, the message is left out. */
     const char *decision;
+    const char *heading; /* the first line of the result, or NULL */
 };
 
 /* The formatter is off, because these are rows of a table. */
@@ -20,6 +21,8 @@ struct change {
     { 'n', "namespace", CLI_TEXT, &(c).ns, "NS", "namespace (default: that of the node)" },        \
     { 0, "if-version", CLI_TEXT, &(c).if_version, "V",                                             \
       "only if the object has this version; 0: only if it does not exist" },                       \
+    CHANGE_HOW_OPTIONS(c)
+#define CHANGE_HOW_OPTIONS(c)                                                                      \
     { 0, "force", CLI_SWITCH, &(c).force, NULL, "even if requests will fail" },                    \
     { 0, "dry-run", CLI_SWITCH, &(c).dry_run, NULL, "check it, but change nothing" },              \
     { 0, "no-wait", CLI_SWITCH, &(c).no_wait, NULL, "do not wait for the other nodes" },           \

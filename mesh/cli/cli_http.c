@@ -4,6 +4,8 @@
 
 #include <errno.h>
 
+#include <gossamer/limits/api.h>
+
 #include "mesh/fetch/fetch.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)
@@ -24,6 +26,8 @@ on_head(void *arg, const struct head *h)
     struct call *c = arg;
 
     c->answer.status = h->status;
+    if (gs_slice_eq(head_value(h, GS_SLICE("content-type")), GS_SLICE("application/octet-stream")))
+        c->answer.body.max = BACKUP_BYTES_MAX;
 }
 
 static void
@@ -35,7 +39,7 @@ on_data(void *arg, struct gs_slice bytes)
 
     if (gs_buf_put_slice(body, bytes) != GS_E_OK) {
         c->error =
-            gs_refuse(c->why, GS_E_LIMIT, "the response is larger than %u bytes", ANSWER_BYTES_MAX);
+            gs_refuse(c->why, GS_E_LIMIT, "the response is larger than %zu bytes", body->max);
         fetch_cancel(c->fetch);
     }
     while (c->line && c->answer.status == 200 &&

@@ -16,9 +16,8 @@
 
 #include "mesh/api/parts.h"
 
-#define FILES_MAX 1024 /* the most manifest files in one folder, with its subfolders */
-#define DEPTH_MAX 16   /* levels of subfolders; this also ends a loop of symbolic links */
-#define SKIPPED_BYTES_MAX (64u << 20)
+#define FILES_MAX 65536 /* the most manifest files in one folder, with its subfolders */
+#define DEPTH_MAX 16    /* levels of subfolders; this also ends a loop of symbolic links */
 
 void
 files_init(struct files *f)
@@ -45,7 +44,7 @@ static int
 too_many_bytes(const char *command)
 {
     return cli_fail(CLI_REFUSED, "apply fewer files at a time",
-                    "%s: the files are too large: %u bytes at most", command, ADMIN_BODY_MAX);
+                    "%s: the files are too large: %u MiB at most", command, APPLY_BYTES_MAX >> 20);
 }
 
 static bool
@@ -67,7 +66,7 @@ read_whole(struct files *f, const char *command, const char *name, int fd)
 {
     int code = CLI_GO_ON;
 
-    GS_BUF_LOCAL(bytes, (f->allow_unsupported ? SKIPPED_BYTES_MAX : ADMIN_BODY_MAX) + 65536);
+    GS_BUF_LOCAL(bytes, APPLY_BYTES_MAX + 65536);
     while (code == CLI_GO_ON) {
         char *at = gs_buf_reserve(&bytes, 65536);
         ssize_t n = at ? read(fd, at, 65536) : 0;
@@ -89,7 +88,7 @@ read_whole(struct files *f, const char *command, const char *name, int fd)
      * the size limit. */
     if (code == CLI_GO_ON && will_be_skipped(f, gs_buf_slice(&bytes)))
         add(f, name, GS_SLICE("{}"));
-    else if (code == CLI_GO_ON && f->bytes + bytes.len > ADMIN_BODY_MAX)
+    else if (code == CLI_GO_ON && f->bytes + bytes.len > APPLY_BYTES_MAX)
         code = too_many_bytes(command);
     else if (code == CLI_GO_ON)
         add(f, name, gs_buf_slice(&bytes));
@@ -256,7 +255,7 @@ files_request(const struct files *f, const char *command, struct ask *a, const c
     char count[24];
 
     GS_ASSERT(f->count > 0);
-    gs_buf_init(body, ADMIN_BODY_MAX);
+    gs_buf_init(body, APPLY_BYTES_MAX);
     if (f->count == 1) {
         *path = ask_param(a, *path, "name", f->items[0].name);
         (void)gs_buf_put_slice(body, f->items[0].bytes);

@@ -29,8 +29,8 @@ leave(struct invocation *in)
     else if (tree_is(a->root, "last", "true"))
         (void)printf(
             "%s was the last node of its mesh, and stops\n"
-            "Only it has the totals of cost now. To keep them, back up costs/ in its state "
-            "directory.\n",
+            "Only its state directory has the totals of cost now. To keep them, start it again "
+            "and run gossamer backup.\n",
             name);
     else
         (void)printf(

@@ -22,6 +22,8 @@
 #include <gossamer/base/map.h>
 #include <gossamer/base/rng.h>
 #include <gossamer/base/vec.h>
+#include <gossamer/base/pulse.h>
+#include <gossamer/limits/api.h>
 
 #include "mesh/config/codes.h"
 #include "mesh/config/yaml_text.h"
@@ -54,6 +56,8 @@ struct loader {
     struct gs_map anchors;      /* name -> struct anchor, of the current document */
     size_t nodes;               /* of the whole file, with aliases expanded */
     size_t aliases;
+    size_t nodes_max, aliases_max;
+    GS_VEC(struct tree *) docs;
     uint64_t seed; /* the hash seed for all hash maps */
 };
 
@@ -172,6 +176,7 @@ refuse_syntax(struct loader *l)
 static bool
 next_event(struct loader *l, yaml_event_t *ev)
 {
+    gs_pulse_beat();
     if (yaml_parser_parse(&l->parser, ev))
         return true;
     refuse_syntax(l);
@@ -182,9 +187,9 @@ static bool
 count_nodes(struct loader *l, const yaml_mark_t *mark, size_t nodes)
 {
     l->nodes += nodes; /* cannot overflow: both numbers are within the limit */
-    if (l->nodes <= TREE_NODES_MAX)
+    if (l->nodes <= l->nodes_max)
         return true;
-    refuse_limit(l, mark, "too many nodes, with aliases expanded", TREE_NODES_MAX);
+    refuse_limit(l, mark, "too many nodes, with aliases expanded", l->nodes_max);
     return false;
 }
 
@@ -228,8 +233,8 @@ build_alias(struct loader *l, const yaml_event_t *ev, unsigned depth, struct ext
     const char *name = (const char *)ev->data.alias.anchor;
     const struct anchor *a = gs_map_find(&l->anchors, gs_slice_str(name));
 
-    if (++l->aliases > TREE_ALIASES_MAX) {
-        refuse_limit(l, mark, "too many aliases", TREE_ALIASES_MAX);
+    if (++l->aliases > l->aliases_max) {
+        refuse_limit(l, mark, "too many aliases", l->aliases_max);
         return NULL;
     }
     if (!a || !a->tree) {
@@ -511,22 +516,22 @@ build(struct loader *l, const yaml_event_t *ev, unsigned depth, struct extent *e
 /* ---- documents ---- */
 
 static bool
-add_document(struct loader *l, struct tree *root, struct tree **docs, size_t *count)
+add_document(struct loader *l, struct tree *root)
 {
     if (tree_is_null(root))
         return true;
-    if (*count == TREE_DOCS_MAX) {
+    if (l->docs.count == TREE_DOCS_MAX) {
         refuse(l, CODE_YAML_LIMIT, root->line, root->column,
                "too many documents; at most %d are allowed", TREE_DOCS_MAX);
         return false;
     }
-    docs[(*count)++] = root;
+    *GS_VEC_PUSH(&l->docs) = root;
     return true;
 }
 
 /* Reads documents until the end of the file or the first error that ends the parse. */
 static void
-read_documents(struct loader *l, struct tree **docs, size_t *count)
+read_documents(struct loader *l)
 {
     yaml_event_t ev;
     struct extent extent;
@@ -548,31 +553,22 @@ read_documents(struct loader *l, struct tree **docs, size_t *count)
         default: {
             struct tree *root = build(l, &ev, 1, &extent);
 
-            more = root && add_document(l, root, docs, count);
+            more = root && add_document(l, root);
         }
         }
         yaml_event_delete(&ev);
     }
 }
 
-gs_err
-tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
-                struct tree_docs *out, struct gs_problems *problems)
+static gs_err
+parse(struct loader l, struct gs_slice text, struct tree_docs *out)
 {
-    struct loader l = { .file = file, .arena = arena, .problems = problems };
-    struct tree *docs[TREE_DOCS_MAX];
-    size_t count = 0;
     struct text_place at;
     const char *wrong;
     char *copy;
 
     if (!text.ptr)
         text = GS_SLICE(""); /* libyaml asserts on a NULL input */
-    if (text.len > TREE_TEXT_MAX) {
-        refuse(&l, CODE_YAML_LIMIT, 0, 0, "too large: %zu bytes; at most %u are allowed", text.len,
-               TREE_TEXT_MAX);
-        return GS_E_MALFORMED;
-    }
     if ((wrong = text_decode(&text, &at))) {
         refuse(&l, CODE_YAML_SYNTAX, at.line, at.column, "%s", wrong);
         return GS_E_MALFORMED;
@@ -585,16 +581,48 @@ tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
     gs_map_init(&l.anchors, l.seed);
     yaml_parser_set_encoding(&l.parser, YAML_UTF8_ENCODING);
     yaml_parser_set_input_string(&l.parser, (const unsigned char *)text.ptr, text.len);
-    read_documents(&l, docs, &count);
+    read_documents(&l);
     yaml_parser_delete(&l.parser);
     gs_map_fini(&l.anchors);
     gs_free(l.stack.items);
     gs_free(copy);
-    if (l.errors > 0)
-        return GS_E_MALFORMED;
-    out->docs = gs_arena_alloc(arena, count * sizeof(*docs));
-    if (count > 0)
-        memcpy(out->docs, docs, count * sizeof(*docs));
-    out->count = count;
-    return GS_E_OK;
+    if (l.errors == 0) {
+        out->count = l.docs.count;
+        out->docs = gs_arena_alloc(l.arena, l.docs.count * sizeof(*out->docs));
+        for (size_t i = 0; i < l.docs.count; i++)
+            out->docs[i] = l.docs.items[i];
+    }
+    gs_free(l.docs.items);
+    return l.errors == 0 ? GS_E_OK : GS_E_MALFORMED;
+}
+
+gs_err
+tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
+                struct tree_docs *out, struct gs_problems *problems)
+{
+    struct loader l = { .file = file,
+                        .arena = arena,
+                        .problems = problems,
+                        .nodes_max = TREE_NODES_MAX,
+                        .aliases_max = TREE_ALIASES_MAX };
+
+    if (text.len <= TREE_TEXT_MAX)
+        return parse(l, text, out);
+    refuse(&l, CODE_YAML_LIMIT, 0, 0, "too large: %zu bytes; at most %u are allowed", text.len,
+           TREE_TEXT_MAX);
+    return GS_E_MALFORMED;
+}
+
+gs_err
+tree_parse_manifests(struct gs_slice text, const char *file, struct gs_arena *arena,
+                     struct tree_docs *out, struct gs_problems *problems)
+{
+    size_t nodes = GS_MIN(text.len / 3, (size_t)APPLY_VALUES_MAX * APPLY_BULK_FACTOR);
+
+    return parse((struct loader){ .file = file,
+                                  .arena = arena,
+                                  .problems = problems,
+                                  .nodes_max = GS_MAX(nodes, (size_t)TREE_NODES_MAX),
+                                  .aliases_max = GS_MAX(nodes / 16, (size_t)TREE_ALIASES_MAX) },
+                 text, out);
 }

@@ -181,23 +181,24 @@ confirm_all(struct announce *a)
     if (!a->o.asks_all && a->items.count > 0 &&
         roster_count_live(a->node->peers.members) > ANNOUNCE_NODES_MAX)
         return;
-    a->batch_count = (a->items.count + APPLY_OBJECTS_MAX - 1) / APPLY_OBJECTS_MAX;
+    a->batch_count = (a->items.count + TRANSACTION_OBJECTS_MAX - 1) / TRANSACTION_OBJECTS_MAX;
     a->batches = gs_calloc(a->batch_count + 1, sizeof(*a->batches));
     for (size_t i = 0; i < a->batch_count; i++) {
         struct batch *p = &a->batches[i];
-        size_t first = i * APPLY_OBJECTS_MAX, rest = a->items.count - first;
+        size_t first = i * TRANSACTION_OBJECTS_MAX, rest = a->items.count - first;
 
         p->announce = a;
         p->confirm = confirm_start(
             &a->node->peers,
-            &(struct confirm_options){ .items = &a->items.items[first],
-                                       .count = rest < APPLY_OBJECTS_MAX ? rest : APPLY_OBJECTS_MAX,
-                                       .owner = &a->node->id,
-                                       .answered = a->o.until == ANNOUNCE_ANSWERED,
-                                       .named = a->o.until == ANNOUNCE_NAMED,
-                                       .wait_ms = a->until_ms > now_ms ? a->until_ms - now_ms : 0,
-                                       .done = on_confirmed,
-                                       .arg = p });
+            &(struct confirm_options){
+                .items = &a->items.items[first],
+                .count = rest < TRANSACTION_OBJECTS_MAX ? rest : TRANSACTION_OBJECTS_MAX,
+                .owner = &a->node->id,
+                .answered = a->o.until == ANNOUNCE_ANSWERED,
+                .named = a->o.until == ANNOUNCE_NAMED,
+                .wait_ms = a->until_ms > now_ms ? a->until_ms - now_ms : 0,
+                .done = on_confirmed,
+                .arg = p });
         a->pending += p->confirm != NULL;
     }
     if (a->pending == 0)

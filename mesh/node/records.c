@@ -512,8 +512,8 @@ on_node(struct node *n, const struct gossip_node *g)
 static void
 on_transaction(struct node *n, const struct gossip_transaction *t)
 {
-    struct model_member members[APPLY_OBJECTS_MAX];
-    size_t count = t->count < APPLY_OBJECTS_MAX ? t->count : APPLY_OBJECTS_MAX;
+    struct model_member members[TRANSACTION_OBJECTS_MAX];
+    size_t count = t->count < TRANSACTION_OBJECTS_MAX ? t->count : TRANSACTION_OBJECTS_MAX;
 
     for (size_t i = 0; i < count; i++) {
         members[i] = (struct model_member){ t->members[i].key, t->members[i].version };

@@ -52,8 +52,8 @@ bool confirm_item_superseded(const struct confirm_item *wanted, const struct gs_
 /* Is this version the expected one or a later one? */
 bool confirm_item_met(const struct confirm_item *wanted, const struct gs_version *v);
 void confirm_list_put(struct gs_buf *out, const struct confirm_item *items, size_t count);
-/* Decodes a list into `items`, which must have room for APPLY_OBJECTS_MAX, and sorts it by key.
- * Returns GS_E_MALFORMED for an invalid list, and GS_E_LIMIT for one that is too long. */
+/* Decodes a list into `items`, which must have room for TRANSACTION_OBJECTS_MAX, and sorts it by
+ * key. Returns GS_E_MALFORMED for an invalid list, and GS_E_LIMIT for one that is too long. */
 gs_err confirm_list_read(struct gs_slice text, struct confirm_item *items, size_t *count)
     GS_MUST_CHECK;
 /* Returns the index of the item with this key in a list from confirm_list_read(), or `count` if the
@@ -69,7 +69,7 @@ struct confirm_options {
     /* The confirm_content() of each item; copied. If it is NULL, members are not asked whether a
      * write has lost against a concurrent one. */
     const struct confirm_item *contents;
-    size_t count; /* up to APPLY_OBJECTS_MAX */
+    size_t count; /* up to TRANSACTION_OBJECTS_MAX */
     /* The node whose own records the items name, or NULL if they name objects that an operator has
      * written. */
     const struct gs_id *owner;

@@ -69,10 +69,10 @@ confirm_content(struct gs_slice key, uint32_t tag, struct gs_slice value, uint8_
 void
 confirm_list_put(struct gs_buf *out, const struct confirm_item *items, size_t count)
 {
-    char bytes[APPLY_OBJECTS_MAX * ITEM_BYTES], text[BASE64_TEXT(sizeof(bytes))];
+    char bytes[TRANSACTION_OBJECTS_MAX * ITEM_BYTES], text[BASE64_TEXT(sizeof(bytes))];
     char *at = bytes;
 
-    GS_ASSERT(count <= APPLY_OBJECTS_MAX);
+    GS_ASSERT(count <= TRANSACTION_OBJECTS_MAX);
     for (size_t i = 0; i < count; i++) {
         at = gs_put_be(at, items[i].key, 6);
         at = gs_put_be(at, items[i].generation, 6);
@@ -97,7 +97,7 @@ compare(const void *a, const void *b)
 gs_err
 confirm_list_read(struct gs_slice text, struct confirm_item *items, size_t *count)
 {
-    uint8_t bytes[APPLY_OBJECTS_MAX * ITEM_BYTES];
+    uint8_t bytes[TRANSACTION_OBJECTS_MAX * ITEM_BYTES];
     ptrdiff_t len = base64_decode(text, BASE64_URL, NULL);
 
     if (len > (ptrdiff_t)sizeof(bytes))

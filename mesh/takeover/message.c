@@ -129,7 +129,7 @@ static void
 code_transaction(struct coder *c, struct gossip_transaction *t)
 {
     CODE_NUMBER(c, t->id, UINT64_MAX);
-    CODE_COUNT(c, t->members, t->count, APPLY_OBJECTS_MAX);
+    CODE_COUNT(c, t->members, t->count, TRANSACTION_OBJECTS_MAX);
     for (size_t i = 0; i < t->count; i++) {
         struct gossip_member *m = writable(&t->members[i]);
 

@@ -26,7 +26,7 @@ static void
 check_sorted(const struct confirm_item *items, size_t count)
 {
     GS_ASSERT(count > 0);
-    GS_ASSERT(count <= APPLY_OBJECTS_MAX);
+    GS_ASSERT(count <= TRANSACTION_OBJECTS_MAX);
     for (size_t i = 0; i < count; i++) {
         GS_ASSERT(items[i].key >> 48 == 0);
         GS_ASSERT(items[i].generation <= CONFIRM_GENERATION_MAX);
@@ -38,7 +38,7 @@ check_sorted(const struct confirm_item *items, size_t count)
 static void
 as_text(struct gs_slice text)
 {
-    struct confirm_item items[APPLY_OBJECTS_MAX], again[APPLY_OBJECTS_MAX];
+    struct confirm_item items[TRANSACTION_OBJECTS_MAX], again[TRANSACTION_OBJECTS_MAX];
     size_t count, count_again;
     struct gs_buf out;
 
@@ -78,11 +78,12 @@ item_of(const uint8_t *bytes)
 static void
 as_items(const uint8_t *data, size_t size)
 {
-    struct confirm_item items[APPLY_OBJECTS_MAX], read[APPLY_OBJECTS_MAX];
+    struct confirm_item items[TRANSACTION_OBJECTS_MAX], read[TRANSACTION_OBJECTS_MAX];
     size_t count = 0, count_read;
     struct gs_buf out;
 
-    for (; count < APPLY_OBJECTS_MAX && size >= ITEM_BYTES; size -= ITEM_BYTES, data += ITEM_BYTES)
+    for (; count < TRANSACTION_OBJECTS_MAX && size >= ITEM_BYTES;
+         size -= ITEM_BYTES, data += ITEM_BYTES)
         items[count++] = item_of(data);
     if (count == 0)
         return;

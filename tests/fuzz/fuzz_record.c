@@ -6,7 +6,7 @@
 
 #include "gossip/wire/wire.h"
 
-static struct gossip_member members[APPLY_OBJECTS_MAX];
+static struct gossip_member members[TRANSACTION_OBJECTS_MAX];
 
 static void
 check_record(struct gs_slice bytes)
@@ -35,13 +35,14 @@ check_members(struct gs_slice bytes)
     size_t count, again;
     struct gs_buf out;
 
-    if (wire_read_members(bytes, members, APPLY_OBJECTS_MAX, &count) != GS_E_OK)
+    if (wire_read_members(bytes, members, TRANSACTION_OBJECTS_MAX, &count) != GS_E_OK)
         return;
-    GS_ASSERT(count <= APPLY_OBJECTS_MAX);
+    GS_ASSERT(count <= TRANSACTION_OBJECTS_MAX);
     gs_buf_init(&out, bytes.len);
     GS_ASSERT(wire_put_members(&out, members, count) == GS_E_OK);
     GS_ASSERT(out.len < bytes.len || gs_slice_eq(gs_buf_slice(&out), bytes));
-    GS_ASSERT(wire_read_members(gs_buf_slice(&out), members, APPLY_OBJECTS_MAX, &again) == GS_E_OK);
+    GS_ASSERT(wire_read_members(gs_buf_slice(&out), members, TRANSACTION_OBJECTS_MAX, &again) ==
+              GS_E_OK);
     GS_ASSERT(again == count);
     gs_buf_fini(&out);
 }

@@ -8,6 +8,7 @@ fuzz_targets = {
     'mux': proxy_dep,
     'yaml': config_dep,
     'affinity': proxy_dep,
+    'backup': mesh_dep,
     'bid': proxy_dep,
     'blame': proxy_dep,
     'cgroup': mesh_dep,

@@ -84,7 +84,7 @@ WRONG = [
     ("GET", "explain?url=", None, 400),
     ("POST", "apply?dryrun=1", b"{}", 400),
     ("POST", "apply", b"\xff\xfe\x00", 422),
-    ("POST", "apply", b"#" * ((1 << 20) + 1), 413),
+    ("POST", "split", b"#" * ((1 << 20) + 1), 413),
     ("POST", "delete", b"", 422),
     ("POST", "split", b'{"service": "tools", "weights": {"v1": 1}}', 422),
     ("POST", "drain", b'{"target": 1}', 422),

@@ -106,9 +106,9 @@ def test_no_file_of_a_folder_is_passed_over(tmp_path):
     (tmp_path / "more").mkdir()
     (tmp_path / "0.yaml").write_bytes(documents(subsets("tools", "v1")))
     assert "more is not read" in cli("analyze", str(tmp_path))[1]
-    for i in range(1024):
+    for i in range(65536):
         (tmp_path / f"{i + 1}.yaml").touch()
-    assert "more than 1024 files" in cli("analyze", str(tmp_path), code=1)[1]
+    assert "more than 65536 files" in cli("analyze", str(tmp_path), code=1)[1]
 
 
 def test_a_command_without_its_node_exits_with_3(tmp_path):

@@ -9,7 +9,7 @@
 #include "tests/sim/scenario.h"
 #include "tests/sim/world.h"
 
-#define OBJECTS APPLY_OBJECTS_MAX
+#define OBJECTS TRANSACTION_OBJECTS_MAX
 #define RELAY_DELAY_MS 3000
 #define CROWD_S 20
 

@@ -39,7 +39,7 @@ reading_init(struct reading *r, const char *text, size_t len)
     gs_problems_init(&r->problems);
     gs_buf_init(&r->found, 1 << 20);
     gs_arena_init(&arena, NULL, 0, 4096);
-    if (tree_parse_yaml(gs_slice(text, len), "f.yaml", &arena, &docs, &r->problems) == GS_E_OK)
+    if (tree_parse_manifests(gs_slice(text, len), "f.yaml", &arena, &docs, &r->problems) == GS_E_OK)
         (void)!manifest_read(&r->m, &docs, &o, &r->problems);
     gs_arena_fini(&arena);
     for (size_t i = 0; i < r->problems.count; i++) {

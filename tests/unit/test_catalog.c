@@ -339,6 +339,33 @@ a_later_version_completes_a_transaction(void **state)
     assert_int_equal(first_weight(w), 60);
 }
 
+/* The first transaction is complete, but the second one, to which it links, lacks an object. */
+static void
+a_ring_of_transactions_becomes_active_together(void **state)
+{
+    const struct deed first = { .generation = 9, .transaction = 77, .transaction_count = 2 };
+    const struct deed second = { .generation = 9, .transaction = 78, .transaction_count = 3 };
+    struct world *w = *state;
+    struct model_member members[4] = {
+        member("DestinationRule/default/web", put_text(w, WEB_DR, first)),
+        member("VirtualService/default/web", put_text(w, WEB_VS("90", "10"), second)),
+        member("DestinationRule/default/last", (struct gs_version){ 1 }),
+    };
+
+    members[3] = members[0];
+    set_web(w);
+    model_on_transaction(w->model, 77, members, 2);
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, DR, "web"), MODEL_PENDING);
+    model_on_transaction(w->model, 78, members + 1, 3);
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, DR, "web"), MODEL_PENDING);
+    put_text(w, DR_HEAD("last") "  host: last\n", second);
+    (void)model_flush(w->model, 1000);
+    assert_int_equal(state_of(w, DR, "web"), MODEL_ACTIVE);
+    assert_int_equal(state_of(w, VS, "web"), MODEL_ACTIVE);
+}
+
 /* An object of the Kubernetes API hides the record with its name, so the model never gets the
  * transaction's version of that object. The transaction must not wait for that version. */
 static void
@@ -691,6 +718,7 @@ main(void)
         TEST(a_node_becomes_ready_despite_a_record_of_the_wrong_kind),
         TEST(services_do_not_matter_for_pending),
         TEST(a_transaction_becomes_active_together),
+        TEST(a_ring_of_transactions_becomes_active_together),
         TEST(a_later_version_completes_a_transaction),
         TEST(an_object_of_the_api_completes_a_transaction),
         TEST(a_transaction_list_may_arrive_first_or_last),

@@ -15,7 +15,7 @@ version(uint64_t generation, uint64_t hlc, uint8_t writer)
 static void
 a_decoded_list_is_sorted(void **state)
 {
-    struct confirm_item in[APPLY_OBJECTS_MAX], out[APPLY_OBJECTS_MAX];
+    struct confirm_item in[TRANSACTION_OBJECTS_MAX], out[TRANSACTION_OBJECTS_MAX];
     size_t count;
     struct gs_buf text;
 
@@ -48,7 +48,7 @@ invalid_lists_are_rejected(void **state)
     static const char *const junk[] = {
         "", "A", "AAAA", "%", "AAAA=", "A A", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA/"
     };
-    struct confirm_item out[APPLY_OBJECTS_MAX];
+    struct confirm_item out[TRANSACTION_OBJECTS_MAX];
     size_t count;
 
     (void)state;
@@ -59,7 +59,7 @@ invalid_lists_are_rejected(void **state)
 static void
 lists_that_are_too_long_are_rejected(void **state)
 {
-    struct confirm_item out[APPLY_OBJECTS_MAX];
+    struct confirm_item out[TRANSACTION_OBJECTS_MAX];
     struct gs_buf text;
     size_t count;
 

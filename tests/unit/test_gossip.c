@@ -145,6 +145,36 @@ a_transaction_lists_its_members(void **state)
 }
 
 static void
+a_large_write_is_a_ring_of_transactions(void **state GS_UNUSED)
+{
+    static struct gossip_op ops[2 * (TRANSACTION_OBJECTS_MAX - 1) + 1];
+    static struct gossip_put_result results[GS_COUNT(ops)];
+    static char keys[GS_COUNT(ops)][8];
+    struct gossip *g = node_new(0);
+    struct gossip_event ev;
+    size_t at = 0;
+
+    for (size_t i = 0; i < GS_COUNT(ops); i++) {
+        (void)snprintf(keys[i], sizeof(keys[i]), "%zu", i);
+        ops[i] = (struct gossip_op){ KIND, gs_slice_str(keys[i]), GS_SLICE("1"), .born_hlc = i };
+    }
+    assert_int_equal(gossip_put(g, 0, WALL, ops, GS_COUNT(ops), results, NULL), GS_E_OK);
+    assert_int_equal(get(g, "300").born_hlc, 300);
+    while (gossip_next_event(g, &ev)) {
+        if (ev.type != GOSSIP_EVENT_TRANSACTION)
+            continue;
+        assert_int_equal(ev.transaction.id, get(g, keys[at]).transaction);
+        assert_int_equal(ev.transaction.count, get(g, keys[at]).transaction_count);
+        at += ev.transaction.count - 1;
+        assert_true(gs_slice_eq(ev.transaction.members[ev.transaction.count - 1].key,
+                                ops[at % GS_COUNT(ops)].key));
+    }
+    assert_int_equal(at, GS_COUNT(ops));
+    gossip_check(g);
+    gossip_free(g);
+}
+
+static void
 a_transaction_list_is_dropped_with_its_last_member(void **state)
 {
     struct gossip *g = node_new(0);
@@ -406,6 +436,7 @@ main(void)
         cmocka_unit_test(if_version_applies_to_the_whole_transaction),
         cmocka_unit_test(invalid_transactions_change_nothing),
         cmocka_unit_test(a_transaction_lists_its_members),
+        cmocka_unit_test(a_large_write_is_a_ring_of_transactions),
         cmocka_unit_test(a_transaction_list_is_dropped_with_its_last_member),
         cmocka_unit_test(an_obsolete_transaction_list_is_not_stored),
         cmocka_unit_test(a_changed_key_is_queued_once),

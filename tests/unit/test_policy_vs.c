@@ -689,13 +689,11 @@ sizes_are_limited(void **state)
 
     (void)state;
     gs_buf_init(&text, 8u << 20);
+    (void)gs_buf_put_str(&text, "apiVersion: gossamer.dev/v1\nkind: NoteList\nitems:\n");
     for (int i = 0; i <= APPLY_OBJECTS_MAX; i++)
-        (void)gs_buf_printf(&text,
-                            "apiVersion: networking.istio.io/v1\nkind: VirtualService\n"
-                            "metadata: { name: a%d }\nspec: { hosts: [a], http: [{ route: "
-                            "[{ destination: { host: a } }] }] }\n---\n",
-                            i);
-    assert_findings("257 objects", gs_buf_cstr(&text), "1281:1 GS0115 -\n", "at most 256 objects");
+        (void)gs_buf_printf(&text, "- { metadata: { name: a%d }, spec: { text: a } }\n", i);
+    assert_findings("too many objects", gs_buf_cstr(&text), "16388:3 GS0115 -\n",
+                    "at most 16384 objects");
     gs_buf_clear(&text);
     (void)gs_buf_put_str(&text, HEAD);
     for (int i = 0; i <= ROUTE_RULES_MAX; i++)

@@ -521,9 +521,9 @@ static void
 the_size_of_the_store_is_limited(void **state)
 {
     struct gossip *g = node_new(0);
-    struct gossip_op ops[APPLY_OBJECTS_MAX];
-    static char keys[APPLY_OBJECTS_MAX][32];
-    struct gossip_put_result results[APPLY_OBJECTS_MAX];
+    struct gossip_op ops[TRANSACTION_OBJECTS_MAX];
+    static char keys[TRANSACTION_OBJECTS_MAX][32];
+    struct gossip_put_result results[TRANSACTION_OBJECTS_MAX];
     struct gossip *peer = node_new(1);
     struct gossip_record theirs;
     enum gossip_merged outcome;
@@ -532,12 +532,12 @@ the_size_of_the_store_is_limited(void **state)
     gs_err e = GS_E_OK;
 
     (void)state;
-    for (int batch = 0; e == GS_E_OK && batch <= RECORDS_MAX / APPLY_OBJECTS_MAX; batch++) {
-        for (int i = 0; i < APPLY_OBJECTS_MAX; i++) {
+    for (int batch = 0; e == GS_E_OK && batch <= RECORDS_MAX / TRANSACTION_OBJECTS_MAX; batch++) {
+        for (int i = 0; i < TRANSACTION_OBJECTS_MAX; i++) {
             (void)snprintf(keys[i], sizeof(keys[i]), "%d.%d", batch, i);
             ops[i] = (struct gossip_op){ KIND, gs_slice_str(keys[i]), GS_SLICE("v"), false, NULL };
         }
-        e = gossip_put(g, 0, WALL, ops, APPLY_OBJECTS_MAX, results, &why);
+        e = gossip_put(g, 0, WALL, ops, TRANSACTION_OBJECTS_MAX, results, &why);
     }
     assert_int_equal(e, GS_E_LIMIT);
     assert_non_null(strstr(why.text, "16384"));

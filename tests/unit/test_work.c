@@ -213,12 +213,13 @@ one_apply_has_one_budget_for_regexes(void **state GS_UNUSED)
     struct reading r;
 
     begin(&r);
-    add_routes(&r, APPLY_OBJECTS_MAX, rules_with(20, 1, "/api/v[0-9]+/users/[a-z0-9-]{1,36}/.*"));
+    add_routes(&r, TRANSACTION_OBJECTS_MAX,
+               rules_with(20, 1, "/api/v[0-9]+/users/[a-z0-9-]{1,36}/.*"));
     assert_int_equal(r.problems.errors, 0);
     reading_fini(&r);
 
     begin(&r);
-    add_routes(&r, APPLY_OBJECTS_MAX, rules_with(1, 8, "(a?){500}"));
+    add_routes(&r, TRANSACTION_OBJECTS_MAX, rules_with(1, 8, "(a?){500}"));
     assert_refused(&r, "apply fewer objects", "spec.http[0].match[");
     assert_in_range(compiles, 1, APPLY_REGEX_STATES_MAX / 500);
     reading_fini(&r);
@@ -349,7 +350,7 @@ a_large_ordinary_change_is_within_the_budgets(void **state)
     GS_ARENA_LOCAL(a, 4096);
 
     begin(&r);
-    for (size_t i = 0; i < APPLY_OBJECTS_MAX / 3; i++) {
+    for (size_t i = 0; i < TRANSACTION_OBJECTS_MAX / 3; i++) {
         const char *name = TEXT("s%zu-", i);
         const char *to = many(4, TEXT("{destination: {host: s%zu, subset: v#}, weight: 25}", i));
         const char *split =

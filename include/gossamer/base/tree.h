@@ -51,3 +51,7 @@ struct tree_docs {
  * Copies the text. */
 gs_err tree_parse_yaml(struct gs_slice text, const char *file, struct gs_arena *arena,
                        struct tree_docs *out, struct gs_problems *problems) GS_MUST_CHECK;
+/* Like tree_parse_yaml(), for manifests, which may be those of a whole mesh. The caller limits the
+ * size of the text, and the limits of values and aliases grow with it. */
+gs_err tree_parse_manifests(struct gs_slice text, const char *file, struct gs_arena *arena,
+                            struct tree_docs *out, struct gs_problems *problems) GS_MUST_CHECK;

@@ -2,12 +2,18 @@
 #pragma once
 
 /* ---- admin API ---- */
-#define ADMIN_BODY_MAX (1u << 20) /* bytes of a request's body, such as one `gossamer apply` */
+#define ADMIN_BODY_MAX (1u << 20) /* bytes of a request's body */
 #define ADMIN_CONNECTIONS_MAX 64  /* connections per listener of the admin API */
 /* Requests of viewers that a node works on at once. Further ones wait, and so does a preview while
  * another viewer's preview runs. */
 #define VIEWER_CALLS_MAX 8
-#define APPLY_OBJECTS_MAX 256 /* objects in one `gossamer apply` */
+#define BACKUP_BYTES_MAX (512u << 20) /* the file of `gossamer backup` */
+/* The files of an operator's `gossamer apply`. A viewer's preview has only ADMIN_BODY_MAX. */
+#define APPLY_BYTES_MAX (128u << 20)
+#define APPLY_OBJECTS_MAX 16384 /* objects in one `gossamer apply`; no mesh holds more */
+#define VIEWER_OBJECTS_MAX 256  /* objects in a viewer's preview */
+/* Objects in one transaction of gossip. A larger change is a ring of transactions. */
+#define TRANSACTION_OBJECTS_MAX 256
 /* The memory for the objects of one `gossamer apply`, with their aliases expanded. */
 #define APPLY_MEMORY_MAX (64u << 20)
 /* The work that one analysis may spend on comparing the matches of routes, in steps of a regex.
@@ -21,6 +27,9 @@
 #define JOURNAL_INVITE_MAX 256 /* How many of those events the nodes of one invite may have. */
 
 /* ---- the work of one apply or preview, during which the control thread does nothing else ---- */
+/* Files beyond ADMIN_BODY_MAX get this many times the memory, the values and the states. A change
+ * beyond VIEWER_OBJECTS_MAX gets this many times the steps. */
+#define APPLY_BULK_FACTOR 8
 /* Values in all files of one `gossamer apply`, with their aliases expanded. */
 #define APPLY_VALUES_MAX 1000000
 /* States of all regular expressions of one `gossamer apply`. Each expression counts 16 more, and a

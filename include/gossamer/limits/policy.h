@@ -11,7 +11,7 @@
 #define TREE_ALIASES_MAX 1000 /* uses of YAML aliases */
 #define TREE_TEXT_MAX (1u << 20)      /* bytes of one file */
 #define TREE_RESPONSE_MAX (64u << 20) /* bytes of an admin API response, which may list the mesh */
-#define TREE_DOCS_MAX 1024            /* YAML documents in one file */
+#define TREE_DOCS_MAX 65536           /* YAML documents in one file */
 
 /* ---- policy objects and other record values (mesh/model/records/fields.def) ---- */
 #define PACK_DEPTH_MAX 14      /* nesting of a record's value */

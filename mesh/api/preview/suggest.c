@@ -674,11 +674,6 @@ put_notes(struct suggestion *s, struct json_out *j)
                                  "Missing: %" PRIu64 " kinds of calls that are beyond a limit, or "
                                  "that a limited node reports about others. Ask for one service.",
                                  s->seen->left_out));
-    if (s->objects > APPLY_OBJECTS_MAX)
-        json_str(
-            j, gs_arena_printf(&s->arena,
-                               "One apply takes only %d objects. Ask for one namespace at a time.",
-                               APPLY_OBJECTS_MAX));
     json_arr_end(j);
 }
 

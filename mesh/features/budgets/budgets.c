@@ -818,6 +818,16 @@ budgets_load(void *self, struct gs_slice bytes, bool is_saved)
     arm_once(b, &b->sweep, SWEEP_MS);
 }
 
+void
+budgets_import(struct budgets *b, struct gs_slice bytes)
+{
+    spending_import(b->node->spending, bytes, b->node->loop->now_ms);
+    budgets_keep(b);
+    keepers_hurry(&b->keepers);
+    arm_once(b, &b->save, 0);
+    arm_once(b, &b->sweep, SWEEP_MS);
+}
+
 /* A share is what one process has charged to one account of a budget. After a restart, gossip does
  * not restore the records of this node's former process, so their shares are only in our memory.
  * This publishes those shares again at once. */

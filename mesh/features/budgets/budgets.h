@@ -99,3 +99,5 @@ budgets_amount_text(const struct rate_limit *l, uint64_t n, char out[static MONE
 /* Publishes the shares (what one process has charged to one account) that no other gossip record
  * has, for example after a budget was reset. */
 void budgets_keep(struct budgets *b);
+/* Merges the shares of a backup (spending_export()), and passes them on. */
+void budgets_import(struct budgets *b, struct gs_slice bytes);

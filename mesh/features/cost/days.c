@@ -513,6 +513,20 @@ days_put_blocks(struct days *d, uint64_t day, struct gs_buf *out)
         (void)gs_buf_put_slice(out, gs_buf_slice(&bytes));
 }
 
+void
+days_put_all(struct days *d, struct gs_buf *out, struct gs_why *error)
+{
+    list_once(d);
+    GS_VEC_EACH(const struct day, day, &d->stored) {
+        GS_BUF_LOCAL(bytes, FILE_BYTES_MAX);
+        struct block b;
+
+        (void)read_day(d, day->number, &bytes, error);
+        for (struct gs_slice rest = gs_buf_slice(&bytes); block_next(&rest, &b);)
+            block_put(&b, out);
+    }
+}
+
 /* ---- start and end ---- */
 
 struct days *

@@ -71,3 +71,5 @@ void days_put_digests(struct days *d, struct gs_buf *out);
  * out. */
 void days_put_differing(struct days *d, struct gs_slice digests, struct gs_buf *out);
 void days_put_blocks(struct days *d, uint64_t day, struct gs_buf *out);
+/* Writes the undamaged blocks of all days. Sets *error if a file cannot be read. */
+void days_put_all(struct days *d, struct gs_buf *out, struct gs_why *error);

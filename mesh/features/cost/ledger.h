@@ -122,6 +122,7 @@ struct ledger_job { /* all work on the disk is such a job */
     struct gs_buf finer;                 /* for update.finer */
     bool is_early;                       /* the question did not wait for the end of the round */
     struct admin_call *admin;
+    void *arg; /* for run() and done() */
     /* The job has no question. It reports to the node `leaver` whether we have its days. */
     bool is_copy, has_copied;
     struct gs_id leaver;

@@ -14,6 +14,7 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
+#include "mesh/model/records/security.h"
 
 #define LOOKUP_STEPS 10 /* for a search in a hash table, or for a host's canonical name */
 
@@ -23,6 +24,7 @@ analyze_init(struct analyze_set *s, const struct model *m)
     *s = (struct analyze_set){ .m = m };
     gs_arena_init(&s->arena, NULL, 0, 4096);
     gs_map_init(&s->by_host, 0);
+    gs_map_init(&s->by_destination, 0);
     s->match_budget = gs_arena_alloc(&s->arena, sizeof(*s->match_budget));
     *s->match_budget = ANALYZE_STEPS_MAX;
 }
@@ -32,6 +34,9 @@ analyze_fini(struct analyze_set *s)
 {
     gs_free(s->items);
     gs_map_fini(&s->by_host);
+    gs_map_fini(&s->by_destination);
+    for (size_t i = 0; i < ANALYZE_GROUPS; i++)
+        gs_free(s->groups[i].items);
     gs_arena_fini(&s->arena);
     *s = (struct analyze_set){ 0 };
 }
@@ -101,14 +106,16 @@ key_of(struct gs_slice host)
 }
 
 static void
-index_last(struct analyze_set *s, struct gs_slice host)
+index_host(struct analyze_set *s, struct gs_map *index, struct gs_slice host)
 {
-    struct indexes *of = gs_map_find(&s->by_host, key_of(host));
+    struct indexes *of = gs_map_find(index, key_of(host));
 
     if (!of) {
         of = gs_arena_zalloc(&s->arena, sizeof(*of));
-        (void)gs_map_put(&s->by_host, key_of(host), of);
+        (void)gs_map_put(index, key_of(host), of);
     }
+    if (of->count > 0 && of->items[of->count - 1] == s->count - 1)
+        return;
     /* The array's capacity is not stored. It grows whenever the count reaches a power of two. */
     if ((of->count & (of->count - 1)) == 0) {
         size_t *more = gs_arena_alloc(&s->arena, (2 * of->count + 1) * sizeof(*more));
@@ -118,13 +125,61 @@ index_last(struct analyze_set *s, struct gs_slice host)
     of->items[of->count++] = s->count - 1;
 }
 
-size_t
-analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at)
+static void
+index_mirrors(struct analyze_set *s, const struct policy_object *o)
 {
-    const struct indexes *of = gs_map_find(&s->by_host, key_of(host));
+    const struct vs_rule *rule;
+    const struct vs_mirror *m;
+    char text[HOST_TEXT];
+
+    for (size_t i = 0; (rule = vs_rule_at(&o->vs, i)); i++) {
+        for (size_t k = 0; (m = vs_mirror_at(rule, k)); k++)
+            index_host(s, &s->by_destination,
+                       gs_arena_copy(&s->arena, host_canonical(m->to.host.text, o->ns, text)));
+    }
+}
+
+static void
+index_last(struct analyze_set *s)
+{
+    const struct analyze_object *a = &s->items[s->count - 1];
+    size_t targets;
+
+    for (size_t i = 0; i < a->host_count; i++)
+        index_host(s, i < a->own_count ? &s->by_host : &s->by_destination, a->hosts[i]);
+    if (a->o->kind == POLICY_VIRTUAL_SERVICE)
+        index_mirrors(s, a->o);
+    *GS_VEC_PUSH(&s->groups[ANALYZE_ALL]) = s->count - 1;
+    if (a->o->kind == POLICY_SERVICE_ENTRY)
+        *GS_VEC_PUSH(&s->groups[ANALYZE_ENTRIES]) = s->count - 1;
+    if (a->o->kind == POLICY_REQUEST_AUTHENTICATION)
+        *GS_VEC_PUSH(&s->groups[ANALYZE_ISSUERS]) = s->count - 1;
+    if (a->o->kind != POLICY_AUTHORIZATION)
+        return;
+    (void)security_targets(&a->o->authz, &targets);
+    *GS_VEC_PUSH(&s->groups[targets > 0 ? ANALYZE_WITH_TARGETS : ANALYZE_NO_TARGETS]) =
+        s->count - 1;
+}
+
+static size_t
+next_in(const struct analyze_set *s, const struct gs_map *index, struct gs_slice host, size_t at)
+{
+    const struct indexes *of = gs_map_find(index, key_of(host));
     size_t found = of ? GS_VEC_LOWER_BOUND(of, i, *i < at) : 0;
 
     return analyze_spend(s, LOOKUP_STEPS) && of && found < of->count ? of->items[found] : s->count;
+}
+
+size_t
+analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at)
+{
+    return next_in(s, &s->by_host, host, at);
+}
+
+size_t
+analyze_next_to(const struct analyze_set *s, struct gs_slice host, size_t at)
+{
+    return next_in(s, &s->by_destination, host, at);
 }
 
 size_t
@@ -155,8 +210,7 @@ add(struct analyze_set *s, const struct policy_object *o, const struct object_ve
     at->hosts = v ? v->hosts : object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
     at->own_count = o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count;
-    for (size_t i = 0; i < at->own_count; i++)
-        index_last(s, at->hosts[i]);
+    index_last(s);
 }
 
 void
@@ -179,8 +233,7 @@ void
 analyze_add_copy(struct analyze_set *s, const struct analyze_object *a)
 {
     *GS_VEC_PUSH(s) = *a;
-    for (size_t i = 0; i < a->own_count; i++)
-        index_last(s, a->hosts[i]);
+    index_last(s);
 }
 
 void
@@ -280,10 +333,10 @@ has_entry(const struct analyze_set *s, struct gs_slice canonical)
 {
     char text[HOST_TEXT];
 
-    for (size_t i = 0; i < s->count && analyze_spend(s, 1); i++) {
-        const struct policy_object *o = s->items[i].o;
+    for (size_t i = 0; i < s->groups[ANALYZE_ENTRIES].count && analyze_spend(s, 1); i++) {
+        const struct policy_object *o = s->items[s->groups[ANALYZE_ENTRIES].items[i]].o;
 
-        for (size_t h = 0; o->kind == POLICY_SERVICE_ENTRY && h < o->entry.hosts.count; h++) {
+        for (size_t h = 0; h < o->entry.hosts.count; h++) {
             (void)analyze_spend(s, LOOKUP_STEPS);
             if (gs_slice_eq(host_canonical(o->entry.hosts.items[h].text, o->ns, text), canonical))
                 return true;

@@ -35,11 +35,22 @@ struct analyze_work {
     size_t count, errors, warnings, dropped; /* of `problems`, when the steps ran out */
 };
 
+enum analyze_group {                  /* the objects that checks search for each other object */
+                     ANALYZE_ENTRIES, /* ServiceEntries */
+                     ANALYZE_ISSUERS, /* RequestAuthentications */
+                     ANALYZE_WITH_TARGETS, /* AuthorizationPolicies with targets */
+                     ANALYZE_NO_TARGETS,   /* the other AuthorizationPolicies */
+                     ANALYZE_ALL,
+                     ANALYZE_GROUPS
+};
+
 struct analyze_set {
     struct gs_arena arena;
     struct analyze_object *items;
     size_t count, cap;
-    struct gs_map by_host; /* for analyze_next_of() */
+    struct gs_map by_host;                 /* for analyze_next_of() */
+    struct gs_map by_destination;          /* for analyze_next_to() */
+    GS_VEC(size_t) groups[ANALYZE_GROUPS]; /* positions in `items` */
     const struct model *m; /* has the services and namespaces; NULL: there is no node */
     /* The set is the node's stored policy, with no proposed change applied to it. */
     bool is_stored;
@@ -93,6 +104,9 @@ size_t analyze_visit_next(const struct analyze_set *s, struct gs_slice host, siz
 #define ANALYZE_EACH_OF(i, s, host)                                                                \
     for (size_t i = analyze_visit_next(s, host, 0); i < (s)->count;                                \
          i = analyze_visit_next(s, host, i + 1))
+
+/* Like analyze_next_of(), for the VirtualServices that send or mirror requests to this host. */
+size_t analyze_next_to(const struct analyze_set *s, struct gs_slice host, size_t at);
 
 /* Is it a DestinationRule for this canonical host? */
 bool analyze_is_rule_of(const struct analyze_object *a, struct gs_slice host);

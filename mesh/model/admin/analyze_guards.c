@@ -140,9 +140,8 @@ check_guard(const struct analyze_set *s, struct reader *r, const struct policy_o
     GS_EACH(const struct az_target, target, targets, count) {
         struct gs_slice host = host_canonical(target->name.text, guard->ns, text);
 
-        if (!analyze_spend(s, s->count))
-            return;
-        GS_VEC_EACH(const struct analyze_object, route, s) {
+        for (size_t at = 0; (at = analyze_next_of(s, host, at)) < s->count; at++) {
+            const struct analyze_object *route = &s->items[at];
             struct route_shares backends;
             GS_ARENA_LOCAL(a, 1024);
 

@@ -565,7 +565,9 @@ check_layers(const struct analyze_set *s, struct reader *r, const struct analyze
 {
     bool is_outer = count_targets(a->o) > 0;
 
-    GS_VEC_EACH(const struct analyze_object, b, s) {
+    GS_VEC_EACH(const size_t, at,
+                &s->groups[is_outer ? ANALYZE_NO_TARGETS : ANALYZE_WITH_TARGETS]) {
+        const struct analyze_object *b = &s->items[*at];
         const struct policy_object *outer = is_outer ? a->o : b->o, *inner = is_outer ? b->o : a->o;
         const struct az_target *target;
         bool is_known; /* the operator has had the warning */
@@ -645,12 +647,14 @@ analyze_claim_headers(const struct analyze_set *s, struct reader *r, const struc
 {
     bool verifies = a->o->kind == POLICY_REQUEST_AUTHENTICATION;
 
-    for (const struct analyze_object *b = s->items; s->m && b < s->items + s->count; b++) {
-        const struct analyze_object *maker = verifies ? a : b, *user = verifies ? b : a;
+    if (!s->m)
+        return;
+    GS_VEC_EACH(const size_t, at, &s->groups[verifies ? ANALYZE_ALL : ANALYZE_ISSUERS]) {
+        const struct analyze_object *b = &s->items[*at], *maker = verifies ? a : b,
+                                    *user = verifies ? b : a;
         const struct policy_text *header;
 
-        if (maker->o->kind != POLICY_REQUEST_AUTHENTICATION || user->host_count == 0 ||
-            (verifies && user->report))
+        if (user->host_count == 0 || (verifies && user->report))
             continue;
         for (size_t i = 0; (header = security_claim_header(&maker->o->authn, i)); i++) {
             struct header_use use = { header->text };

@@ -108,10 +108,12 @@ routes_to(const struct analyze_object *a, struct gs_slice host, struct gs_slice 
 static bool
 gets_requests(const struct analyze_set *s, struct gs_slice host, struct gs_slice subset)
 {
-    for (const struct analyze_object *a = s->items; a < s->items + s->count; a++) {
+    for (size_t at = 0; (at = analyze_next_to(s, host, at)) < s->count; at++) {
+        const struct analyze_object *a = &s->items[at];
+
         if (!analyze_spend(s, 1 + a->host_count + a->steps))
             break;
-        if (a->o->kind == POLICY_VIRTUAL_SERVICE && routes_to(a, host, subset))
+        if (routes_to(a, host, subset))
             return true;
     }
     return false;

@@ -8,16 +8,11 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/model/admin/analyze.h"
+#include "mesh/model/admin/change_index.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/model/admin/shares.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/kinds.h"
-
-static bool
-same(const struct model_object *o, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
-{
-    return o->kind == kind && gs_slice_eq(o->ns, ns) && gs_slice_eq(o->name, name);
-}
 
 static struct model_object
 name_of(const struct object *o)
@@ -25,28 +20,33 @@ name_of(const struct object *o)
     return (struct model_object){ .kind = o->kind, .ns = o->ns, .name = o->name };
 }
 
-static const struct policy_object *
-replacement(const struct model_change *c, const struct model_object *o)
+static const struct change_entry *
+find_named(const struct change_index *x, const struct model_object *o)
 {
-    for (size_t i = 0; i < c->object_count; i++) {
-        if (same(o, c->objects[i]->kind, c->objects[i]->ns, c->objects[i]->name))
-            return c->objects[i];
-    }
-    return NULL;
+    return change_index_find(x, (struct model_key){ o->kind, o->ns, o->name });
+}
+
+static const struct policy_object *
+replacement(const struct change_index *x, const struct model_object *o)
+{
+    const struct change_entry *e = find_named(x, o);
+
+    return e ? e->written : NULL;
 }
 
 static bool
-is_deleted(const struct model_change *c, const struct model_object *o)
+is_deleted(const struct change_index *x, const struct model_object *o)
 {
-    return GS_ANY(i, c->delete_count,
-                  same(o, c->deletes[i].kind, c->deletes[i].ns, c->deletes[i].name));
+    const struct change_entry *e = find_named(x, o);
+
+    return e && !e->written;
 }
 
 /* Fills one set with all objects as they are, and one as they would be after the transaction.
  * Changed ones keep their creation time. */
 static void
-fill_sets(const struct model *m, const struct model_change *c, struct analyze_set *before,
-          struct analyze_set *after)
+fill_sets(const struct model *m, const struct model_change *c, const struct change_index *x,
+          struct analyze_set *before, struct analyze_set *after)
 {
     struct model_object o;
 
@@ -58,14 +58,14 @@ fill_sets(const struct model *m, const struct model_change *c, struct analyze_se
         if (!object_exists(stored))
             continue;
         o = name_of(stored);
-        now = replacement(c, &o);
+        now = replacement(x, &o);
         if (now)
             object_view(stored, &o);
         analyze_add_object(before, stored);
-        if (is_deleted(c, &o))
+        if (is_deleted(x, &o))
             continue;
         if (now)
-            analyze_add(after, now, o.born_hlc, true);
+            analyze_add(after, now, now->born_hlc ?: o.born_hlc, true);
         else if (before->count > old)
             analyze_add_copy(after, &before->items[old]);
         if (before->count > old && after->count > new) /* a set omits objects without effect */
@@ -73,7 +73,7 @@ fill_sets(const struct model *m, const struct model_change *c, struct analyze_se
     }
     for (size_t i = 0; i < c->object_count; i++) {
         if (!model_find_object(m, c->objects[i]->kind, c->objects[i]->ns, c->objects[i]->name, &o))
-            analyze_add(after, c->objects[i], UINT64_MAX, true);
+            analyze_add(after, c->objects[i], c->objects[i]->born_hlc ?: UINT64_MAX, true);
     }
 }
 
@@ -422,13 +422,13 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
 }
 
 static void
-check_deleted_routes(const struct model_change *c, const struct analyze_set *before,
+check_deleted_routes(const struct change_index *x, const struct analyze_set *before,
                      const struct analyze_set *after, struct gs_problems *problems)
 {
     GS_VEC_EACH(const struct analyze_object, a, before) {
         const struct model_object o = { .kind = a->o->kind, .ns = a->o->ns, .name = a->o->name };
 
-        if (policy_kind_is_route(o.kind) && is_deleted(c, &o))
+        if (policy_kind_is_route(o.kind) && is_deleted(x, &o))
             shares_warn_unrouted(before, after, a, problems);
     }
 }
@@ -459,11 +459,11 @@ preview(const struct model *m, const struct policy_object *p)
 }
 
 static void
-report_refused(const struct model_change *c, const struct capacity_claim *claim,
+report_refused(const struct change_index *x, const struct capacity_claim *claim,
                struct gs_problems *problems)
 {
     struct model_object o = name_of(claim->o);
-    const struct policy_object *p = replacement(c, &o);
+    const struct policy_object *p = replacement(x, &o);
     struct policy_place at = p ? p->place : (struct policy_place){ .line = 0 };
 
     if (!p && (claim->v->rejected || claim->rank != CLAIM_TRUSTED))
@@ -492,7 +492,8 @@ report_quarantined(const struct policy_object *p, struct gs_problems *problems)
 /* Refuses a change after which not all objects would fit into the limits of capacity.c. --force
  * does not override this, because every node would reject the object. */
 static void
-check_capacity(const struct model *m, const struct model_change *c, struct gs_problems *problems)
+check_capacity(const struct model *m, const struct model_change *c, const struct change_index *x,
+               struct gs_problems *problems)
 {
     struct capacity_claims claims = { .catalog = &m->catalog };
     struct object_version **previews = gs_calloc(c->object_count, sizeof(struct object_version *));
@@ -501,7 +502,7 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
     GS_VEC_EACH_POINTER(struct object, o, &m->objects) {
         struct model_object name = name_of(o);
 
-        if (o->latest && !replacement(c, &name) && !is_deleted(c, &name))
+        if (o->latest && !find_named(x, &name))
             capacity_add(&claims, o, o->latest, false);
     }
     for (size_t i = 0; i < c->object_count; i++) {
@@ -516,7 +517,7 @@ check_capacity(const struct model *m, const struct model_change *c, struct gs_pr
     (void)capacity_decide(&claims);
     for (size_t i = 0; i < claims.count; i++) {
         if (claims.items[i].refused)
-            report_refused(c, &claims.items[i], problems);
+            report_refused(x, &claims.items[i], problems);
     }
     for (size_t i = 0; i < c->object_count; i++)
         object_version_unref(previews[i]);
@@ -530,23 +531,24 @@ check_change(const struct model *m, const struct model_change *c,
              const struct model_change *written, struct gs_problems *problems)
 {
     size_t errors = problems->errors;
-    struct analyze_work work = { APPLY_CHECK_STEPS_MAX, problems };
+    struct analyze_work work = { APPLY_CHECK_STEPS_MAX * change_factor(c), problems };
+    struct change_index index GS_CLEANUP(change_index_fini) = change_index_of(c);
     struct analyze_set before, after;
     size_t missing = check_deletes(m, c, problems);
 
     if (c->object_count > 0) /* deleting is always possible */
-        check_capacity(m, c, problems);
+        check_capacity(m, c, &index, problems);
     rollout_check_change(m, c, problems);
     analyze_init(&before, m);
     analyze_init(&after, m);
     after.is_forced = c->force;
     before.work = after.work = &work;
-    fill_sets(m, c, &before, &after);
+    fill_sets(m, c, &index, &before, &after);
     if (may_change_subsets(c))
         check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
-    check_deleted_routes(c, &before, &after, problems);
+    check_deleted_routes(&index, &before, &after, problems);
     if (written)
         rollout_warn_of_ends(&before, &after, written, problems);
     analyze_run(&after, problems);

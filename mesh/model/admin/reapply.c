@@ -7,6 +7,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/api.h>
 
+#include "mesh/model/admin/change_index.h"
 #include "mesh/model/admin/sets.h"
 #include "mesh/model/admin/shares.h"
 #include "mesh/model/admin/split.h"
@@ -17,6 +18,7 @@ struct planning {
     const struct model *m;
     struct gs_arena *arena;
     const struct model_change *given;
+    struct change_index index;       /* of `given` */
     struct object_index subsets;     /* the DestinationRules after the change */
     struct override_table table;     /* the splits after the change */
     GS_VEC(struct model_key) edited; /* the WeightOverrides whose splits have changed */
@@ -28,25 +30,11 @@ is_key_of(struct model_key k, enum policy_kind kind, struct gs_slice ns, struct 
     return k.kind == kind && gs_slice_eq(k.ns, ns) && gs_slice_eq(k.name, name);
 }
 
-static const struct policy_object *
-find_written(const struct model_change *c, struct model_key k)
-{
-    for (size_t i = 0; i < c->object_count; i++) {
-        if (is_key_of(k, c->objects[i]->kind, c->objects[i]->ns, c->objects[i]->name))
-            return c->objects[i];
-    }
-    return NULL;
-}
-
 /* Does the change write or delete the object? */
 static bool
-is_named(const struct model_change *c, struct model_key k)
+is_named(const struct planning *p, struct model_key k)
 {
-    GS_EACH(const struct model_key, d, c->deletes, c->delete_count) {
-        if (is_key_of(k, d->kind, d->ns, d->name))
-            return true;
-    }
-    return find_written(c, k) != NULL;
+    return change_index_find(&p->index, k) != NULL;
 }
 
 static struct model_key
@@ -72,7 +60,9 @@ add_written_rule(struct planning *p, const struct policy_object *rule)
     struct object *o = gs_arena_zalloc(p->arena, sizeof(*o));
 
     v->object = (struct policy_object *)(uintptr_t)rule;
-    v->born_hlc = stored && stored->active ? stored->active->born_hlc : UINT64_MAX;
+    v->born_hlc = rule->born_hlc
+                      ?: stored && stored->active ? stored->active->born_hlc
+                                                  : UINT64_MAX;
     v->hosts = object_hosts(rule, p->arena, &v->host_count);
     *o = (struct object){ .kind = rule->kind,
                           .ns = rule->ns,
@@ -88,8 +78,8 @@ find_namesake(const struct planning *p, struct gs_slice ns, struct gs_slice name
     struct model_key route = { .ns = ns, .name = name };
 
     route.kind = http_route_override_target(&route.name);
-    return is_named(p->given, route) ? find_written(p->given, route)
-                                     : overrides_namesake(&p->m->objects, ns, name);
+    return is_named(p, route) ? change_index_find(&p->index, route)->written
+                              : overrides_namesake(&p->m->objects, ns, name);
 }
 
 /* `steps` limits the work, as in struct override_table. */
@@ -99,11 +89,11 @@ planning_init(struct planning *p, const struct model *m, const struct model_chan
 {
     const struct override_table *stored = &m->objects.overrides.table;
 
-    *p = (struct planning){ .m = m, .arena = a, .given = c };
+    *p = (struct planning){ .m = m, .arena = a, .given = c, .index = change_index_of(c) };
     p->table = (struct override_table){ &p->subsets, stored->catalog, stored->keeps_destinations,
                                         .steps = steps };
     GS_VEC_EACH(const struct object_host, h, &m->objects.destination_rules) {
-        if (!is_named(c, key_of(h->o)))
+        if (!is_named(p, key_of(h->o)))
             *GS_VEC_PUSH(&p->subsets) = *h;
     }
     for (size_t i = 0; i < c->object_count; i++) {
@@ -112,7 +102,7 @@ planning_init(struct planning *p, const struct model *m, const struct model_chan
     }
     objects_sort_index(&p->subsets);
     GS_VEC_EACH(const struct override_entry, e, stored) {
-        if (!is_named(c, override_key(e)))
+        if (!is_named(p, override_key(e)))
             *GS_VEC_PUSH(&p->table) = *e;
     }
     for (size_t i = 0; i < c->object_count; i++) {
@@ -127,6 +117,7 @@ planning_init(struct planning *p, const struct model *m, const struct model_chan
 static void
 planning_fini(struct planning *p)
 {
+    change_index_fini(&p->index);
     gs_free(p->subsets.items);
     gs_free(p->table.items);
     gs_free(p->edited.items);
@@ -135,7 +126,7 @@ planning_fini(struct planning *p)
 static void
 note_edited(struct planning *p, struct model_key k)
 {
-    if (!is_named(p->given, k) &&
+    if (!is_named(p, k) &&
         !GS_ANY(i, p->edited.count, is_key_of(p->edited.items[i], k.kind, k.ns, k.name)))
         *GS_VEC_PUSH(&p->edited) = k;
 }
@@ -372,7 +363,7 @@ list_routes(const struct planning *p, struct routes *out)
             if (!m->entry)
                 *GS_VEC_PUSH(&out->subjects) = m->subject;
         }
-        if (!is_named(p->given, key_of(o)))
+        if (!is_named(p, key_of(o)))
             add_route(p, own, out);
     }
     GS_VEC_SORT(&out->subjects, compare_subjects);
@@ -466,7 +457,7 @@ may_keep_split(const struct planning *p, const struct policy_object *file, struc
 {
     return !policy_annotation(file, SPLIT_APPLIED_WEIGHTS) &&
            !policy_annotation(file, SET_GENERATED) && !split_why_no_override(file) &&
-           !is_named(p->given, key);
+           !is_named(p, key);
 }
 
 /* Reports the last rule of the file that takes the place of the split e, if there is one. `before`
@@ -639,7 +630,7 @@ warn_of_edited_routes(const struct planning *p, struct gs_problems *problems)
         struct override_matches was, is;
         size_t i;
 
-        if (!own || o->kind != POLICY_VIRTUAL_SERVICE || is_named(p->given, key_of(o)) ||
+        if (!own || o->kind != POLICY_VIRTUAL_SERVICE || is_named(p, key_of(o)) ||
             !(policy_annotation(own, SET_GENERATED) ||
               policy_annotation(own, SPLIT_APPLIED_WEIGHTS)))
             continue;
@@ -719,7 +710,7 @@ reapply_plan(const struct model *m, struct model_change *c, bool is_deliberate,
              struct model_change *in_effect, struct gs_arena *a, struct gs_problems *problems)
 {
     const struct model_change given = *c;
-    uint64_t steps = APPLY_OVERRIDE_STEPS_MAX;
+    uint64_t steps = APPLY_OVERRIDE_STEPS_MAX * change_factor(c);
     struct routes routes = { NULL };
     struct planning p;
 

@@ -630,7 +630,7 @@ is_in_the_way(const struct model *m, const struct policy_object *o, struct gs_ar
 
 /* Checks the new Rollouts of a change. If the change also has routes or subsets, a Rollout is
  * checked fully only later, when these are in effect. Until the Rollout can start, it is
- * pending. */
+ * pending. A restored Rollout is not new. */
 void
 rollout_check_change(const struct model *m, const struct model_change *c,
                      struct gs_problems *problems)
@@ -641,7 +641,7 @@ rollout_check_change(const struct model *m, const struct model_change *c,
         const struct policy_object *o = c->objects[i];
         struct start s = { m, o, .arena = &a, .problems = problems };
 
-        if (o->kind != POLICY_ROLLOUT || is_same_run(m, o))
+        if (o->kind != POLICY_ROLLOUT || o->born_hlc != 0 || is_same_run(m, o))
             continue;
         warn_of_lasting_labels(&s, c);
         if (follows_another(m, c, i) || is_in_the_way(m, o, &a)) {

@@ -104,12 +104,8 @@ sets_check_moves(const struct model *m, const struct model_change *c, struct gs_
 static bool
 is_in_files(const struct manifest *files, const struct model_object *o)
 {
-    for (size_t i = 0; i < files->count; i++) {
-        const struct policy_object *p = files->objects[i];
-
-        if (p->kind == o->kind && gs_slice_eq(p->name, o->name) && gs_slice_eq(p->ns, o->ns))
-            return true;
-    }
+    if (manifest_find(files, o->kind, o->ns, o->name))
+        return true;
     GS_EACH(const struct manifest_skipped, s, files->skipped, files->skipped_count) {
         if (strcmp(s->kind, policy_kind_name(o->kind)) == 0 &&
             gs_slice_eq(gs_slice_str(s->name), o->name))

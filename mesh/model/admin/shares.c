@@ -176,10 +176,10 @@ has_entry(const struct analyze_set *s, struct gs_slice host)
 {
     char text[HOST_TEXT];
 
-    for (size_t i = 0; i < s->count && analyze_spend(s, 1); i++) {
-        const struct policy_object *o = s->items[i].o;
+    for (size_t i = 0; i < s->groups[ANALYZE_ENTRIES].count && analyze_spend(s, 1); i++) {
+        const struct policy_object *o = s->items[s->groups[ANALYZE_ENTRIES].items[i]].o;
 
-        for (size_t k = 0; o->kind == POLICY_SERVICE_ENTRY && k < o->entry.hosts.count; k++) {
+        for (size_t k = 0; k < o->entry.hosts.count; k++) {
             (void)analyze_spend(s, 10);
             if (host_includes(host_canonical(o->entry.hosts.items[k].text, o->ns, text), host))
                 return true;

@@ -337,6 +337,26 @@ count_arrived(const struct objects *s, const struct transaction *t)
     return n;
 }
 
+struct link {     /* to a transaction */
+    uint64_t id;  /* 0: none */
+    size_t count; /* of its objects */
+};
+
+/* A large change is a ring of transactions, each of which also lists an object that the next one
+ * has written (gossip_put()). Returns that next transaction, if t is in a ring. */
+static struct link
+find_link(const struct objects *s, const struct transaction *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        const struct object *o = objects_find(s, t->members[i].key);
+
+        if (o && o->latest && o->latest->transaction != 0 && o->latest->transaction != t->id &&
+            gs_version_cmp(&o->latest->version, &t->members[i].version) == 0)
+            return (struct link){ o->latest->transaction, o->latest->transaction_count };
+    }
+    return (struct link){ 0 };
+}
+
 /* What has arrived of one transaction. Each of its objects asks for that, and a node that joins
  * gets thousands of them, so it is counted once for all. */
 struct tally {
@@ -344,6 +364,7 @@ struct tally {
     const struct transaction *list; /* NULL if the list of its objects is not known */
     size_t carriers;                /* the objects whose newest version has this id */
     size_t arrived;                 /* count_arrived() of the list; SIZE_MAX until it is needed */
+    struct link next;               /* find_link() of the list; set with `arrived` */
 };
 
 static struct tally *
@@ -391,20 +412,27 @@ end_tallies(struct objects *s)
     gs_arena_fini(&s->tallies.arena);
 }
 
-/* Have all objects of v's transaction arrived? If not, *arrived is set to the number that have. */
+/* Have all objects of v's transaction arrived, and of the others in its ring? If not, *arrived is
+ * set to the number of an incomplete one. */
 static bool
 is_complete(const struct objects *s, const struct object_version *v, size_t *arrived)
 {
-    struct tally *t;
+    struct link at = { v->transaction, v->transaction_count };
 
     gs_pulse_beat();
-    if (v->transaction == 0)
-        return true;
-    t = find_tally(s, v->transaction);
-    if (t->list && t->arrived == SIZE_MAX)
-        t->arrived = count_arrived(s, t->list);
-    *arrived = t->list ? t->arrived : t->carriers;
-    return *arrived >= (t->list ? t->list->count : v->transaction_count);
+    for (size_t i = 0; at.id != 0 && i <= APPLY_OBJECTS_MAX / (TRANSACTION_OBJECTS_MAX - 1); i++) {
+        struct tally *t = find_tally(s, at.id);
+
+        if (t->list && t->arrived == SIZE_MAX) {
+            t->arrived = count_arrived(s, t->list);
+            t->next = find_link(s, t->list);
+        }
+        *arrived = t->list ? t->arrived : t->carriers;
+        if (*arrived < (t->list ? t->list->count : at.count))
+            return false;
+        at = t->next.id != v->transaction ? t->next : (struct link){ 0 };
+    }
+    return true;
 }
 
 static bool

@@ -17,6 +17,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/host.h"
@@ -26,6 +27,28 @@ static uint64_t
 add_text(uint64_t hash, struct gs_slice text)
 {
     return gs_hash(text.len > 0 ? text.ptr : "", text.len, hash);
+}
+
+uint32_t
+progress_owner(struct gs_slice key, uint64_t born_hlc)
+{
+    return (uint32_t)add_text(born_hlc, key);
+}
+
+uint32_t
+progress_owner_of_decision(struct gs_slice name)
+{
+    char digits[ROLLOUT_RUN_TEXT / 2 + 1];
+
+    (void)snprintf(digits, sizeof(digits), "%.*s", GS_SLICE_FMT(name));
+    return (uint32_t)strtoul(digits, NULL, 16);
+}
+
+/* When the decision was made. A restore writes it again, but keeps its creation time. */
+static uint64_t
+made_hlc(const struct object_version *decision)
+{
+    return decision->born_hlc ?: decision->version.hlc;
 }
 
 struct run_base { /* what the ids of all releases of a Rollout are made from */
@@ -43,7 +66,7 @@ base_as(const struct object *o, const struct policy_object *as, const struct gs_
 {
     const struct rollout_spec *spec = &as->rollout;
     bool is_from_cluster = policy_source(as).len > 0;
-    uint64_t object = add_text(is_from_cluster ? 0 : o->active->born_hlc, o->key);
+    uint32_t object = progress_owner(o->key, is_from_cluster ? 0 : o->active->born_hlc);
     uint64_t hash = add_text(spec->step_time.ms, spec->host.text);
     bool has_trigger = run && (is_from_cluster ? gs_slice_find(*run, ROLLOUT_TRIGGER_MARK) >= 0
                                                : run->len <= ROLLOUT_TRIGGER_MAX);
@@ -53,8 +76,7 @@ base_as(const struct object *o, const struct policy_object *as, const struct gs_
         hash = add_text(hash + spec->steps.items[i].n, GS_SLICE("%"));
     if (run)
         hash = add_text(hash, *run);
-    return (struct run_base){ (uint32_t)object, (uint32_t)hash,
-                              has_trigger ? *run : GS_SLICE_NONE };
+    return (struct run_base){ object, (uint32_t)hash, has_trigger ? *run : GS_SLICE_NONE };
 }
 
 static const struct gs_slice *
@@ -138,7 +160,7 @@ base_of(const struct objects *s, const struct object *o)
     const struct object *d, *last = NULL;
 
     for (size_t at = 0; plain.trigger.len == 0 && (d = next_of_any_run(s, o, &plain, &at));) {
-        if (was_triggered(o, d) && (!last || d->active->version.hlc > last->active->version.hlc))
+        if (was_triggered(o, d) && (!last || made_hlc(d->active) > made_hlc(last->active)))
             last = d;
     }
     return last ? base_as(o, own, &last->active->object->decision.trigger.text) : plain;
@@ -190,7 +212,7 @@ progress_next_decision(const struct model *m, const struct rollout *r, size_t *a
         ++*at;
         if (!v)
             continue;
-        *time_ms = gs_hlc_ms(v->version.hlc);
+        *time_ms = gs_hlc_ms(made_hlc(v));
         return &v->object->decision;
     }
     return NULL;

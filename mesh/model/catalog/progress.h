@@ -43,6 +43,10 @@ struct rollout { /* borrowed until the model changes */
     bool is_outdated; /* one of the decisions has `outdated` */
 };
 
+/* The names of a Rollout's decisions begin with a hash of its key and its creation time. These
+ * compute that hash, and read it from such a name. */
+uint32_t progress_owner(struct gs_slice key, uint64_t born_hlc);
+uint32_t progress_owner_of_decision(struct gs_slice name);
 /* Computes the state of o, which must be an active Rollout. */
 void progress_read(const struct model *m, const struct object *o, struct rollout *out);
 /* Like progress_read(), for the Rollout with this name. Returns false if none is active. */

@@ -13,6 +13,7 @@
 
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/pulse.h>
 
 #include "mesh/model/records/checks.h"
@@ -98,7 +99,7 @@ static void skip(struct loading *l, const struct tree *doc, const struct head *h
 void
 manifest_init(struct manifest *m)
 {
-    *m = (struct manifest){ 0 };
+    *m = (struct manifest){ .objects_max = APPLY_OBJECTS_MAX, .factor = 1 };
     gs_arena_init(&m->arena, NULL, 0, 4096);
 }
 
@@ -109,6 +110,7 @@ manifest_fini(struct manifest *m)
         return;
     gs_arena_fini(&m->arena);
     gs_free(m->skipped);
+    gs_map_fini(&m->by_key);
     *m = (struct manifest){ 0 };
 }
 
@@ -175,12 +177,16 @@ read_metadata(struct loading *l, const struct tree *doc, struct policy_object *o
 {
     const struct tree *t = tree_find(doc, "metadata");
     const struct tree *version = tree_at(doc, "metadata.resourceVersion");
+    const struct tree *created = tree_at(doc, "metadata.creationTimestamp");
     struct policy_metadata *m = &o->metadata;
     struct reader *r = &l->r;
     size_t mark = reader_enter(r, GS_SLICE("metadata")), inner;
 
     o->exported_version = gs_arena_copy(
         r->arena, version && version->kind == TREE_SCALAR ? version->text : GS_SLICE(""));
+    o->exported_ms = l->lists > 0 && created && created->kind == TREE_SCALAR
+                         ? gs_time_parse_ms(created->text.ptr)
+                         : 0;
     field_clear(TYPE_policy_metadata, m, reader_place(t ? t : doc));
     if (t && t->kind == TREE_MAP)
         parse_message(r, t, TYPE_policy_metadata, m);
@@ -237,7 +243,7 @@ static void
 read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
 {
     const struct tree *spec = tree_find(doc, "spec");
-    size_t mark;
+    size_t mark, states = l->m->regex_states;
 
     o->place = reader_place(spec ? spec : doc);
     if (!spec)
@@ -250,24 +256,42 @@ read_spec(struct loading *l, const struct tree *doc, struct policy_object *o)
     if (kind_validate(o, &l->m->regex_states, l->r.problems) != GS_E_OK)
         GS_ASSERT(l->r.problems->errors > 0);
     l->m->is_too_large |= l->m->regex_states > APPLY_REGEX_STATES_MAX;
+    l->m->regex_states = states + (l->m->regex_states - states) / l->m->factor;
 }
 
-static bool
-is_twice(struct loading *l, const struct policy_object *o, const struct tree *doc)
+/* Unlike policy_key(), this also takes names that are not valid. */
+static struct gs_slice
+key_of(struct gs_arena *a, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
 {
-    for (size_t i = 0; i < l->m->count; i++) {
-        const struct policy_object *other = l->m->objects[i];
+    return GS_ARENA_SLICE(a, "%d/%.*s/%.*s", (int)kind, GS_SLICE_FMT(ns), GS_SLICE_FMT(name));
+}
 
-        if (other->kind != o->kind || !gs_slice_eq(other->ns, o->ns) ||
-            !gs_slice_eq(other->name, o->name))
-            continue;
+const struct policy_object *
+manifest_find(const struct manifest *m, enum policy_kind kind, struct gs_slice ns,
+              struct gs_slice name)
+{
+    GS_ARENA_LOCAL(a, 512);
+
+    return gs_map_find(&m->by_key, key_of(&a, kind, ns, name));
+}
+
+static void
+add_object(struct loading *l, struct policy_object *o, const struct tree *doc)
+{
+    struct manifest *m = l->m;
+    const struct policy_object *other = manifest_find(m, o->kind, o->ns, o->name);
+
+    if (other) {
         reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_DUPLICATE, reader_place(doc),
                        "%s %.*s/%.*s is already defined (%s:%u)", policy_kind_name(o->kind),
                        GS_SLICE_FMT(o->ns), GS_SLICE_FMT(o->name),
                        other->file ? other->file : "line", other->place.line);
-        return true;
+        return;
     }
-    return false;
+    if (!m->objects)
+        m->objects = gs_arena_alloc(&m->arena, m->objects_max * sizeof(o));
+    m->objects[m->count++] = o;
+    (void)gs_map_put(&m->by_key, key_of(&m->arena, o->kind, o->ns, o->name), o);
 }
 
 static void
@@ -338,9 +362,10 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
         kind == POLICY_VIRTUAL_SERVICE && o->vs.gateways.count > 0 && !vs_is_for_mesh(&o->vs);
     partial = !policy_kind_is_security(kind) && (l->o->allow_unsupported || only_for_gateways) &&
               skip_errors(l->r.problems, first, l->r.problems->errors - errors);
-    if (l->m->count >= APPLY_OBJECTS_MAX) {
+    if (l->m->count >= l->m->objects_max) {
         reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
-                       "one apply takes at most %d objects", APPLY_OBJECTS_MAX);
+                       "one apply takes at most %zu objects", l->m->objects_max);
+        l->m->is_too_large = true;
         return;
     }
     if (l->r.problems->errors == errors)
@@ -350,10 +375,8 @@ read_object(struct loading *l, const struct tree *doc, const struct head *h, enu
                        "the whole object is skipped, because it needs what is not supported; "
                        "an earlier version stays in effect");
         skip(l, doc, h);
-    } else if (!is_twice(l, o, doc)) {
-        if (!l->m->objects)
-            l->m->objects = gs_arena_alloc(&l->m->arena, APPLY_OBJECTS_MAX * sizeof(o));
-        l->m->objects[l->m->count++] = o;
+    } else {
+        add_object(l, o, doc);
     }
 }
 
@@ -700,10 +723,10 @@ read_document(struct loading *l, const struct tree *doc, const struct head *impl
     gs_pulse_beat();
     if (l->m->is_too_large)
         return;
-    if (l->m->arena.total > APPLY_MEMORY_MAX) {
+    if (l->m->arena.total > APPLY_MEMORY_MAX * l->m->factor) {
         reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
-                       "the objects up to here need more than %u MiB, so apply fewer at once",
-                       APPLY_MEMORY_MAX >> 20);
+                       "the objects up to here need more than %zu MiB, so apply fewer at once",
+                       APPLY_MEMORY_MAX * l->m->factor >> 20);
         l->m->is_too_large = true;
         return;
     }
@@ -751,12 +774,12 @@ static void
 add_values(struct loading *l, const struct tree *doc)
 {
     l->m->values += count_values(doc);
-    if (l->m->values <= APPLY_VALUES_MAX)
+    if (l->m->values <= APPLY_VALUES_MAX * l->m->factor)
         return;
     reader_problem(&l->r, GS_SEV_ERROR, CODE_POLICY_LIMIT, reader_place(doc),
-                   "the files up to here have more than %d values with aliases expanded, so apply "
+                   "the files up to here have more than %zu values with aliases expanded, so apply "
                    "fewer at once",
-                   APPLY_VALUES_MAX);
+                   APPLY_VALUES_MAX * l->m->factor);
     l->m->is_too_large = true;
 }
 

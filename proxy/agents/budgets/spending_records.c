@@ -355,7 +355,7 @@ put_name(const struct account *a, struct gs_buf *out)
     (void)gs_buf_put_str(out, a->name);
 }
 
-/* Reads the names that come next, if any. It takes the lock. */
+/* Reads the names that come next, if any. It takes the lock. If s is NULL, it only skips them. */
 static void
 take_names(struct spending *s, struct cursor *c)
 {
@@ -365,6 +365,8 @@ take_names(struct spending *s, struct cursor *c)
         struct account *a;
 
         c->failed = c->failed || key.len < PREFIX_BYTES;
+        if (!s)
+            continue;
         pthread_mutex_lock(&s->lock);
         if (!c->failed && (a = accounts_find(s, key)))
             accounts_set_name(a, name);
@@ -705,6 +707,78 @@ spending_load_values(struct spending *s, struct gs_slice bytes, bool is_saved, u
         if (accounts_is_current(s, e.key, now_ms, 0))
             merge_entry(s, &e);
         s->saved = is_all_saved ? s->changes.last : s->saved;
+        pthread_mutex_unlock(&s->lock);
+    }
+}
+
+/* ---- backups ----
+ *
+ * An export has the shares of callers and of values, and each name follows its account. */
+
+static bool
+export_account(const struct account *a, struct gs_buf *out)
+{
+    if (out->len + a->shares.count * accounts_entry_bytes(a->key) + NAME_BYTES > out->max)
+        return false;
+    for (size_t i = 0; i < a->shares.count; i++) {
+        struct share copy = a->shares.items[i];
+
+        if (!accounts_lowers(copy.source))
+            copy.n[RESERVED] = copy.n[RELEASED] = 0;
+        (void)put_entry(out, out->max, a, &copy);
+    }
+    put_name(a, out);
+    return true;
+}
+
+bool
+spending_export(struct spending *s, size_t *at, struct gs_buf *out)
+{
+    bool has_more, fits;
+
+    do {
+        pthread_mutex_lock(&s->lock);
+        has_more = *at < s->accounts.count + s->values.count;
+        fits = has_more &&
+               export_account(*at < s->accounts.count ? s->accounts.items[*at]
+                                                      : s->values.items[*at - s->accounts.count],
+                              out);
+        pthread_mutex_unlock(&s->lock);
+        *at += fits;
+    } while (fits);
+    return has_more;
+}
+
+static bool
+next_exported(struct spending *s, struct cursor *c, struct entry *e)
+{
+    take_names(s, c);
+    if (!next_entry(c, e))
+        return false;
+    c->failed = e->share.source == SUMS || e->share.source == REFUNDS;
+    return !c->failed;
+}
+
+bool
+spending_is_export(struct gs_slice bytes)
+{
+    struct cursor c = { bytes };
+    struct entry e;
+
+    while (next_exported(NULL, &c, &e))
+        continue;
+    return !c.failed;
+}
+
+void
+spending_import(struct spending *s, struct gs_slice bytes, uint64_t now_ms)
+{
+    struct entry e;
+
+    for (struct cursor c = { bytes }; next_exported(s, &c, &e);) {
+        pthread_mutex_lock(&s->lock);
+        if (accounts_is_current(s, e.key, now_ms, 0))
+            merge_entry(s, &e);
         pthread_mutex_unlock(&s->lock);
     }
 }

@@ -710,10 +710,10 @@ edit_objects(struct node *n, uint32_t objects, uint32_t edit)
 static void
 displace_tombstones(struct node *n)
 {
-    for (uint32_t i = 0; i < 2 * TOMBSTONES_MIN / APPLY_OBJECTS_MAX; i++) {
+    for (uint32_t i = 0; i < 2 * TOMBSTONES_MIN / TRANSACTION_OBJECTS_MAX; i++) {
         struct gs_buf text = { .max = 1 << 20 };
 
-        for (uint32_t k = 0; k < APPLY_OBJECTS_MAX; k++)
+        for (uint32_t k = 0; k < TRANSACTION_OBJECTS_MAX; k++)
             gs_buf_printf(&text,
                           "---\n{ apiVersion: gossamer.dev/v1, kind: Note, "
                           "metadata: { name: n%u-%u }, spec: { text: x } }\n",

@@ -3,9 +3,9 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <time.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/base/file.h>
 #include <gossamer/limits/io.h>
 
@@ -39,10 +39,7 @@ kube_number(const struct tree *t, const char *path)
 uint64_t
 kube_time_ms(const struct tree *t, const char *path)
 {
-    struct tm parts = { 0 };
-    time_t s = strptime(kube_text(t, path), "%Y-%m-%dT%H:%M:%S", &parts) ? timegm(&parts) : 0;
-
-    return s > 0 ? (uint64_t)s * 1000 : 0;
+    return gs_time_parse_ms(kube_text(t, path));
 }
 
 bool
