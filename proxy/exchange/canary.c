@@ -42,7 +42,12 @@ struct canary_watch { /* in the arena of the exchange */
 /* How long the brake, which limits the traffic to a failing canary, stays on. The judge of the
  * rollout runs twice in this time. */
 #define BRAKE_MS 4000
-#define BRAKE_RELIEF_MS 500 /* each failure of the stable version shortens the brake by this time */
+/* If calls are rare, nothing is learnt in that time. So the brake also stays on for this many
+ * requests, of which the canary gets about 10. */
+#define BRAKE_REQUESTS 1000
+/* Each failure of the stable version shortens the brake by an eighth. */
+#define BRAKE_RELIEF_MS (BRAKE_MS / 8)
+#define BRAKE_RELIEF_REQUESTS (BRAKE_REQUESTS / 8)
 
 /* Each word of proxy.brakes has two parts. The bits of this mask hold a state, and the bits above
  * them hold the upper bits of the id of the rollout's step. A state below BRAKE_FAILURES is the
@@ -50,12 +55,14 @@ struct canary_watch { /* in the arena of the exchange */
  * the time at which the brake ends. */
 #define BRAKE_STATE ((UINT64_C(1) << 44) - 1)
 
-/* Each step of a rollout has these words in proxy.brakes. WORD_SILENCE counts the requests that
- * have got no response, and there is one such word for each version. */
+/* Each step of a rollout has these words in proxy.brakes. The state of WORD_HELD + i is the
+ * number of requests for which the brake of word i still stays on. WORD_SILENCE counts the requests
+ * that have got no response, and there is one such word for each version. */
 enum brake_word {
     WORD_FAILURES,
     WORD_CLIENT_ERRORS,
-    WORD_SILENCE,
+    WORD_HELD,
+    WORD_SILENCE = 2 * WORD_HELD,
     WORDS = WORD_SILENCE + ROLLOUT_ROLES
 };
 
@@ -72,6 +79,23 @@ brake_state(const struct worker *w, uint64_t word, uint64_t step_id)
     bool is_over = state >= BRAKE_FAILURES && state <= w->loop->now_ms;
 
     return is_over || (word ^ step_id) > BRAKE_STATE ? 0 : state;
+}
+
+static uint64_t
+held_state(uint64_t word, uint64_t step_id)
+{
+    return (word ^ step_id) > BRAKE_STATE ? 0 : word & BRAKE_STATE;
+}
+
+static void
+shorten_hold(const struct worker *w, uint64_t step_id, enum brake_word which, uint64_t requests)
+{
+    _Atomic uint64_t *word = brake_word(w, step_id, WORD_HELD + which);
+    uint64_t was = atomic_load(word), left;
+
+    do
+        left = held_state(was, step_id);
+    while (left > 0 && !atomic_compare_exchange_weak(word, &was, was - GS_MIN(left, requests)));
 }
 
 /* A silence is a period in which a version gets requests, but sends no response. It begins with a
@@ -118,8 +142,9 @@ count_silent(const struct worker *w, uint64_t step_id, enum rollout_role role)
 static bool
 is_braked(const struct worker *w, const struct route_rollout *r)
 {
-    for (enum brake_word i = 0; i < WORD_SILENCE; i++) {
-        if (brake_state(w, *brake_word(w, r->step_id, i), r->step_id) >= BRAKE_FAILURES)
+    for (enum brake_word i = 0; i < WORD_HELD; i++) {
+        if (brake_state(w, *brake_word(w, r->step_id, i), r->step_id) >= BRAKE_FAILURES ||
+            held_state(*brake_word(w, r->step_id, WORD_HELD + i), r->step_id) > 0)
             return true;
     }
     return count_silent(w, r->step_id, ROLLOUT_CANARY) == SILENCE_REQUESTS &&
@@ -138,6 +163,8 @@ update_brake(const struct canary_watch *c, enum brake_word which, bool is_bad)
     _Atomic uint64_t *word = brake_word(w, c->step_id, which);
     uint64_t was = atomic_load(word), next;
 
+    if (!c->is_canary || (!is_bad && c->is_braked))
+        shorten_hold(w, c->step_id, which, c->is_canary ? BRAKE_REQUESTS : BRAKE_RELIEF_REQUESTS);
     do {
         uint64_t state = brake_state(w, was, c->step_id);
 
@@ -152,6 +179,9 @@ update_brake(const struct canary_watch *c, enum brake_word which, bool is_bad)
         if (next == state)
             return;
     } while (!atomic_compare_exchange_weak(word, &was, (c->step_id & ~BRAKE_STATE) | next));
+    if (c->is_canary && next >= BRAKE_FAILURES)
+        *brake_word(w, c->step_id, WORD_HELD + which) =
+            (c->step_id & ~BRAKE_STATE) | BRAKE_REQUESTS;
 }
 
 /* While the brake is on, a failing canary gets only ROLLOUT_BRAKE_PERCENT of all requests. This
@@ -404,6 +434,8 @@ canary_begin(struct exchange *x)
                                  ? canary_cell(x, id)
                                  : stat_table_get(x->worker->stats, id, &(struct stat_key){ "" });
 
+    for (enum brake_word i = 0; braked && i < WORD_HELD; i++)
+        shorten_hold(x->worker, r->step_id, i, 1);
     /* Do not count a request while the other version is unusable, because both versions must be
      * counted over the same period. Also skip a session or hash key that was moved from the canary
      * to the stable version after repeated failures, because it would count for both. */

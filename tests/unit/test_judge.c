@@ -559,6 +559,29 @@ a_braked_canary_is_not_promoted(void **state)
     assert_int_equal(judge(&in).action, JUDGE_WAIT);
 }
 
+static void
+failures_before_and_under_the_brake_add_up(void **state)
+{
+    struct judge_input in = fresh_input();
+    uint64_t *stable = in.counts[0][ROLLOUT_STABLE], *canary = in.counts[0][ROLLOUT_CANARY];
+
+    (void)state;
+    in.percents[0] = 50;
+    stable[JUDGE_STARTED] = stable[JUDGE_FINISHED] = 3;
+    canary[JUDGE_STARTED] = canary[JUDGE_FINISHED] = canary[JUDGE_FAILED] = 3;
+    in.braked[ROLLOUT_STABLE][JUDGE_STARTED] = 10;
+    stable = in.held[ROLLOUT_STABLE];
+    stable[JUDGE_STARTED] = stable[JUDGE_FINISHED] = 100;
+    assert_int_equal(judge(&in).action, JUDGE_WAIT);
+    assert_non_null(strstr(judge(&in).reason, "failed in a row"));
+    canary = in.held[ROLLOUT_CANARY];
+    canary[JUDGE_STARTED] = canary[JUDGE_FINISHED] = canary[JUDGE_FAILED] = 1;
+    assert_int_equal(judge(&in).action, JUDGE_ROLL_BACK);
+    assert_non_null(strstr(judge(&in).reason, "4 of 4 requests"));
+    stable[JUDGE_FAILED] = 100;
+    assert_int_equal(judge(&in).action, JUDGE_WAIT);
+}
+
 static const struct tree *
 rows_of(struct gs_arena *arena, const char *json)
 {
@@ -675,6 +698,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_braked_canary_is_not_promoted),
+        cmocka_unit_test(failures_before_and_under_the_brake_add_up),
         cmocka_unit_test(bad_versions_are_rolled_back_and_good_ones_are_not),
         cmocka_unit_test(a_step_waits_and_explains_why),
         cmocka_unit_test(lower_scores_are_rolled_back_and_equal_ones_are_not),

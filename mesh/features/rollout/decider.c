@@ -330,6 +330,7 @@ decider_input(const struct decider *d, const struct rollout *r, const struct run
     memcpy(out->percents, r->steps, sizeof(out->percents));
     memcpy(out->recent, of->steps[0], sizeof(out->recent));
     memcpy(out->braked, of->braked, sizeof(out->braked));
+    memcpy(out->held, of->held, sizeof(out->held));
     memcpy(out->gone, of->gone, sizeof(out->gone));
     memcpy(out->counts, of->steps + 1, (r->step + 1) * sizeof(*of->steps));
     return true;

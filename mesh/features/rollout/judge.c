@@ -122,6 +122,33 @@ share_of(const struct judge_input *in, const struct test *t, uint32_t step)
     return fmax(share, in->percents[step] / 100.0);
 }
 
+/* Do the requests that were sent while the canary was braked add to the evidence of this span? That
+ * is so for the events that put the brake on. */
+static bool
+includes_held(enum span span, enum judge_count which)
+{
+    return span == WHOLE && (which == JUDGE_FAILED || which == JUDGE_CLIENT_ERRORS);
+}
+
+/* Returns the logarithm of the likelihood ratio of "the canary is `risk` times as likely to have
+ * such an event" to "both are equal". */
+static double
+log_ratio_of(double canary, double stable, double share, double risk)
+{
+    return canary * log(risk) - (canary + stable) * log1p(share * (risk - 1));
+}
+
+static double
+held_log_ratio(const struct judge_input *in, enum judge_count which, double risk)
+{
+    const uint64_t *stable = in->held[ROLLOUT_STABLE], *canary = in->held[ROLLOUT_CANARY];
+    double share = ROLLOUT_BRAKE_PERCENT / 100.0;
+
+    for (enum judge_count i = JUDGE_STARTED; i <= JUDGE_FINISHED; i++)
+        share = fmax(share, (double)canary[i] / fmax((double)(canary[i] + stable[i]), 1));
+    return log_ratio_of((double)canary[which], (double)stable[which], share, risk);
+}
+
 /* Returns true if the canary has significantly more of the events that t counts, such as failures,
  * than its share of the requests explains. */
 static bool
@@ -135,13 +162,13 @@ has_more(const struct judge_input *in, const struct test *t)
     for (size_t k = 0; k < GS_COUNT(risks); k++) {
         double log_ratio = 0;
 
-        for (uint32_t i = first_step(in, t->span); i <= in->step; i++) {
-            double canary = count_at(in, t->span, i, ROLLOUT_CANARY, t->counts[ROLLOUT_CANARY]);
-            double all =
-                canary + count_at(in, t->span, i, ROLLOUT_STABLE, t->counts[ROLLOUT_STABLE]);
-
-            log_ratio += canary * log(risks[k]) - all * log1p(share_of(in, t, i) * (risks[k] - 1));
-        }
+        for (uint32_t i = first_step(in, t->span); i <= in->step; i++)
+            log_ratio +=
+                log_ratio_of(count_at(in, t->span, i, ROLLOUT_CANARY, t->counts[ROLLOUT_CANARY]),
+                             count_at(in, t->span, i, ROLLOUT_STABLE, t->counts[ROLLOUT_STABLE]),
+                             share_of(in, t, i), risks[k]);
+        if (includes_held(t->span, t->counts[ROLLOUT_CANARY]))
+            log_ratio += held_log_ratio(in, t->counts[ROLLOUT_CANARY], risks[k]);
         evidence += exp(fmin(log_ratio, 50)) / (double)GS_COUNT(risks);
     }
     return evidence * t->alpha * spans[t->span].alpha >= 1;
@@ -155,6 +182,10 @@ rate_of(const struct judge_input *in, enum span span, enum rollout_role role,
 
     if (which == JUDGE_OPEN || which >= JUDGE_MARKS)
         of += count_in(in, span, role, JUDGE_OPEN);
+    if (includes_held(span, which)) {
+        count += (double)in->held[role][which];
+        of += (double)in->held[role][JUDGE_FINISHED];
+    }
     return (struct share){ count, fmax(of, count) };
 }
 
@@ -460,6 +491,15 @@ is_still_braked(const struct judge_input *in)
            2 * canary[JUDGE_FAILED] >= canary[JUDGE_FINISHED];
 }
 
+static void
+describe_brake(const struct judge_input *in, struct verdict *v)
+{
+    (void)snprintf(v->reason, sizeof(v->reason),
+                   "several requests to %.*s have failed in a row, so it gets only %d %% until one "
+                   "succeeds; to give up now, use gossamer rollout abort",
+                   GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]), ROLLOUT_BRAKE_PERCENT);
+}
+
 /* True: the step cannot end yet. */
 static bool
 must_wait(const struct judge_input *in, struct verdict *v)
@@ -483,6 +523,8 @@ must_wait(const struct judge_input *in, struct verdict *v)
         (void)snprintf(v->reason, sizeof(v->reason),
                        "only %u of %u nodes have sent their counts, and a step needs most of them",
                        in->answers, in->members);
+    else if (finished < JUDGE_REQUESTS_MIN && is_still_braked(in))
+        describe_brake(in, v);
     else if (finished < JUDGE_REQUESTS_MIN || stable == 0)
         (void)snprintf(v->reason, sizeof(v->reason),
                        "not enough traffic yet: %.*s has finished %" PRIu64
@@ -501,9 +543,7 @@ must_wait(const struct judge_input *in, struct verdict *v)
         (void)snprintf(v->reason, sizeof(v->reason),
                        "most requests fail with both versions, so there is nothing to compare");
     else if (is_still_braked(in))
-        (void)snprintf(v->reason, sizeof(v->reason),
-                       "several requests to %.*s have just failed in a row",
-                       GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]));
+        describe_brake(in, v);
     else
         return false;
     return true;

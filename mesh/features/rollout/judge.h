@@ -55,6 +55,9 @@ struct judge_input {
      * canary was braked. A node brakes the canary, for example after a few failures in a row, by
      * sending it fewer requests: see proxy/exchange/canary.h. */
     uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
+    /* The same for the whole of this step. If calls are rare, a braked canary gets minutes between
+     * two requests. */
+    uint64_t held[ROLLOUT_ROLES][JUDGE_COUNTS];
     /* The part of the canary's counts in this step whose revision (proxy_revision()) has no
      * healthy instance any more. It can roll the canary back, but cannot help it to pass. */
     uint64_t gone[JUDGE_COUNTS];

@@ -126,6 +126,8 @@ add_entry(void *arg, const struct history_entry *e)
         return;
     if (e->key->port == ROLLOUT_STEPS_MAX + to->step && e->time_s + JUDGE_RECENT_S >= r->recent_s)
         add_tally(to->braked[is_canary], &r->tally);
+    if (e->key->port == ROLLOUT_STEPS_MAX + to->step)
+        add_tally(to->held[is_canary], &r->tally);
     if (e->key->port <= to->step)
         add_tally(to->steps[1 + e->key->port][is_canary], &r->tally);
     if (e->key->port == to->step && e->time_s >= r->recent_s)
@@ -189,11 +191,17 @@ add_stranger(struct runs *c, struct gs_slice run)
         c->items[at].strangers++;
 }
 
+static void
+merge_set(uint64_t (*to)[JUDGE_COUNTS], const struct tree *set)
+{
+    for (size_t i = 0; i < set->count && i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
+        to[i / JUDGE_COUNTS][i % JUDGE_COUNTS] += number_of(set->items[i]);
+}
+
 void
 runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
 {
-    const struct tree *steps = tree_list(item, "steps"), *braked = tree_list(item, "braked");
-    const struct tree *gone = tree_list(item, "gone");
+    const struct tree *steps = tree_list(item, "steps"), *gone = tree_list(item, "gone");
     struct run_counts *to = find(c, gs_slice_str(tree_text(item, "run")));
     uint64_t age_ms = number_of(tree_find(item, "age_ms"));
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
@@ -218,8 +226,8 @@ runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
         costs_merge(to->costs, tree_list(item, "costs"));
     if (!is_same_step)
         return;
-    for (size_t i = 0; i < braked->count && i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
-        to->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS] += number_of(braked->items[i]);
+    merge_set(to->braked, tree_list(item, "braked"));
+    merge_set(to->held, tree_list(item, "held"));
     for (size_t i = 0; i < gone->count && i < JUDGE_COUNTS; i++)
         to->gone[i] += number_of(gone->items[i]);
 }
@@ -242,6 +250,15 @@ runs_read(struct runs *c, const struct survey_answer *from, size_t *at, size_t *
     return SURVEY_PIECE;
 }
 
+static void
+write_set(struct json_out *j, const char *key, const uint64_t (*set)[JUDGE_COUNTS])
+{
+    json_karr(j, key);
+    for (size_t i = 0; i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
+        json_u64(j, set[i / JUDGE_COUNTS][i % JUDGE_COUNTS]);
+    json_arr_end(j);
+}
+
 void
 runs_write(const struct runs *c, struct json_out *j)
 {
@@ -256,10 +273,8 @@ runs_write(const struct runs *c, struct json_out *j)
             for (size_t i = 0; number_at(r, i); i++)
                 json_u64(j, *number_at(r, i));
             json_arr_end(j);
-            json_karr(j, "braked");
-            for (size_t i = 0; i / JUDGE_COUNTS < ROLLOUT_ROLES; i++)
-                json_u64(j, r->braked[i / JUDGE_COUNTS][i % JUDGE_COUNTS]);
-            json_arr_end(j);
+            write_set(j, "braked", r->braked);
+            write_set(j, "held", r->held);
             json_karr(j, "gone");
             for (size_t i = 0; i < JUDGE_COUNTS; i++)
                 json_u64(j, r->gone[i]);

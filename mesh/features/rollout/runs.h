@@ -2,12 +2,12 @@
  * from its history. Other nodes send theirs in response to POST COUNTS_PATH, and all are added up:
  *
  *     {"counts": [{"run", "decisions", "step", "age_ms", "steps": [N, N, ...], "braked": [...],
- *                  "gone": [...], "costs": [...]}]}
+ *                  "held": [...], "gone": [...], "costs": [...]}]}
  *
  * A set of counts has JUDGE_COUNTS numbers for the stable version, and as many for the canary.
  * While a rollout runs, `steps` has a set for the last seconds, followed by a set for each step.
  * `braked` has one more set, for the time in which a node was sending the canary fewer requests
- * than its weight (proxy/exchange/canary.h). `gone` has the numbers of judge_input.gone. Older
+ * than its weight (proxy/exchange/canary.h), and `held` the same for the whole step. `gone` has the numbers of judge_input.gone. Older
  * builds leave it out, so all their counts are taken to be about present instances. costs.h
  * describes `costs`, which they also leave out. */
 #pragma once
@@ -41,6 +41,7 @@ struct run_counts {
     /* The counts of the requests that were sent while a node was sending the canary fewer requests
      * than its weight; see struct judge_input. */
     uint64_t braked[ROLLOUT_ROLES][JUDGE_COUNTS];
+    uint64_t held[ROLLOUT_ROLES][JUDGE_COUNTS];
     uint64_t gone[JUDGE_COUNTS]; /* see struct judge_input */
     struct costs *costs;         /* NULL like `steps` */
     struct revisions present;    /* of the canary's healthy instances, as this node sees them */

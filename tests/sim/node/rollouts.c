@@ -631,6 +631,23 @@ a_refusing_canary_costs_little(struct mesh *m)
     expect_few_failures(m, "404");
 }
 
+/* The brake must outlast the pauses between calls. The first failure at its 1 % is the last. */
+static void
+a_broken_canary_costs_little_with_rare_calls(struct mesh *m)
+{
+    unsigned failed = 0;
+
+    start_rollout(m, "apiVersion: gossamer.dev/v1\nkind: Rollout\nmetadata: { name: tools }\n"
+                     "spec: { host: tools, to: v2, steps: [50] }\n");
+    set_mood(m, 2, "500");
+    for (unsigned i = 0; i < 900 && !are_all(m, ALL, "rolled-back"); i++) {
+        failed += ask(m, &(struct ask){ .node = &m->nodes[0] })->status != 200;
+        mesh_run(m, failed < 3 || i % 20 == 0 ? 5 * SECOND : 0);
+        mesh_run(m, failed > 3 ? 5 * SECOND : 0);
+    }
+    expect(m, failed <= 5 && are_all(m, ALL, "rolled-back"));
+}
+
 /* A policy denies the callers of the canary, on their own node and on others. */
 static void
 refusals_count_for_no_version(struct mesh *m)
@@ -780,6 +797,8 @@ const struct scenario_of_path rollout_scenarios[] = {
       .where = ONLY_EVERYWHERE, .setup = { WHOLE, .nodes = 20, .instances = 2 * NODES } },
     { "rollout.a_hanging_canary_costs_little", a_hanging_canary_costs_little, FIVE },
     { "rollout.a_refusing_canary_costs_little", a_refusing_canary_costs_little, FIVE },
+    { "rollout.a_broken_canary_costs_little_with_rare_calls",
+      a_broken_canary_costs_little_with_rare_calls, FIVE },
     { "rollout.refusals_count_for_no_version", refusals_count_for_no_version, FIVE },
     { "rollout.too_many_fields_count_for_no_version", too_many_fields_count_for_no_version, FIVE },
     { "rollout.the_brake_blames_no_common_outage", the_brake_blames_no_common_outage, FIVE,
