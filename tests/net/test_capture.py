@@ -287,6 +287,26 @@ def test_a_tcp_service_without_endpoints_refuses_connections(mesh, capture):
     wait_for("the refusal to end with its node", lambda: names()["db"] not in sh("nft list ruleset"))
 
 
+def test_a_new_service_has_had_no_outage(mesh, capture):
+    node = mesh.node([tcp("old", 1, Echo().address)])
+    capture.start(node.socket)
+    wait_names("old")
+    wait_for("the capture", lambda: (node.api("GET", "capture")["process"] or {}).get("capturing"))
+    address = Echo()
+    address.stop()
+    register = "register", "db", address.address, "--port", "5432", "--protocol", "tcp"
+    node.cli(*register, "--timeout", "100ms", code=4)
+    wait_names("old", "db")
+    wait_for("the refusal", lambda: is_refused("db"))
+    host, _, port = address.address.rpartition(":")
+    with socket.create_server((host, int(port)), backlog=1024):
+        node.cli(*register)
+        assert "no ready endpoint" not in node.cli("events")[0]
+        node.cli("weight", f"db/{address.address}", "0", "--force")
+        node.cli("weight", f"db/{address.address}", "100")
+        assert node.cli("events")[0].count("default/db had no ready endpoint") == 1
+
+
 def test_nothing_is_refused_before_the_first_health_check(mesh, capture):
     with socket.create_server(("127.0.0.1", 0)) as slow:
         db = tcp("db", 5432, "127.0.0.1:%d" % slow.getsockname()[1])

@@ -22,7 +22,7 @@
 /* Sets the time at which the refusal of each port began, and logs the new ones. Returns whether
  * there were any. */
 static bool
-note_started(struct refusals *r, const struct unserved *former)
+note_started(struct refusals *r, const struct unserved *former, bool is_first)
 {
     bool differs = false;
 
@@ -30,6 +30,7 @@ note_started(struct refusals *r, const struct unserved *former)
         const struct unserved_port *known = unserved_at(former, &p->address);
 
         p->since_ms = known ? known->since_ms : r->node->loop->now_ms;
+        p->is_new = known ? known->is_new : !is_first && !unserved_has_served(former, p);
         if (known)
             continue;
         differs = true;
@@ -53,6 +54,8 @@ note_ended(struct refusals *r, const struct unserved *former)
         if (unserved_at(r->list, &p->address))
             continue;
         differs = true;
+        if (p->is_new) /* a service that is starting for the first time has had no outage */
+            continue;
         if (p->since_ms == r->first_list_ms && r->node->loop->now_ms < p->since_ms + CAPTURING_MS)
             continue;
         if (!gs_map_put(
@@ -82,18 +85,18 @@ renew_list(struct refusals *r)
     const struct snapshot *root = snapshot_current(r->node->hub);
     uint64_t seq = may_refuse(r) ? root->seq : 0;
     struct unserved *former = r->list;
-    bool differs;
+    bool differs, is_first = r->seq == 0;
 
     if (seq == r->seq)
         return false;
-    if (r->seq == 0)
+    if (is_first)
         r->first_list_ms = r->node->loop->now_ms;
     r->seq = seq;
     r->list = unserved_new();
     if (seq > 0)
         unserved_find(r->list, root, r->scope, gs_slice_str(r->node->config->ns));
     differs = note_ended(r, former);
-    differs = note_started(r, former) || differs;
+    differs = note_started(r, former, is_first) || differs;
     unserved_free(former);
     return differs;
 }

@@ -69,6 +69,12 @@ is_routed(const struct search *z, const struct service *s, const struct virtual_
                  (s->protocol != WORKLOAD_TCP && has_route(z, v->tables, v->table_count)));
 }
 
+static uint64_t
+hash_of(struct gs_slice ns, struct gs_slice name, uint16_t port)
+{
+    return gs_hash(name.ptr, name.len, gs_hash(ns.ptr, ns.len, port));
+}
+
 /* Adds s to the candidates for refusal if it has no endpoint and no route. `suffix` is the ending
  * that hosts have in the table of addresses: "svc" or "mesh". */
 static void
@@ -80,12 +86,16 @@ consider(struct search *z, const struct service *s, const char *suffix)
     struct gs_slice host;
     struct candidate *c;
 
-    if (!why || s->kind != SERVICE_MESH)
+    if (s->kind != SERVICE_MESH)
+        return;
+    *GS_VEC_PUSH(&z->out->served) = hash_of(s->ns, s->name, s->port);
+    if (!why)
         return;
     host = GS_ARENA_SLICE(a, "%.*s.%.*s.%s", GS_SLICE_FMT(s->name), GS_SLICE_FMT(s->ns), suffix);
     to = snapshot_find(z->root, host, s->port, s->ns);
     if (to.service != s || is_routed(z, s, to.vhost))
         return;
+    z->out->served.count--;
     c = gs_arena_zalloc(a, sizeof(*c));
     c->port = (struct unserved_port){ .address.port = s->port,
                                       .ns = gs_slice(host.ptr + s->name.len + 1, s->ns.len),
@@ -149,6 +159,12 @@ by_rank(const void *left, const void *right)
     return order != 0 ? order : by_address(a, b);
 }
 
+static int
+by_number(const void *left, const void *right)
+{
+    return GS_CMP(*(const uint64_t *)left, *(const uint64_t *)right);
+}
+
 /* Cuts the list to REFUSED_MAX. The namespaces with the most addresses lose theirs first. */
 static void
 shorten(struct unserved *u)
@@ -187,6 +203,7 @@ unserved_find(struct unserved *u, const struct snapshot *root, enum unserved_sco
     if (u->count > REFUSED_MAX)
         shorten(u);
     GS_VEC_SORT(u, by_address);
+    GS_VEC_SORT(&u->served, by_number);
     gs_map_fini(&z.callers);
     gs_map_fini(&z.by_host);
 }
@@ -197,6 +214,15 @@ unserved_at(const struct unserved *u, const struct gs_addr *a)
     size_t at = GS_VEC_LOWER_BOUND(u, p, gs_addr_cmp(&p->address, a) < 0);
 
     return at < u->count && gs_addr_cmp(&u->items[at].address, a) == 0 ? &u->items[at] : NULL;
+}
+
+bool
+unserved_has_served(const struct unserved *u, const struct unserved_port *p)
+{
+    uint64_t hash = hash_of(p->ns, p->name, p->address.port);
+    size_t at = GS_VEC_LOWER_BOUND(&u->served, h, *h < hash);
+
+    return at < u->served.count && u->served.items[at] == hash;
 }
 
 struct unserved *
@@ -214,6 +240,7 @@ unserved_free(struct unserved *u)
     if (!u)
         return;
     gs_arena_fini(&u->arena);
+    gs_free(u->served.items);
     gs_free(u->items);
     gs_free(u);
 }

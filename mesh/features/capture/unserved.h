@@ -19,6 +19,8 @@ struct unserved_port {
     struct gs_slice ns, name; /* of the service */
     const char *why;
     uint64_t since_ms; /* when its refusal began, by the loop's clock; refusals.c sets it */
+    /* The service has not been served since this node learnt of it; refusals.c sets it. */
+    bool is_new;
     /* The port's position among the ports of its namespace. If the list is too long, shorten()
      * drops the highest ranks. */
     size_t rank;
@@ -28,6 +30,10 @@ struct unserved { /* sorted by address, as refused.h requires */
     struct unserved_port *items;
     size_t count, cap;
     size_t omitted; /* how many addresses were left out because of the limits */
+    struct {
+        uint64_t *items;
+        size_t count, cap;
+    } served; /* sorted hashes of the other ports of services, for unserved_has_served() */
     struct gs_arena arena;
 };
 
@@ -39,3 +45,5 @@ void unserved_find(struct unserved *u, const struct snapshot *root, enum unserve
                    struct gs_slice ns);
 /* Returns the port with this address, or NULL if the list has none. */
 const struct unserved_port *unserved_at(const struct unserved *u, const struct gs_addr *a);
+/* Could the port of this service, which another list has, be served when u was made? */
+bool unserved_has_served(const struct unserved *u, const struct unserved_port *p);
