@@ -245,8 +245,11 @@ find_notes(struct asking *s)
                          "%.0f responses of models had no complete token count, usually because "
                          "their callers left. Their tokens are estimated, which ~ marks.",
                          uncounted));
-    note(s, has_cost && lacks_price,
-         "A version has no cost if one of its models has no price; gossamer check names them.");
+    note(
+        s, has_cost && lacks_price,
+        "A version has no cost, because some of its calls had no price when they were made. If the "
+        "price came later, choose a later period with --since. gossamer cost --by model shows "
+        "the models.");
     note(s, relayed > 0,
          gs_arena_printf(
              a, "%.0f tokens are left out. They count for a service that relays the calls.",
