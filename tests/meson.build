@@ -25,7 +25,7 @@ net_groups = {
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',
                     'wire_attacks', 'messages', 'protocol', 'reference'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
-    'net_apis': ['apis', 'backup', 'journal', 'mistakes', 'overview', 'reservations', 'vendors'],
+    'net_apis': ['apis', 'backup', 'install', 'journal', 'mistakes', 'overview', 'reservations', 'vendors'],
     'net_pods': ['pods'],
     'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sandbox', 'sites', 'wiping'],
 }

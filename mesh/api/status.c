@@ -1,10 +1,12 @@
 /* status.c - serves /live and /ready, and reports the version and the configuration of the node. */
 #include <unistd.h>
 
+#include <gossamer/base/alloc.h>
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
 #include "mesh/api/metrics.h"
+#include "mesh/api/params.h"
 #include "mesh/api/server.h"
 #include "mesh/host/build_text.h"
 #include "mesh/config/config.h"
@@ -84,4 +86,40 @@ api_config(struct node *n, struct admin_call *c, const struct admin_request *r G
     json_key(j, "reload");
     node_reload_json(n->reload, j);
     admin_json_send(c);
+}
+
+struct reloading {
+    struct node *node;
+    struct admin_call *call;
+};
+
+static void
+on_reloaded(void *arg, bool has_run)
+{
+    struct reloading *r = arg;
+
+    if (has_run) {
+        struct json_out *j = admin_json(r->call);
+
+        json_kstr(j, "file", r->node->config->file);
+        json_key(j, "reload");
+        node_reload_json(r->node->reload, j);
+        admin_json_send(r->call);
+    } else {
+        admin_error(r->call, 503, "GS0503", "start it again", "node %s is stopping",
+                    r->node->config->node);
+    }
+    gs_free(r);
+}
+
+void
+api_reload(struct node *n, struct admin_call *c, const struct admin_request *r)
+{
+    struct reloading *reloading;
+
+    if (!params_known(c, r, NULL, 0))
+        return;
+    reloading = gs_alloc(sizeof(*reloading));
+    *reloading = (struct reloading){ n, c };
+    node_reload_then(n->reload, on_reloaded, reloading);
 }

@@ -55,9 +55,7 @@ unknown(const struct command *group, const char *prefix, const char *name)
         { "logs", "journalctl -u gossamer, gossamer events, or gossamer tap for requests" },
         { "start", "systemctl start gossamer, or gossamer run" },
         { "stop", "systemctl stop gossamer" },
-        { "restart", "systemctl reload gossamer, which fails no request" },
-        { "reload", "systemctl reload gossamer, or gossamer run --take-over" },
-        { "uninstall", "apt remove gossamer; for the single file, see docs/install/uninstall.md" },
+        { "restart", "gossamer reload, which fails no request" },
     };
     const char *names[COMMANDS_MAX];
     size_t name_count = 0;

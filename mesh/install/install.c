@@ -4,13 +4,10 @@
  *
  * Start reading at install(). It checks the options and the key before it changes anything, so a
  * command that is refused leaves the machine as it was. */
-#include <errno.h>
 #include <libgen.h>
 #include <limits.h>
 #include <pwd.h>
-#include <spawn.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <termios.h>
 #include <unistd.h>
 
@@ -21,16 +18,10 @@
 #include "mesh/cli/command.h"
 #include "mesh/config/schema.h"
 #include "mesh/host/keys.h"
+#include "mesh/install/system.h"
 #include "mesh/install/texts.h"
 
-#define PROGRAM "/usr/bin/gossamer"
-#define UNITS "/usr/lib/systemd/system"
 #define OWN_UNIT "/etc/systemd/system/gossamer.service"
-#define SYSUSERS "/usr/lib/sysusers.d/gossamer.conf"
-/* If this file exists, gossamer was installed from its package. */
-#define PACKAGE "/usr/share/doc/gossamer/copyright"
-/* This folder is missing if systemd does not run, as while a machine image is being built. */
-#define SYSTEMD_RUNS "/run/systemd/system"
 #define PROGRAM_BYTES_MAX (256u << 20)
 #define READY_S 30 /* how long --start waits for the node */
 #define READY_POLL_MS 100
@@ -53,31 +44,7 @@ struct install {
     unsigned changes;
 };
 
-/* Prints the error and returns false. In this file, a step that returns false has always printed
- * why. */
-
-static bool
-fail(const char *action, const char *path)
-{
-    (void)cli_fail(CLI_REFUSED, NULL, "cannot %s %s: %s", action, path, strerror(errno));
-    return false;
-}
-
-#define WORDS(...) ((const char *const[]){ __VA_ARGS__, NULL })
-
-/* Runs a program to its end. If the program fails, it prints the reason itself. */
-static bool
-run(const char *const *argv)
-{
-    pid_t pid;
-    int status;
-
-    (void)fflush(stdout);
-    errno = posix_spawnp(&pid, argv[0], NULL, NULL, (char *const *)(uintptr_t)argv, environ);
-    if (errno != 0 || waitpid(pid, &status, 0) < 0)
-        return fail("run", argv[0]);
-    return status == 0;
-}
+/* In this file, a step that returns false has always printed why. */
 
 static bool
 print_problems(const struct gs_problems *problems)
@@ -109,7 +76,7 @@ put(struct install *in, const char *path, struct gs_slice bytes, mode_t mode)
         return false;
     }
     if (chmod(temp, mode) != 0 || rename(temp, path) != 0) {
-        (void)fail("write", path);
+        (void)system_fail("write", path);
         gs_file_remove(temp);
         return false;
     }
@@ -135,10 +102,10 @@ put_user(struct install *in)
 {
     const struct passwd *user;
 
-    if (!run(WORDS("systemd-sysusers", "gossamer.conf")))
+    if (!system_run(WORDS("systemd-sysusers", "gossamer.conf")))
         return false;
     if (!(user = getpwnam(GS_SERVICE_USER)))
-        return fail("find the user", GS_SERVICE_USER);
+        return system_fail("find the user", GS_SERVICE_USER);
     in->uid = user->pw_uid;
     in->gid = user->pw_gid;
     return true;
@@ -266,7 +233,7 @@ give_key(struct install *in)
     if (st.st_uid == in->uid || (st.st_gid == in->gid && (st.st_mode & S_IRGRP)))
         return true;
     if (lchown(CONFIG_SYSTEM_KEY, in->uid, in->gid) != 0)
-        return fail("change the owner of", CONFIG_SYSTEM_KEY);
+        return system_fail("change the owner of", CONFIG_SYSTEM_KEY);
     (void)puts("changed the owner of " CONFIG_SYSTEM_KEY " to " GS_SERVICE_USER);
     in->changes++;
     return true;
@@ -408,7 +375,7 @@ print_started(const struct install *in)
     /* A node can be ready without having joined, for example if it has earlier created a mesh of
      * its own with the same key. `check` finds such causes. */
     if (in->join && alive == 1)
-        code = run(WORDS(PROGRAM, "check")) ? CLI_GOOD : CLI_REFUSED;
+        code = system_run(WORDS(PROGRAM, "check")) ? CLI_GOOD : CLI_REFUSED;
     else
         (void)printf("node %s is ready, %u node%s alive\n", tree_text_or(self, "name", "?"), alive,
                      alive == 1 ? " is" : "s are");
@@ -427,20 +394,20 @@ print_started(const struct install *in)
 static int
 start(const struct install *in)
 {
-    if (!run(WORDS("systemctl", "enable", "--quiet", "gossamer", "gossamer-capture")))
+    if (!system_run(WORDS("systemctl", "enable", "--quiet", "gossamer", "gossamer-capture")))
         return CLI_REFUSED;
-    if (!run(WORDS("systemctl", "reload-or-restart", "gossamer"))) {
-        (void)run(WORDS(PROGRAM, "check", "--pre"));
+    if (!system_run(WORDS("systemctl", "reload-or-restart", "gossamer"))) {
+        (void)system_run(WORDS(PROGRAM, "check", "--pre"));
         return cli_fail(CLI_REFUSED, "sudo journalctl -u gossamer -e", "the node has not started");
     }
-    if (!run(WORDS("systemctl", "restart", "gossamer-capture")))
+    if (!system_run(WORDS("systemctl", "restart", "gossamer-capture")))
         return cli_fail(CLI_REFUSED, "sudo journalctl -u gossamer-capture -e",
                         "the node runs, but its capture has not started");
     (void)puts("started gossamer and gossamer-capture");
     (void)fflush(stdout);
     if (wait_until_ready(in->ask))
         return print_started(in);
-    (void)run(WORDS(PROGRAM, "check"));
+    (void)system_run(WORDS(PROGRAM, "check"));
     return cli_fail(CLI_TIMEOUT, "fix the cause above, and repeat this command",
                     "the node is not ready after %d s; it goes on trying", READY_S);
 }
@@ -471,7 +438,7 @@ print_next(const struct install *in)
                     "To join one, run: sudo gossamer install --join ADDRESS --key -\n",
                     stderr);
     else if (in->changes > 0)
-        (void)fputs("To update the running node, run: sudo systemctl reload gossamer && "
+        (void)fputs("To update the running node, run: sudo gossamer reload && "
                     "sudo systemctl try-restart gossamer-capture\n",
                     stderr);
 }
@@ -498,7 +465,8 @@ install(struct install *in)
     if (!put_user(in) || !put_key(in) || !give_key(in) || !put_config(in))
         return CLI_REFUSED;
     (void)mkdir(CONFIG_SYSTEM_SERVICES, 0755); /* may fail, because the node also runs without it */
-    if (!packaged && gs_file_exists(SYSTEMD_RUNS) && !run(WORDS("systemctl", "daemon-reload")))
+    if (!packaged && gs_file_exists(SYSTEMD_RUNS) &&
+        !system_run(WORDS("systemctl", "daemon-reload")))
         return CLI_REFUSED;
     warn_of_own_unit();
     if (in->starts)

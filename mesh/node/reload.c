@@ -41,12 +41,20 @@ static const uint32_t reload_moves[] = {
 static const struct gs_fsm_def reload_def = { "reload", reload_names, reload_moves,
                                               GS_COUNT(reload_names) };
 
+struct waiter {
+    void (*done)(void *arg, bool has_run);
+    void *arg;
+    struct waiter *next;
+};
+
 struct node_reload {
     struct running *running;
     struct config_opts opts;
     struct gs_fsm fsm;
     bool again;   /* another signal has arrived */
     bool stopped; /* the node is stopping */
+    /* Those who wait for the end of the reload that is READING, and of the one after it. */
+    struct waiter *waiters, *next_waiters;
 
     /* While the state is READING, the thread pool uses the next four members. */
     struct gs_work work;
@@ -163,8 +171,18 @@ log_applied(const struct node_reload *l, const struct services_change *change, s
 static void begin(struct node_reload *l);
 
 static void
+tell(struct waiter **list, bool has_run)
+{
+    for (struct waiter *w; (w = *list); gs_free(w)) {
+        *list = w->next;
+        w->done(w->arg, has_run);
+    }
+}
+
+static void
 finish(struct node_reload *l)
 {
+    tell(&l->waiters, true);
     gs_fsm_move(&l->fsm, RELOAD_IDLE);
     supervisor_reloaded(&l->running->supervisor);
     if (l->again)
@@ -284,6 +302,8 @@ begin(struct node_reload *l)
 {
     gs_fsm_move(&l->fsm, RELOAD_READING);
     l->again = false;
+    l->waiters = l->next_waiters;
+    l->next_waiters = NULL;
     l->fresh = NULL;
     registry_read(l->running->node.registry);
     supervisor_reloading(&l->running->supervisor);
@@ -304,6 +324,19 @@ node_reload_ask(void *arg, int signum GS_UNUSED)
         begin(l);
     else
         l->again = true;
+}
+
+void
+node_reload_then(struct node_reload *l, void (*done)(void *arg, bool has_run), void *arg)
+{
+    struct waiter *w = gs_alloc(sizeof(*w));
+
+    *w = (struct waiter){ done, arg, l->next_waiters };
+    l->next_waiters = w;
+    if (l->stopped)
+        tell(&l->next_waiters, false);
+    else
+        node_reload_ask(l->running, 0);
 }
 
 /* ---- take-overs ---- */
@@ -349,6 +382,8 @@ void
 node_reload_stop(struct node_reload *l)
 {
     l->stopped = true;
+    tell(&l->waiters, false);
+    tell(&l->next_waiters, false);
 }
 
 void

@@ -25,6 +25,9 @@ struct node_reload *node_reload_new(struct running *r, const struct config_opts 
 void node_reload_free(struct node_reload *l); /* after the loop has ended; accepts NULL */
 /* Handles SIGHUP. Signals during a reload cause one more reload after it. */
 void node_reload_ask(void *arg, int signum);
+/* Like SIGHUP. Calls done() at the end of a reload that begins after this call, or with has_run
+ * false if the node stops first. */
+void node_reload_then(struct node_reload *l, void (*done)(void *arg, bool has_run), void *arg);
 /* A take-over counts as a reload. These two record that one has succeeded or has failed. */
 void node_reload_taken_over(struct node_reload *l, const struct former_services *former);
 void node_reload_not_taken_over(struct node_reload *l, struct gs_slice why);

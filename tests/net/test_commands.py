@@ -39,6 +39,7 @@ NEEDS_NODE = [
     "edges",
     "edges --watch",
     "tap",
+    "reload",
 ]
 
 
@@ -74,7 +75,7 @@ def test_help_groups_the_commands_by_task():
         (["check", "--confg", "x"], "--config"),
         (["version", "x"], "x"),
         ([], "gossamer"),
-        (["reload"], "systemctl reload"),
+        (["restart"], "gossamer reload"),
     ],
 )
 def test_wrong_usage_exits_with_2(args, hint):

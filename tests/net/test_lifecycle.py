@@ -186,6 +186,18 @@ def test_reload_takes_all_or_nothing(mesh):
     cli("check", "-c", str(n.file), "--socket", n.socket, code=1)
 
 
+def test_the_command_reload_reports_the_result(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"))])
+    assert "no setting has changed" in n.cli("reload")[0]
+    n.config["services"] = [service("tools", v1=mesh.app("b"))]
+    n.write()
+    assert n.cli("reload")[0] == f"reloaded {n.file}\n"
+    wait_for("the new instance", lambda: n.ask().body == b"b")
+    n.file.write_text("services: [\n")
+    out, err = n.cli("reload", code=1)
+    assert out == "" and f"{n.file}:" in err and "former configuration" in err
+
+
 def test_the_log_level(mesh):
     n = mesh.node()
     n.cli("debug", "log", "error")

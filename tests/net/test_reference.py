@@ -193,6 +193,7 @@ def examples(mesh):
     yield post("debug/log?level=warn&for=10m")
     yield post("pods/uninstall-all")
     yield post("pods/uninstall")
+    yield post("reload")
     yield post("open")
     yield post("keys/rotate")
     yield post("keys/invite?name=laptop&runs=default/coder&nodes=1")
