@@ -13,7 +13,13 @@
 #error "a release needs -O2 and _FORTIFY_SOURCE=3; if CFLAGS or CPPFLAGS is set, unset it"
 #endif
 
-extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_backup, cmd_ban, cmd_budgets, cmd_capture, cmd_check, cmd_compare, cmd_config, cmd_cost, cmd_dashboard, cmd_debug, cmd_delete, cmd_demo, cmd_deregister, cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_exec, cmd_explain, cmd_forget, cmd_get, cmd_identity, cmd_install, cmd_invite, cmd_invites, cmd_keys, cmd_leave, cmd_members, cmd_new_mesh, cmd_open, cmd_pods, cmd_register, cmd_reload, cmd_restore, cmd_rollback, cmd_rollout, cmd_run, cmd_services, cmd_split, cmd_stat, cmd_status, cmd_tap, cmd_undrain, cmd_uninstall, cmd_version, cmd_weight, cmd_why;
+extern const struct command cmd_analyze, cmd_apply, cmd_authz, cmd_backup, cmd_ban, cmd_budgets,
+    cmd_capture, cmd_check, cmd_compare, cmd_config, cmd_cost, cmd_dashboard, cmd_debug, cmd_delete,
+    cmd_demo, cmd_deregister, cmd_drain, cmd_edges, cmd_endpoints, cmd_events, cmd_exec,
+    cmd_explain, cmd_forget, cmd_get, cmd_identity, cmd_install, cmd_invite, cmd_invites, cmd_keys,
+    cmd_leave, cmd_members, cmd_new_mesh, cmd_open, cmd_pods, cmd_register, cmd_reload, cmd_restore,
+    cmd_rollback, cmd_rollout, cmd_run, cmd_services, cmd_split, cmd_stat, cmd_status, cmd_tap,
+    cmd_undrain, cmd_uninstall, cmd_version, cmd_weight, cmd_why;
 
 static const struct command cmd_node = {
     .name = "node",

@@ -5,9 +5,9 @@
  * The judge needs seconds for a verdict, so each node also has a *brake*. While the brake is on,
  * the canary gets only ROLLOUT_BRAKE_PERCENT of the requests. The brake comes on after a few
  * failures or 4xx responses of the canary in a row, and stays on until one of the canary's requests
- * succeeds, or both a time and a number of requests have passed. It is also on while the canary sends no responses but the
- * stable version does. While the brake is on, the requests of both versions go into separate
- * counters, so that the brake does not distort the usual ones. */
+ * succeeds, or both a time and a number of requests have passed. It is also on while the canary
+ * sends no responses but the stable version does. While the brake is on, the requests of both
+ * versions go into separate counters, so that the brake does not distort the usual ones. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"

@@ -46,7 +46,7 @@ class Root:
         script += ' && exec chroot . /bin/env PATH=/fake:/bin "$@"'
         (self.path / "calls").write_text("")
         command = [*UNSHARE, "sh", "-c", script, "sh", f"/build/{pathlib.Path(BIN).name}", *args]
-        p = subprocess.run(command, cwd=self.path, capture_output=True, text=True, timeout=DEADLINE_S)
+        p = subprocess.run(command, cwd=self.path, capture_output=True, text=True, timeout=DEADLINE_S, check=False)
         assert p.returncode == code, p.stdout + p.stderr
         return p.stdout + p.stderr
 
@@ -60,7 +60,7 @@ class Root:
 
 @pytest.fixture
 def root(tmp_path):
-    if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:
+    if subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode:
         pytest.skip("this needs a mount namespace")
     root = Root(tmp_path / "root")
     root.cli("install")

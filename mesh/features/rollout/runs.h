@@ -7,9 +7,9 @@
  * A set of counts has JUDGE_COUNTS numbers for the stable version, and as many for the canary.
  * While a rollout runs, `steps` has a set for the last seconds, followed by a set for each step.
  * `braked` has one more set, for the time in which a node was sending the canary fewer requests
- * than its weight (proxy/exchange/canary.h), and `held` the same for the whole step. `gone` has the numbers of judge_input.gone. Older
- * builds leave it out, so all their counts are taken to be about present instances. costs.h
- * describes `costs`, which they also leave out. */
+ * than its weight (proxy/exchange/canary.h), and `held` the same for the whole step. `gone` has the
+ * numbers of judge_input.gone. Older builds leave it out, so all their counts are taken to be about
+ * present instances. costs.h describes `costs`, which they also leave out. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
