@@ -6,11 +6,11 @@ import re
 import subprocess
 
 import pytest
+from test_cost import SMALL, ask, billing, budgets, pricing
+from test_invites import invited
 
 from lib.gossamer import Mesh, documents, manifest, note, routes, service, subsets
 from lib.wait import BIN, environment, shifted_clock, wait_for
-from test_cost import SMALL, ask, billing, budgets, pricing
-from test_invites import invited
 
 DAY_MS = 86400000
 SAMPLE = pathlib.Path(__file__).parents[1] / "fuzz/corpus/backup/format-1"
@@ -139,7 +139,7 @@ def test_a_restore_undoes_a_mistake_and_starts_no_run_again(mesh, tmp_path):
     n.cli("split", "tools", "v1=100")
     n.cli("rollout", "start", "tools", "--to", "v2", "--no-wait")
     wait_for("its start", lambda: state_of(n, "tools") == "running")
-    file = subprocess.run([BIN, "backup", "-", "--socket", n.socket], capture_output=True, env=environment()).stdout
+    file = subprocess.check_output([BIN, "backup", "-", "--socket", n.socket], env=environment())
     n.cli("rollout", "abort", "tools")
     release(n, "tools", "v3", "abort")
     n.cli("delete", "authorizationpolicy", "no-admin")

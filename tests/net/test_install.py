@@ -41,7 +41,7 @@ class Root:
     def cli(self, *args, code=0):
         script = "mount --rbind /proc proc"
         for source, target in self.mounts.items():
-            if os.path.isdir(source):
+            if pathlib.Path(source).is_dir():
                 script += f" && mkdir -p {target} && mount --bind -o ro '{source}' {target}"
         script += ' && exec chroot . /bin/env PATH=/fake:/bin "$@"'
         (self.path / "calls").write_text("")

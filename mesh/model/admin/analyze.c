@@ -14,9 +14,6 @@
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/fields.h"
 #include "mesh/model/records/host.h"
-#include "mesh/model/records/security.h"
-
-#define LOOKUP_STEPS 10 /* for a search in a hash table, or for a host's canonical name */
 
 void
 analyze_init(struct analyze_set *s, const struct model *m)
@@ -83,104 +80,15 @@ steps_of(const struct policy_object *o)
     if (!policy_kind_has_parents(o->kind))
         return 0;
     GS_VEC_EACH(const struct hr_rule, rule, &o->route.rules) {
-        steps += LOOKUP_STEPS;
+        steps += ANALYZE_LOOKUP_STEPS;
         GS_VEC_EACH(const struct hr_match, m, &rule->matches)
-            steps += LOOKUP_STEPS + m->headers.count * m->headers.count +
+            steps += ANALYZE_LOOKUP_STEPS + m->headers.count * m->headers.count +
                      m->query.count * m->query.count;
     }
-    return steps + LOOKUP_STEPS * o->route.parents.count * o->route.parents.count;
+    return steps + ANALYZE_LOOKUP_STEPS * o->route.parents.count * o->route.parents.count;
 }
 
 /* ---- the set ---- */
-
-/* The positions in the set of the objects for one host, in ascending order. They are in the
- * arena. */
-struct indexes {
-    size_t *items, count;
-};
-
-static struct gs_slice
-key_of(struct gs_slice host)
-{
-    return gs_slice_starts(host, GS_SLICE("*")) ? GS_SLICE("*") : host;
-}
-
-static void
-index_host(struct analyze_set *s, struct gs_map *index, struct gs_slice host)
-{
-    struct indexes *of = gs_map_find(index, key_of(host));
-
-    if (!of) {
-        of = gs_arena_zalloc(&s->arena, sizeof(*of));
-        (void)gs_map_put(index, key_of(host), of);
-    }
-    if (of->count > 0 && of->items[of->count - 1] == s->count - 1)
-        return;
-    /* The array's capacity is not stored. It grows whenever the count reaches a power of two. */
-    if ((of->count & (of->count - 1)) == 0) {
-        size_t *more = gs_arena_alloc(&s->arena, (2 * of->count + 1) * sizeof(*more));
-
-        of->items = of->count > 0 ? memcpy(more, of->items, of->count * sizeof(*more)) : more;
-    }
-    of->items[of->count++] = s->count - 1;
-}
-
-static void
-index_mirrors(struct analyze_set *s, const struct policy_object *o)
-{
-    const struct vs_rule *rule;
-    const struct vs_mirror *m;
-    char text[HOST_TEXT];
-
-    for (size_t i = 0; (rule = vs_rule_at(&o->vs, i)); i++) {
-        for (size_t k = 0; (m = vs_mirror_at(rule, k)); k++)
-            index_host(s, &s->by_destination,
-                       gs_arena_copy(&s->arena, host_canonical(m->to.host.text, o->ns, text)));
-    }
-}
-
-static void
-index_last(struct analyze_set *s)
-{
-    const struct analyze_object *a = &s->items[s->count - 1];
-    size_t targets;
-
-    for (size_t i = 0; i < a->host_count; i++)
-        index_host(s, i < a->own_count ? &s->by_host : &s->by_destination, a->hosts[i]);
-    if (a->o->kind == POLICY_VIRTUAL_SERVICE)
-        index_mirrors(s, a->o);
-    *GS_VEC_PUSH(&s->groups[ANALYZE_ALL]) = s->count - 1;
-    if (a->o->kind == POLICY_SERVICE_ENTRY)
-        *GS_VEC_PUSH(&s->groups[ANALYZE_ENTRIES]) = s->count - 1;
-    if (a->o->kind == POLICY_REQUEST_AUTHENTICATION)
-        *GS_VEC_PUSH(&s->groups[ANALYZE_ISSUERS]) = s->count - 1;
-    if (a->o->kind != POLICY_AUTHORIZATION)
-        return;
-    (void)security_targets(&a->o->authz, &targets);
-    *GS_VEC_PUSH(&s->groups[targets > 0 ? ANALYZE_WITH_TARGETS : ANALYZE_NO_TARGETS]) =
-        s->count - 1;
-}
-
-static size_t
-next_in(const struct analyze_set *s, const struct gs_map *index, struct gs_slice host, size_t at)
-{
-    const struct indexes *of = gs_map_find(index, key_of(host));
-    size_t found = of ? GS_VEC_LOWER_BOUND(of, i, *i < at) : 0;
-
-    return analyze_spend(s, LOOKUP_STEPS) && of && found < of->count ? of->items[found] : s->count;
-}
-
-size_t
-analyze_next_of(const struct analyze_set *s, struct gs_slice host, size_t at)
-{
-    return next_in(s, &s->by_host, host, at);
-}
-
-size_t
-analyze_next_to(const struct analyze_set *s, struct gs_slice host, size_t at)
-{
-    return next_in(s, &s->by_destination, host, at);
-}
 
 size_t
 analyze_visit_next(const struct analyze_set *s, struct gs_slice host, size_t at)
@@ -210,7 +118,7 @@ add(struct analyze_set *s, const struct policy_object *o, const struct object_ve
     at->hosts = v ? v->hosts : object_hosts(o, &s->arena, &at->host_count);
     GS_ASSERT(at->host_count > 0 || o->kind != POLICY_DESTINATION_RULE);
     at->own_count = o->kind == POLICY_VIRTUAL_SERVICE ? o->vs.hosts.count : at->host_count;
-    index_last(s);
+    analyze_index_last(s);
 }
 
 void
@@ -233,7 +141,7 @@ void
 analyze_add_copy(struct analyze_set *s, const struct analyze_object *a)
 {
     *GS_VEC_PUSH(s) = *a;
-    index_last(s);
+    analyze_index_last(s);
 }
 
 void
@@ -337,7 +245,7 @@ has_entry(const struct analyze_set *s, struct gs_slice canonical)
         const struct policy_object *o = s->items[s->groups[ANALYZE_ENTRIES].items[i]].o;
 
         for (size_t h = 0; h < o->entry.hosts.count; h++) {
-            (void)analyze_spend(s, LOOKUP_STEPS);
+            (void)analyze_spend(s, ANALYZE_LOOKUP_STEPS);
             if (gs_slice_eq(host_canonical(o->entry.hosts.items[h].text, o->ns, text), canonical))
                 return true;
         }
@@ -363,7 +271,7 @@ analyze_host(const struct analyze_set *s, struct reader *r, const struct policy_
     if (analyze_is_known(s, canonical, o->ns))
         return;
     GS_ASSERT(s->m); /* without a model, every host counts as known */
-    if (!analyze_spend(s, LOOKUP_STEPS * s->m->catalog.count))
+    if (!analyze_spend(s, ANALYZE_LOOKUP_STEPS * s->m->catalog.count))
         return;
     near = nearest_service(&s->m->catalog, canonical);
     if (!near && !needed)
@@ -613,7 +521,7 @@ check_port(const struct analyze_set *s, struct reader *r, const struct analyze_o
     for (size_t h = 0; d->to.port.number.n == 0 && h < a->o->vs.hosts.count; h++) {
         struct service_range from = catalog_host(&s->m->catalog, a->hosts[h], a->o->ns);
 
-        if (!analyze_spend(s, LOOKUP_STEPS + from.count * range.count))
+        if (!analyze_spend(s, ANALYZE_LOOKUP_STEPS + from.count * range.count))
             return;
         for (size_t i = 0; i < from.count; i++) {
             if (catalog_port(range, 0, from.items[i]->port))
@@ -677,7 +585,7 @@ check_match_ports(const struct analyze_set *s, struct reader *r, const struct an
     GS_VEC_EACH(const struct vs_match, m, &rule->matches) {
         bool is_possible = m->port.n == 0 || m->gateways.count + a->o->vs.gateways.count > 0;
 
-        if (!is_possible && !analyze_spend(s, LOOKUP_STEPS * a->o->vs.hosts.count))
+        if (!is_possible && !analyze_spend(s, ANALYZE_LOOKUP_STEPS * a->o->vs.hosts.count))
             return;
         for (size_t h = 0; !is_possible && h < a->o->vs.hosts.count; h++) {
             struct service_range range = catalog_host(&s->m->catalog, a->hosts[h], a->o->ns);

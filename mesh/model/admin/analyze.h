@@ -95,6 +95,9 @@ void analyze_add_copy(struct analyze_set *s, const struct analyze_object *a);
 /* Adds all stored objects: the newest version, or the active one if the newest is rejected. */
 void analyze_add_stored(struct analyze_set *s);
 
+#define ANALYZE_LOOKUP_STEPS 10 /* for a search in a hash table, or for a host's canonical name */
+/* Adds the last object of s to its indexes. */
+void analyze_index_last(struct analyze_set *s);
 /* Returns the index of the first object from `at` on that is for this canonical host, or s->count
  * if there is none. The destinations of a route do not count. All wildcard hosts are indexed
  * together, so any wildcard finds the objects of all of them. */

@@ -2,6 +2,7 @@
 model_admin_lib = static_library('model_admin', files(
     'analyze.c',
     'analyze_guards.c',
+    'analyze_index.c',
     'analyze_maint.c',
     'analyze_match.c',
     'analyze_routes.c',
@@ -13,7 +14,7 @@ model_admin_lib = static_library('model_admin', files(
     'change_index.c',
     'confined.c',
     'effect.c',
-        'explain.c',
+    'explain.c',
     'explain_rule.c',
     'listing.c',
     'maintain.c',
