@@ -10,14 +10,17 @@ const LATE_MS = 5000; // data is stale if its update is this late
 let token = '';
 let clockOffset = 0;
 
-// Moves the token from the URL to localStorage, which other ports cannot read.
+// Moves the token from the URL to localStorage, which other ports cannot read. Another token means
+// another `gossamer dashboard`, whose options and version may differ, so the page is loaded again.
 export function takeToken() {
+  const previous = token;
   const given = location.hash.match(/^#token=(\w+)$/)?.[1];
   if (given) {
     localStorage.setItem('token', given);
     history.replaceState(null, '', '#/graph');
   }
   token = localStorage.getItem('token') ?? '';
+  if (previous && token && token !== previous) location.reload();
   return token !== '';
 }
 
@@ -51,6 +54,10 @@ export async function request(url, method = 'GET', body = undefined) {
   const message = problems.join('. ') || `the response is invalid (status ${response.status})`;
   throw Object.assign(new Error(message), { status: response.status });
 }
+
+// Is it certain that a request with this error has changed nothing? The node may have got it even if no
+// response came, and status 500 can mean that a change is in use, but not saved.
+export const isRefusal = ({ status }) => (status >= 400 && status < 500) || status === 503 || status === 507;
 
 export const feeds = new Set();
 export const redraw = () => dispatchEvent(new Event('redraw'));

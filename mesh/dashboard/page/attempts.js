@@ -67,6 +67,7 @@ const PARTS = [
   ['queued', 'waiting for a slot of the instance'], ['network_policy', 'testing whether NetworkPolicy allows the connection'],
   ['connect', 'waiting for a connection'], ['upload', 'sending the request body'],
   ['retried', 'in attempts that were retried'], ['service', 'waiting for the answer'],
+  ['body', 'passing on the response body'],
 ];
 
 function partsTable(request) {

@@ -32,7 +32,7 @@ export function budgetPanel({ limits, currency }, { brief = false } = {}) {
     table([
       !brief && { title: 'Service', cell: (b) => h('a.strong', { href: serviceLink(b) }, b.service) },
       { title: 'Budget', cell: (b) => h('strong', b.limit) },
-      { title: 'Caller', cell: (b) => b.caller },
+      { title: 'Caller', class: 'name', cell: (b) => b.caller },
       { title: 'User', class: 'name', optional: true, cell: (b) => b.value && h('bdi', b.value) },
       { title: 'Share', cell: (b) => status(level(b), percent(share(b))) },
       { title: 'Used', number: true, cell: (b) => `${amount(b, b.used)} of ${amount(b, b.allowed)}${unit(b)}` },

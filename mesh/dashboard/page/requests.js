@@ -4,13 +4,14 @@ import { Feed, api, redraw, settings } from './api.js';
 import { attemptsOf, callsOf, levelOf, openCalls, outcome, requestDetails, target, timeOf } from './attempts.js';
 import { h, patch } from './dom.js';
 import { NONE, clock, command, count, duration, list } from './format.js';
-import { NO_PERIOD, link, period, route, setParams } from './route.js';
+import { NO_PERIOD, here, link, period, route, setParams } from './route.js';
 import { rangeOptions, rangeStart, rangeText } from './timeline.js';
 import { services } from './traffic.js';
 import { choice, empty, limitNote, loading, matchesSearch, namespaceChoice, searchBox, status }
   from './widgets.js';
 
 const ROWS_MAX = 100;
+const ID_MAX = 200; // a longer search is no request id
 const HEADINGS = ['Time', 'Result', 'Caller', 'Request', 'Instance', 'Attempts', 'Duration'];
 
 // Applications pass a request id on, so the id alone does not identify a record.
@@ -54,7 +55,7 @@ export function requestsView(mode) {
   const isNow = mode === 'open';
   const filter = () => ({ namespace: route.params.ns, service: route.params.service });
   const tap = { id: 0, filter: null, requests: [], notes: [], paused: false };
-  const isPaused = () => tap.paused || tap.requests.some((r) => keyOf(r) === route.params.open);
+  const isPaused = () => tap.paused || isHeld();
 
   function tapUrl() {
     if (tap.filter !== JSON.stringify(filter())) {
@@ -83,18 +84,37 @@ export function requestsView(mode) {
       nodesWith('silent_worker') && `A worker of ${nodesWith('silent_worker')} has not responded.`];
   }
 
-  // The nodes are also asked for an id in the search box, because it may belong to a request of the other tab.
-  const searchedId = () => !isLive && /^[\da-f][\da-f-]{7,35}$/.test(route.params.q ?? '') && route.params.q;
-  const found = new Feed(5000, () => searchedId() && api('why', { id: searchedId() }));
+  // The nodes are also asked for the search text as an id, because it may belong to a request of another tab
+  // or period. Callers choose ids freely, and nodes compare them exactly. Their own ids are in lower case.
+  function searchedIds() {
+    const text = route.params.q?.trim();
+    return !isLive && text?.length > 0 && text.length <= ID_MAX && [...new Set([text, text.toLowerCase()])];
+  }
+  const found = new Feed(5000, () => searchedIds() && searchedIds().map((id) => api('why', { id })));
 
-  function listed() {
-    if (isLive) return tap.requests;
-    const all = searchedId() && found.current ? found.data.why : feed.data?.why ?? [];
-    if (isNow) return openCalls(all);
-    return isSlow ? callsOf(all).sort((a, b) => (b.latency_ms ?? b.ms) - (a.latency_ms ?? a.ms)) : [...all].reverse();
+  function newest() {
+    if (isLive) return tap.requests.filter(matches);
+    const byId = searchedIds() && found.current ? found.data.flatMap((response) => response.why) : [];
+    const records = [...feed.data?.why ?? [], ...byId].filter((r) => r.time);
+    const all = [...new Map(records.map((r) => [keyOf(r), r])).values()].sort((a, b) => timeOf(a) - timeOf(b));
+    const calls = (isNow ? openCalls(all) : callsOf(all)).filter((r) => byId.includes(r) || matches(r));
+    if (isNow) return calls;
+    return isSlow ? calls.sort((a, b) => (b.latency_ms ?? b.ms) - (a.latency_ms ?? a.ms)) : calls.reverse();
   }
 
-  const opened = () => listed().find((r) => keyOf(r) === route.params.open);
+  // While the details of an ended request are shown, the list stands still, or newer requests would push it away.
+  let listed = [];
+  let listedFor = null;
+  const opened = () => listed.find((r) => keyOf(r) === route.params.open);
+  const isHeld = () => Boolean(opened()) && !isNow;
+
+  function updateList() {
+    const question = here({ open: null });
+    if (isHeld() && question !== listedFor) setParams({ open: null });
+    if (!isHeld()) listed = newest();
+    listedFor = question;
+  }
+
   const trace = new Feed(5000, () => opened()?.trace && api('why', { id: opened().trace }));
 
   function nothing() {
@@ -113,7 +133,7 @@ export function requestsView(mode) {
 
   function draw(root) {
     if ((isLive || isNow) && period()) location.replace(link(['requests'], route.params)); // only failures are kept
-    const all = listed().filter(matches);
+    updateList();
     const { ns, service, q } = route.params;
     const tab = (title, path, current) => h('a',
       { href: link(path, { ns, service, q, ...['open', 'live'].includes(path[1]) && NO_PERIOD }), 'aria-current': current && 'page' }, title);
@@ -127,13 +147,13 @@ export function requestsView(mode) {
         h('nav.group', tab('Failed or retried', ['requests'], !isLive && !isSlow && !isNow),
           tab('Slowest', ['requests', 'slow'], isSlow), tab('Open', ['requests', 'open'], isNow),
           !settings.data?.viewer && tab('Live', ['requests', 'live'], isLive)),
-        isLive && h('button', { onclick: pause }, isPaused() ? 'Resume' : 'Pause'),
+        (isLive || isHeld()) && h('button', { onclick: pause }, isPaused() ? 'Resume' : 'Pause'),
         h('span.note', (isNow && feed.data ? openNotes() : tap.notes).filter(Boolean).join(' ')),
         searchBox('Find a request'), serviceChoice(), namespaceChoice()),
-      h('section.panel', !feed.data ? loading() : all.length === 0 ? nothing() : h('div.table', h('table',
+      h('section.panel', !feed.data ? loading() : listed.length === 0 ? nothing() : h('div.table', h('table',
         h('thead', h('tr', HEADINGS.map((title, i) => h('th', { scope: 'col', class: i >= 5 && 'number' }, title)))),
-        h('tbody', all.slice(0, ROWS_MAX).map((r) => rowsOf(r, trace.data?.why ?? []))))),
-      limitNote(ROWS_MAX, all.length, 'request')));
+        h('tbody', listed.slice(0, ROWS_MAX).map((r) => rowsOf(r, trace.data?.why ?? []))))),
+      limitNote(ROWS_MAX, listed.length, 'request')));
   }
 
   function commandLine() {

@@ -1,7 +1,7 @@
 // One service: what failed, endpoints, the rollout, charts by version, the split, callers and policy.
 
 import { Feed, api, now, settings } from './api.js';
-import { attemptsOf, levelOf, outcome, timeOf } from './attempts.js';
+import { attemptsOf, callsOf, levelOf, outcome, timeOf } from './attempts.js';
 import { chartLegend, destroyCharts, drawChart, hasCharts } from './charts.js';
 import { budgetPanel, spendingOf } from './cost.js';
 import { h, patch } from './dom.js';
@@ -47,8 +47,7 @@ function figureRow(total, service) {
 
 // Groups the failed attempts that the nodes recorded by instance and reason.
 function causesOf(requests) {
-  const outbound = requests.filter((r) => r.direction === 'outbound');
-  const failed = (outbound.length > 0 ? outbound : requests)
+  const failed = callsOf(requests)
     .flatMap((r) => attemptsOf(r).map((a) => ({ ...a, time: timeOf(r) })))
     .filter((a) => levelOf(a) === 'failing' || a.status === 429 || a.flag === 'UAEX');
   return [...groupBy(failed, (a) => `${a.endpoint} ${outcome(a)} ${a.why}`).values()]

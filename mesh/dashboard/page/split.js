@@ -1,6 +1,6 @@
 // The sliders that change the split of a service: first the difference, then the confirmations, then undo.
 
-import { api, catalog, redraw, request, settings } from './api.js';
+import { api, catalog, isRefusal, redraw, request, settings } from './api.js';
 import { h } from './dom.js';
 import { command, count, duration } from './format.js';
 import { keyOf } from './policy.js';
@@ -8,6 +8,7 @@ import { isRunning } from './rollout.js';
 import { panel, status } from './widgets.js';
 
 const WAIT = '10s';
+const SETTLE_S = 3; // a node that responds again may serve a read before a write that has waited
 const COMPANIONS = ['DestinationRule', 'RolloutDecision']; // `split` may write these beside its route
 
 // Unless a DestinationRule of the user defines subsets, `split` makes them from the label `version`.
@@ -56,7 +57,9 @@ function apportion(weights, total) {
 
 export class SplitEditor {
   #draft = null; // { shares, before, objects, preview }; `before` and `objects` are from its start
-  #result = null; // { title, response, undo }
+  // The last write: { title, old, endsRollout, undo(version), isInEffect(current) }, where `old` is the route
+  // that it replaces. Its `response` is added, or else `doubt`: { reason, since, answered }.
+  #change = null;
   #error = null;
   #busy = false;
 
@@ -69,13 +72,20 @@ export class SplitEditor {
     return request(api('split', params), 'POST', { service: service.service, namespace: service.namespace, weights });
   }
 
-  async #run(action) {
+  async #write(change, send) {
     this.#busy = true;
     this.#error = null;
     document.querySelector('.split [role=status]').focus(); // the button that has the focus disappears
     redraw();
-    await action().catch((error) => { this.#error = error.message; });
-    await Promise.all([this.policy.refresh(), this.rollouts.refresh(), catalog.refresh()]);
+    try {
+      const response = await send();
+      this.#change = { ...change, response, version: appliedRoute(response)?.version ?? '0' };
+    } catch (error) {
+      if (isRefusal(error)) this.#error = error.message;
+      else this.#change = { ...change, doubt: { reason: error.message, since: this.policy.received } };
+    }
+    const refreshed = Promise.all([this.policy.refresh(), this.rollouts.refresh(), catalog.refresh()]);
+    if (!this.#change?.doubt) await refreshed;
     this.#busy = false;
     this.#draft = null;
     redraw();
@@ -88,7 +98,7 @@ export class SplitEditor {
     shares.splice(index, 0, share);
     const weights = this.#draft.before.names.map((subset, i) => ({ subset, weight: shares[i] }));
     Object.assign(this.#draft, { shares, weights, preview: null });
-    this.#result = this.#error = null;
+    this.#change = this.#error = null;
     redraw();
   }
 
@@ -105,29 +115,58 @@ export class SplitEditor {
   }
 
   // Each write names the version that it replaces, so it never overwrites another operator's change.
-  async #apply(service) {
-    const { weights, objects, preview } = this.#draft;
-    const target = changedObject(preview);
+  #apply(service) {
+    const { weights, shares, objects, preview } = this.#draft;
     const endsRollout = this.#endsRollout(preview);
-    if (!target) { // Kubernetes owns the route, and it has these weights already
-      this.#result = { title: 'Applied', endsRollout, response: await this.#post(service, weights, { wait: WAIT }) };
-      return;
-    }
-    const old = objects.find((o) => keyOf(o) === `${target.kind}/${target.namespace}/${target.name}`);
-    const response = await this.#post(service, weights,
-      { wait: WAIT, if_version: old?.metadata.resourceVersion ?? '0' });
-    const params = { wait: WAIT, if_version: appliedRoute(response)?.version ?? '0' };
-    const remove = () => request(api(`objects/${target.kind}/${target.namespace}/${target.name}`, params), 'DELETE');
-    const restore = () => request(api('apply', params), 'POST', { ...old, status: undefined });
-    this.#result = { title: 'Applied', endsRollout, response, undo: old ? restore : remove };
+    const isInEffect = (current) => current.isSplit && !current.rollout && String(current.shares) === String(shares);
+    const change = { title: 'Applied', endsRollout, isInEffect };
+    const target = changedObject(preview);
+    // Without a target, Kubernetes owns the route, and it has these weights already.
+    if (!target) return this.#write(change, () => this.#post(service, weights, { wait: WAIT }));
+    const key = targetKey(target);
+    const old = objects.find((o) => keyOf(o) === key);
+    const rule = preview.applied?.find((o) => o.kind === 'DestinationRule');
+    const newRule = rule && !objects.some((o) => keyOf(o) === targetKey(rule)) && targetKey(rule);
+    const undo = (version) => this.#undo({ key, old, newRule, version });
+    return this.#write({ ...change, key, old, undo },
+      () => this.#post(service, weights, { wait: WAIT, if_version: versionOf(old) }));
   }
 
   #endsRollout(preview) {
     return isRunning(this.rollouts.data?.rollouts[0]) && preview?.applied?.some((o) => o.kind === 'RolloutDecision');
   }
 
-  async #undo() {
-    this.#result = { title: 'Undone', response: await this.#result.undo() };
+  #undo({ key, old, newRule, version }) {
+    const isInEffect = () => JSON.stringify(this.#find(key)?.spec) === JSON.stringify(old?.spec);
+    const params = { wait: WAIT, if_version: version };
+    return this.#write({ title: 'Undone', isInEffect }, async () => {
+      const response = await (old ? request(api('apply', params), 'POST', { ...old, status: undefined })
+        : request(api(`objects/${key}`, params), 'DELETE'));
+      if (newRule) {
+        await request(api(`objects/${newRule}`, { wait: WAIT, only_generated: true }), 'DELETE')
+          .catch((error) => response.warnings.push({ message: `${newRule} may remain: ${error.message}` }));
+      }
+      return response;
+    });
+  }
+
+  #find(key) {
+    return this.policy.data.items.find((o) => keyOf(o) === key);
+  }
+
+  // Compares the last write with the policy that the node has now.
+  #follow(current) {
+    const change = this.#change;
+    const { doubt, key, old } = change;
+    const version = versionOf(this.#find(key));
+    if (doubt && !this.policy.error && this.policy.received !== doubt.since) {
+      doubt.answered ??= this.policy.received;
+      if (change.isInEffect(current)) Object.assign(change, { doubt: null, reason: doubt.reason, version });
+    }
+    if (change.doubt || !change.undo) return;
+    // A response that was on its way during the write still has the old version.
+    change.isSeen ||= version === change.version;
+    change.isReplaced ||= version !== change.version && (change.isSeen || version !== versionOf(old));
   }
 
   #difference(service) {
@@ -151,30 +190,36 @@ export class SplitEditor {
         weights.map((w) => `${w.subset}=${w.weight}`))),
       h('div.buttons',
         h('button.primary',
-          { disabled: !preview || unchanged, onclick: () => this.#run(() => this.#apply(service)) }, 'Apply'),
+          { disabled: !preview || unchanged, onclick: () => this.#apply(service) }, 'Apply'),
         h('button', { onclick: cancel }, 'Cancel')));
   }
 
-  #confirmations() {
-    const { title, response, undo, endsRollout } = this.#result;
-    const nodes = `${response.confirmed} of ${count(response.asked, 'node')}`;
-    const level = response.confirmed === response.asked ? 'ok' : 'degraded';
-    return h('div.change', { 'data-key': 'result' },
-      h('p', status(level, `${title}. Confirmed by ${nodes} in ${duration(response.ms)}.`)),
-      response.unconfirmed.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
-      warningsOf(response),
-      endsRollout && h('p', 'The rollout has ended.', undo && ' Undo restores the route, but does not resume the rollout.'),
-      undo && h('div.buttons', h('button', { onclick: () => this.#run(() => this.#undo()) }, 'Undo')));
+  #outcome(current) {
+    this.#follow(current);
+    const { title, response, doubt, reason, undo, version, endsRollout, isReplaced } = this.#change;
+    const box = (...content) => h('div.change', { 'data-key': 'result' }, content);
+    if (doubt) {
+      return box(this.policy.received > doubt.answered + SETTLE_S
+        ? status('failing', 'Not in effect. The node responds again, and has the weights above.')
+        : [status('degraded', `Outcome unknown: ${doubt.reason}.`), h('p', 'The result appears when the node responds.')]);
+    }
+    const canUndo = undo && !isReplaced && !current.rollout;
+    return box(
+      response ? confirmations(title, response)
+        : h('p', status('degraded', `${title}, but not confirmed, because of this error: ${reason}.`)),
+      endsRollout && h('p', 'The rollout has ended.', canUndo && ' Undo restores the route, but does not resume the rollout.'),
+      isReplaced && h('p', 'The route has been changed again since then.'),
+      canUndo && h('div.buttons', h('button', { onclick: () => undo(version) }, 'Undo')));
   }
 
   // objects: the policy of the service. Returns null if it has nothing to split.
   draw(service, objects, endpoints) {
     const { names, weights: own } = weightsOf(service, objects, endpoints);
-    if (names.length < 2) return null;
+    if (names.length < 2 || !settings.data) return null;
     const rollout = this.rollouts.data?.rollouts.find(isRunning);
     const weights = rollout ? rolloutWeights(names, rollout) : own;
-    const current = { names, isSplit: weights.some(Boolean), shares: apportion(weights, 100) };
-    const locked = settings.data?.read_only && 'This dashboard is read-only';
+    const current = { names, rollout, isSplit: weights.some(Boolean), shares: apportion(weights, 100) };
+    const locked = settings.data.read_only && 'This dashboard is read-only';
     const shares = this.#draft?.shares ?? current.shares;
     const slider = (subset, i) => h('label.weight', h('span', subset),
       locked ? h('meter', { max: 100, value: shares[i] }) : h('input', {
@@ -191,8 +236,21 @@ export class SplitEditor {
       h('div', { role: 'status', tabindex: -1 },
         this.#error && h('div.change', { 'data-key': 'error' }, status('failing', `Not changed: ${this.#error}`)),
         this.#busy ? h('div.change', { 'data-key': 'busy' }, 'Waiting for the nodes to confirm…')
-          : this.#draft ? this.#difference(service) : this.#result && this.#confirmations()));
+          : this.#draft ? this.#difference(service) : this.#change && this.#outcome(current)));
   }
+}
+
+const targetKey = (target) => `${target.kind}/${target.namespace}/${target.name}`;
+const versionOf = (object) => object?.metadata.resourceVersion ?? '0';
+
+function confirmations(title, response) {
+  const nodes = `${response.confirmed} of ${count(response.asked, 'node')}`;
+  const level = response.confirmed === response.asked ? 'ok' : 'degraded';
+  return [
+    h('p', status(level, `${title}. Confirmed by ${nodes} in ${duration(response.ms)}.`)),
+    response.unconfirmed.map((l) => h('p', `Node ${l.node} has not confirmed: it ${l.why}. It gets the change later.`)),
+    warningsOf(response),
+  ];
 }
 
 function appliedRoute(response) {

@@ -29,7 +29,7 @@ export function rangeStart() {
 
 function scope() {
   const [view, namespace, service] = route.path;
-  return view === 'service' ? { namespace, service } : { namespace: route.params.ns };
+  return view === 'service' ? { namespace, service } : { namespace: route.params.ns, service: route.params.service };
 }
 
 const feed = new Feed(5000,

@@ -8,6 +8,7 @@ from acting import MARKUP, dashboard_of, edit_responses
 from test_cost import ask, billing
 
 from lib.gossamer import service
+from lib.wait import ROOT
 
 
 def test_the_page_names_what_a_build_has_left_out(page, mesh):
@@ -92,3 +93,19 @@ def test_an_empty_mesh_and_stale_data_are_explained(page, mesh):
         node.start()
         page.wait("body:not(.stale) #notices:empty")
     page.errors[:] = [e for e in page.errors if not re.search("status of 50[23]", e)]
+
+
+def test_a_node_that_stops_gets_a_sentence(page, mesh):
+    first, second = mesh.node(), mesh.node()
+    second.stop()
+    with dashboard_of(first, page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/nodes")
+        page.wait("[data-key=Events]", "Node n2 stops, restarts or reloads")
+        assert "=" not in page.texts("[data-key=Events]")[0]
+
+
+def test_each_event_that_the_command_describes_has_a_sentence():
+    described = set(re.findall(r'\{ "(\w+\.\w+)",', (ROOT / "mesh/cli/events.c").read_text()))
+    known = set(re.findall(r"'(\w+\.\w+)'", (ROOT / "mesh/dashboard/page/events.js").read_text()))
+    assert "member.left" in described and described - known == set()

@@ -140,3 +140,28 @@ def test_idle_services_appear_and_the_keyboard_zooms_and_searches(page, mesh):
         assert page.texts(".box.found .name") == ["mail.office"] and page.evaluate("location.hash") == "#/graph?q=mai"
         page.go("#/graph?ns=office")
         assert page.texts(".box .name") == ["mail"]
+
+
+def test_a_failure_from_three_hours_ago_is_traced_on_the_timeline_of_a_day(page, mesh):
+    """History that is older than an hour has steps of 5 minutes."""
+    app = mesh.app("v1")
+    node = mesh.node([service("tools", v1=app)], env=shifted_clock(-3 * 3600 * 1000))
+    assert [node.ask("POST", f"/status/{status}").status for status in (200, 200, 200, 500)] == [200, 200, 200, 500]
+    node.stop()
+    node.env = {}
+    node.start()
+    wait_for("the service", lambda: node.ask().status == 200)
+    with dashboard_of(node, page) as dashboard:
+        page.open(dashboard.url)
+        page.wait(".calm", "No problems")
+        assert page.texts(".step.failing") == []
+        page.go("#/graph?range=24h")
+        page.click(".step.failing")
+        page.wait(".when", "3 h ago")
+        page.click(".problem.failing", "25% failed")
+        page.wait(".causes tbody tr", app.address)
+        assert page.texts("[data-key=Total] dd") == ["4 requests"] and page.texts(".notice") == []
+        stat = node.json(*page.texts("#footer code")[0].split()[1:])["stat"]
+        assert [(row["requests"], row["failed"]) for row in stat if row["direction"] == "outbound"] == [(4, 1)]
+        page.click(".causes a", "1 attempt")
+        page.wait("tr.request", "/status/500")

@@ -6,7 +6,9 @@ import json
 import os
 import re
 import shlex
+import time
 import urllib.parse
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from acting import MARKUP, dashboard_of, edit_responses, overlapping_texts, search
@@ -257,3 +259,62 @@ def test_the_name_of_a_user_stays_text(page, mesh, user):
             assert page.texts("#view img") == [] and page.each("#view", "e.scrollWidth - e.clientWidth") == [0]
     finally:
         page.resize(1280, 720)
+
+
+@pytest.mark.parametrize("width", [1280, 900])
+def test_the_figures_of_a_budget_stay_in_view_beside_a_long_name(page, mesh, width):
+    node = mesh.node(external=[{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}])
+    mesh.apply(node, pricing(SMALL), budgets({"name": "user", "cost": 0.005, "per": {"baggage": "user.id"}}))
+    assert ask(node, "small", ("baggage", "user.id=" + "W" * 200)).status == 200
+    page.resize(width, 720)
+    try:
+        with dashboard_of(node, page) as dashboard:
+            page.open(dashboard.url)
+            for view, panel in ("cost?days=30d", "Users"), ("service/default/llm", "Changes"), ("nodes", "Events"):
+                page.go(f"#/{view}")
+                page.wait(f"[data-key={panel}]", "WWWW")
+                assert view == "nodes" or "0.0050 of 0.0050" in page.texts(".budgets tbody tr")[0]
+                assert set(page.each("#view, .table", "e.scrollWidth - e.clientWidth")) == {0}, view
+    finally:
+        page.resize(1280, 720)
+
+
+def test_cost_across_midnight(page, mesh):
+    """The node's clock passes the start of this month while the page is open. The browser is in Hawaii."""
+    midnight = datetime.now(UTC).replace(day=1, hour=0, minute=0, second=0, microsecond=0)
+    last, first = (str((midnight + timedelta(days)).date()) for days in (-1, 0))
+
+    def clock_before_midnight(seconds):
+        return shifted_clock(int((midnight.timestamp() - seconds - time.time()) * 1000))
+
+    def bars():
+        data = page.evaluate("Object.values(Chart.instances).map(({ data }) => [data.labels, data.datasets[0].data])")
+        return {day: cost for labels, costs in data for day, cost in zip(labels, costs) if cost}
+
+    llm = [{"name": "llm", "targets": [f"http://{billing(mesh).address}"]}]
+    node = mesh.node(external=llm, env=clock_before_midnight(600))
+    mesh.apply(node, pricing(SMALL, LARGE), budgets({"name": "day", "cost": 9, "reset": "daily"}))
+    assert ask(node, "large").status == 200
+    page.call("Emulation.setTimezoneOverride", timezoneId="Pacific/Honolulu")
+    try:
+        with dashboard_of(node, page) as dashboard:
+            page.open(dashboard.url)
+            page.go("#/cost")
+            page.wait(".budgets tbody tr", "0.12 of 9.00")
+            assert bars() == {last: 0.12}
+            node.env = clock_before_midnight(2)
+            node.take_over()
+            wait_for("midnight", lambda: node.json("cost")["until"] == first)
+            assert ask(node, "small").status == 200
+            wait_for("the call", lambda: node.json("cost")["total"]["calls"] == 1)
+            page.click("button", "Refresh")
+            page.wait(".toolbar .note", f"from {first} to {first}")
+            page.wait(".budgets tbody tr", "0.0050 of 9.00")
+            assert bars() == {first: 0.005}
+            page.wait("select option:nth-child(4)", last[:7])
+            page.go(f"#/cost?days={last[:7]}")
+            assert bars() == {last: 0.12}
+            page.go("#/cost?days=30d")
+            assert bars() == {last: 0.12, first: 0.005}
+    finally:
+        page.call("Emulation.setTimezoneOverride", timezoneId="")
