@@ -7,8 +7,8 @@ import { Layout } from './layout.js';
 import { here, link, periodOptions, route, serviceLink } from './route.js';
 import { drawBox, drawEdge, drawFrame, drawMark, labelSize, measure, styleFor } from './shapes.js';
 import { Topology, neighbourhood } from './topology.js';
-import { OLDER_EVERY_MS, SEVERITY, byHealth, figures, groupBy, idOf, isTrouble, olderFigures, services, success, sum,
-  withQuiet } from './traffic.js';
+import { OLDER_EVERY_MS, byHealth, figures, groupBy, idOf, isTrouble, olderFigures, olderProblemsUrls, problemIndex,
+  problemsUrl, services, success, sum, withQuiet } from './traffic.js';
 import { Viewport } from './viewport.js';
 import { empty, icon, leftOut, loading, matchesSearch, namespaceChoice, periodText, searchBox, status }
   from './widgets.js';
@@ -21,15 +21,11 @@ const ASPECT = 2.4; // of the window that the layout aims for; constant, so resi
 
 const isLarge = () => services().size > BOXES_MAX;
 
-// The worst first. A service that calls a failing one comes later, because it is probably not the cause.
-function problemsOf(boxes) {
-  const rank = (box) => 2 * SEVERITY[box.health.level] + (box.callsFailing ? 0 : 1);
-  return boxes.filter((b) => isTrouble(b.health)).sort((a, b) => rank(b) - rank(a) || byHealth(a.health, b.health));
-}
+const problemsOf = (boxes) => boxes.filter((b) => isTrouble(b.health)).sort((a, b) => byHealth(a.health, b.health));
 
-// The line above the graph: the worst problems, or else the totals.
-function headline(boxes) {
-  const problems = problemsOf(boxes);
+// The line above the graph: the problems with their causes first, or else the totals.
+function headline(boxes, index) {
+  const problems = problemsOf(boxes).sort(index.compare);
   const own = boxes.filter((b) => b.kind === 'service');
   const total = sum(own.map((b) => b.row).filter(Boolean));
   if (problems.length === 0) {
@@ -45,7 +41,7 @@ function headline(boxes) {
       { class: b.health.level, href: serviceLink(b), 'data-key': b.id },
       icon(b.health.level), b.kind === 'provider'
         ? [h('strong', b.service), `${b.name}: ${b.health.text}`] : [h('strong', b.title), b.health.text],
-      b.row?.quiet && ` in the last ${b.row.quiet}`)),
+      b.health.quiet && ` in the last ${b.health.quiet}`)),
     more > 0 && h('a.more', { href: link(['services'], { ns: route.params.ns }) }, `${more} more`),
   ];
 }
@@ -107,6 +103,8 @@ export function graphView() {
     && olderFigures({ namespace: narrow(), by: 'caller' }));
   const targets = new Feed(15000, () => whole.data && [...groupBy(whole.data[2].history, idOf).values()]
     .slice(0, PROVIDED_MAX).map(([{ namespace, service }]) => api('endpoints', { namespace, service })));
+  const reported = new Feed(2000, problemsUrl);
+  const olderProblems = new Feed(OLDER_EVERY_MS, () => older.data && olderProblemsUrls());
   const topology = new Topology();
   const layout = new Layout();
   const viewport = new Viewport();
@@ -159,19 +157,20 @@ export function graphView() {
   function draw(root) {
     if (!toolbar.isConnected) root.replaceChildren(toolbar, h('div.stage', viewport.element, overlay), controls);
     whole.everyMs = narrow() ? 15000 : isLarge() ? 3000 : 1000;
-    const from = [whole.data, part.data, older.data, targets.data, catalog.data, location.hash,
-      root.clientWidth, root.clientHeight];
+    const from = [whole.data, part.data, older.data, targets.data, catalog.data, reported.data, olderProblems.data,
+      location.hash, root.clientWidth, root.clientHeight];
     if (from.every((value, i) => value === drawnFrom[i])) return;
     drawnFrom = from;
 
     const { ns, q } = route.params;
-    const mesh = whole.data && targets.data && topology.build(rows());
+    const index = problemIndex(reported.data, olderProblems.data);
+    const mesh = whole.data && targets.data && reported.data && topology.build(rows(), index);
     const home = ns ?? mainNamespace(mesh?.boxes ?? []);
     for (const b of mesh?.boxes ?? []) {
       b.title = b.namespace === home || b.isNode || b.kind === 'provider' ? b.name : `${b.name}.${b.namespace}`;
     }
     patch(toolbar,
-      h('div.headline', mesh && headline(mesh.boxes.filter((b) => !ns || b.namespace === ns))),
+      h('div.headline', mesh && headline(mesh.boxes.filter((b) => !ns || b.namespace === ns), index)),
       searchBox('Find a service'), namespaceChoice());
     const { graph, note } = mesh ? select(mesh) : {};
     const hasBoxes = graph?.boxes.length > 0;

@@ -6,15 +6,15 @@ import { chartLegend, destroyCharts, drawChart, hasCharts } from './charts.js';
 import { budgetPanel, spendingOf } from './cost.js';
 import { h, patch } from './dom.js';
 import { eventTable, mergeEvents } from './events.js';
-import { bytes, clock, command, count, duration, latency, percent, rate, short } from './format.js';
+import { bytes, clock, command, count, duration, latency, list, percent, rate, short } from './format.js';
 import { keyOf, policyList, policyOf } from './policy.js';
 import { rolloutPanel } from './rollout.js';
 import { NO_PERIOD, here, link, period, periodOptions, route, serviceLink } from './route.js';
 import { SplitEditor } from './split.js';
 import { firstTraffic, range, rangeStart, rangeText } from './timeline.js';
 import { OLDER_EVERY_MS, byHealth, byText, callerService, failedShare, failures, figures, groupBy, healthOf, idOf,
-  isTrouble, limitedShare, olderFigures, providerName, serviceHealth, services, sinceOf, success, sum, sumBy,
-  withQuiet } from './traffic.js';
+  isTrouble, limitedShare, olderFigures, problemIndex, problemsUrl, providerName, serviceHealth, services, sinceOf,
+  success, sum, sumBy, withQuiet } from './traffic.js';
 import { empty, figure, healthStatus, icon, leftOut, limitNote, loading, panel, periodText, status, table, trafficColumns }
   from './widgets.js';
 
@@ -110,11 +110,26 @@ function markOf(event) {
   return kinds[event] ?? (event.startsWith('rollout.') && 'rollout');
 }
 
+function stateText(e) {
+  const callers = (nodes) => `${nodes.length} of ${count(Math.max(e.callers, nodes.length), 'caller')}`;
+  if (e.ejected_by.length > 0) return `ejected by ${callers(e.ejected_by)}`;
+  if (e.unreachable_by.length > 0) return `unreachable for ${callers(e.unreachable_by)}`;
+  return e.cooling_s && e.state === 'healthy' ? 'cooling down' : e.state;
+}
+
+// For a provider: the nodes that have a value, by that value, as in "3fa9c1 on n1, n3".
+function byNodes(e, textOf) {
+  return [...groupBy((e.nodes ?? []).filter(textOf), textOf)]
+    .map(([text, nodes]) => `${text} on ${list(nodes.map((n) => n.node))}`).join('; ');
+}
+
 function endpointPanel(endpoints) {
-  const level = (e) => (e.cooling_s ? 'degraded' : ENDPOINT_LEVELS[e.state] ?? 'failing');
+  const troubles = (e) => byNodes(e, (n) => n.state !== 'healthy' && n.state);
+  const level = (e) => (e.cooling_s || (e.state === 'healthy' && troubles(e)) ? 'degraded' : ENDPOINT_LEVELS[e.state] ?? 'failing');
   const most = route.params.endpoints === 'all' ? Infinity : ENDPOINTS_SHOWN;
   const rated = endpoints.map((e) => ({ ...e, level: level(e) }));
   const reason = (e) => [
+    troubles(e),
     e.why,
     e.state === 'lost' && 'its node is dead',
     e.drained_by && `drained by its ${e.drained_by}`,
@@ -122,16 +137,17 @@ function endpointPanel(endpoints) {
       : 'too many failures; re-admitted after the next success'),
     e.cooling_s && `it sent Retry-After; avoided for ${duration(e.cooling_s * 1000)}`,
   ].filter(Boolean).join('; ');
-  return panel('Endpoints', { class: 'endpoints', note: 'As this node sees them now' },
+  return panel('Endpoints', { class: 'endpoints', note: 'As all nodes see them now' },
     table([
       { title: 'Name', optional: true, cell: (e) => e.name && h('strong', e.name) },
       { title: 'Address', cell: (e) => (e.name ? e.address : h('strong', e.address)) },
       { title: 'Node', optional: true, cell: (e) => [e.node, e.zone].filter(Boolean).join(', ') || null },
       { title: 'Site', optional: true, cell: (e) => e.site ?? null },
       { title: 'Version', optional: true, cell: (e) => e.subset || e.labels.version },
-      { title: 'State', cell: (e) => status(e.level, e.cooling_s && e.state === 'healthy' ? 'cooling down' : e.state) },
+      { title: 'State', cell: (e) => status(e.level, stateText(e)) },
+      { title: 'Key', optional: true, cell: (e) => byNodes(e, (n) => n.key) || null },
       { title: 'Reason', optional: true, cell: (e) => reason(e) || null },
-      { title: 'In flight from this node', number: true, cell: (e) => count(e.active, 'request') },
+      { title: 'In flight', number: true, cell: (e) => count(e.active, 'request') },
     ], rated.sort(byHealth).slice(0, most), (e) => ({ class: e.level }))
     ?? empty('No endpoints', 'No node offers an instance of this service.'),
     endpoints.length > most && h('p.more', h('a', { href: here({ endpoints: 'all' }) }, `Show all (${endpoints.length})`)));
@@ -140,11 +156,8 @@ function endpointPanel(endpoints) {
 // An instance has the member `waiting` if it declares models or slots.
 const isServing = (e) => 'waiting' in e;
 
-// `loads` are the reports of the instances' own nodes, which see the requests of all callers.
-function loadPanel(endpoints, loads) {
-  const key = (e) => `${e.node} ${e.namespace} ${e.service} ${e.address}`;
-  const reported = new Map(loads.map((l) => [key(l), l]));
-  const rows = endpoints.filter(isServing).map((e) => ({ ...e, ...reported.get(key(e)) }));
+function loadPanel(endpoints) {
+  const rows = endpoints.filter(isServing);
   const models = (e) => (e.models?.[0] === 'auto' ? 'not read yet' : e.models && (e.models.join(', ') || 'none'));
   return panel('Models and slots', { class: 'load', note: 'The requests of all callers, now' },
     table([
@@ -237,8 +250,10 @@ function providerPanel(service, providers) {
 
 function heading({ namespace, service, ports }, health) {
   const filter = { ns: namespace, service };
+  const cause = services().get(health.cause);
   return h('div.toolbar', h('h1', service),
     h('span.badge', { class: isTrouble(health) && health.level }, healthStatus(health)),
+    cause && h('a.cause', { href: serviceLink(cause) }, `Likely cause: ${cause.service}`),
     h('span.note', [`namespace ${namespace}`, ...ports.map((p) => `port ${p.port}/${p.protocol}`)].join(' · ')),
     h('a.button', { href: link(['requests'], filter) }, 'Failed requests'),
     h('a.button', { href: link(['requests', 'slow'], filter) }, 'Slow requests'),
@@ -262,7 +277,7 @@ export function serviceView(namespace = '', name = '') {
   });
   const failed = new Feed(2000, () => api('why', { ...filter, ...period() ?? longer() ?? { since: '70s' } }));
   const endpoints = new Feed(2000, () => api('endpoints', filter));
-  const loads = new Feed(2000, () => endpoints.data?.endpoints.some(isServing) && api('load'));
+  const problems = new Feed(2000, problemsUrl);
   const budgets = new Feed(2000, () => api('limits', filter));
   const spendingPanel = spendingOf(`${namespace}/${name}`);
   const events = new Feed(5000, () => api('events', { mesh: true, since: rangeStart() }));
@@ -327,7 +342,7 @@ export function serviceView(namespace = '', name = '') {
   }
 
   function draw(root) {
-    if (!traffic.data || !latest.data) return patch(root, loading());
+    if (!traffic.data || !latest.data || !problems.data) return patch(root, loading());
     traffic.everyMs = longer() ? OLDER_EVERY_MS : 1000;
     const [versionRows, callers, providers, models, tools, routes] = traffic.data.map((response) => response.history);
     const known = services().get(`${namespace}/${name}`);
@@ -339,7 +354,8 @@ export function serviceView(namespace = '', name = '') {
     }
     const versions = new Map([...service.subsets.map((s) => [s, null]), ...sumBy(versionRows, (row) => row.version)]);
     const byProvider = sumBy(providers, providerName);
-    const health = serviceHealth(known, total, byProvider.size > 0 ? byProvider : versions);
+    const problem = problemIndex(problems.data).find(idOf(service));
+    const health = serviceHealth(problem, total, byProvider.size > 0 ? byProvider : versions);
     const instances = endpoints.data?.endpoints ?? [];
     const objects = policyOf(policy.data?.items ?? [], service, instances);
     const happened = changes(objects);
@@ -348,7 +364,7 @@ export function serviceView(namespace = '', name = '') {
       failed.current && causePanel(service, failed.data.why, total),
       h('section.panel', { 'data-key': 'figures' }, figureRow(total, service)),
       known && endpoints.data && endpointPanel(instances),
-      instances.some(isServing) && loadPanel(instances, loads.data?.load ?? []),
+      instances.some(isServing) && loadPanel(instances),
       rollouts.data?.rollouts.map(rolloutPanel),
       budgets.data?.limits.length > 0 && budgetPanel(budgets.data, { brief: true }),
       chartPanel(service),

@@ -1,11 +1,11 @@
-// The list of services, with the failing ones first.
+// The list of services, with the causes of problems first.
 
 import { Feed } from './api.js';
 import { h, patch } from './dom.js';
 import { command, count } from './format.js';
 import { periodOptions, route, serviceLink } from './route.js';
-import { OLDER_EVERY_MS, SEVERITY, figures, groupBy, idOf, olderFigures, providerName, serviceHealth, services, sumBy,
-  withQuiet } from './traffic.js';
+import { OLDER_EVERY_MS, SEVERITY, figures, groupBy, idOf, olderFigures, problemIndex, problemsUrl, providerName,
+  serviceHealth, services, sumBy, withQuiet } from './traffic.js';
 import { empty, healthStatus, limitNote, loading, matchesSearch, namespaceChoice, periodText, searchBox,
   table, trafficColumns } from './widgets.js';
 
@@ -16,21 +16,23 @@ export function servicesView() {
     figures({ namespace: route.params.ns }),
     figures({ namespace: route.params.ns, by: 'version' }),
     figures({ namespace: route.params.ns, by: 'provider', direction: 'target' }),
+    problemsUrl(),
   ]);
   const older = new Feed(OLDER_EVERY_MS, () => olderFigures({ namespace: route.params.ns }));
 
   function items() {
     const totals = sumBy(withQuiet(traffic.data[0].history, older.data, idOf), idOf);
     const versions = groupBy([...traffic.data[1].history, ...traffic.data[2].history], idOf);
+    const problems = problemIndex(traffic.data[3]);
     const outside = [...totals].filter(([id, row]) => !services().has(id) && !row.quiet);
     return [...services(), ...outside]
       .filter(([, s]) => (!route.params.ns || s.namespace === route.params.ns) && matchesSearch(s.service))
       .map(([id, s]) => {
         const row = totals.get(id);
         const parts = sumBy(versions.get(id) ?? [], (r) => providerName(r) || r.version);
-        return { ...s, id, row, health: serviceHealth(s, row, parts) };
+        return { ...s, id, row, health: serviceHealth(problems.find(id), row, parts) };
       })
-      .sort((a, b) => SEVERITY[b.health.level] - SEVERITY[a.health.level]);
+      .sort((a, b) => problems.compare(a, b) || SEVERITY[b.health.level] - SEVERITY[a.health.level]);
   }
 
   const columns = [

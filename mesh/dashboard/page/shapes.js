@@ -2,8 +2,8 @@
 
 import { cssValue, svg } from './dom.js';
 import { latency, percent, rate } from './format.js';
-import { here, serviceLink } from './route.js';
-import { failedShare, healthOf, isTrouble, limitedShare, success, unserved, unservedText } from './traffic.js';
+import { here, period, serviceLink } from './route.js';
+import { failedShare, healthOf, isTrouble, limitedShare, services, success, unserved, unservedText } from './traffic.js';
 import { glyph } from './widgets.js';
 
 const PAD = 12;
@@ -53,8 +53,10 @@ const text = (x, y, className, content) => svg('text', { x, y, class: className 
 function troubleOf(box) {
   const own = healthOf(box.row);
   if (isTrouble(own)) return own.text;
-  if (!isTrouble(box.health) || box.versions.some((v) => isTrouble(healthOf(v.row)))) return null;
-  return box.health.level === 'failing' ? 'down' : 'partly down';
+  if (!isTrouble(box.health)) return null;
+  const { ejected, healthy, endpoints } = (!period() && services().get(box.id)) || {};
+  if (healthy < endpoints) return healthy === 0 ? 'down' : ejected > 0 ? `${ejected} ejected` : 'partly down';
+  return box.versions.some((v) => isTrouble(healthOf(v.row))) ? null : box.health.level;
 }
 
 function subtitle(box, silence) {

@@ -34,7 +34,7 @@ export class Topology {
   }
 
   // `targets` are endpoints of the services that have providers. They add the providers without requests.
-  build({ callers, versions, providers, targets }) {
+  build({ callers, versions, providers, targets }, problems) {
     const boxes = new Map();
     const edges = [];
     const present = (rows = []) => sum(rows.filter((row) => !row.past));
@@ -50,7 +50,6 @@ export class Topology {
       const row = present(rows);
       from.isCalling ||= row !== null;
       const edge = { id: `${from.id} > ${to.id}`, from, to, row, health: healthOf(row), protocol: to.protocol };
-      from.callsFailing ||= from !== to && to.kind === 'service' && edge.health.level === 'failing';
       if (from === to) from.loop = edge;
       else edges.push(edge);
     };
@@ -79,7 +78,7 @@ export class Topology {
       const rows = new Map(names.sort(byText(String)).map((name) => [name, present(byVersion.get(name))]));
       box.row = totals.get(box.id) ?? null;
       box.versions = lines(rows, groupBy(versionRows.get(box.id) ?? [], (row) => row.site), present);
-      box.health = serviceHealth(service, box.row, rows);
+      box.health = serviceHealth(problems.find(box.id), box.row, rows);
       if (box.health.level === 'idle' && box.isCalling) box.health = { level: 'ok' };
     }
 

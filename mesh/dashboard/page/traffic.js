@@ -1,7 +1,7 @@
 // Adds up rows of the history, and decides what counts as failing.
 
 import { api, catalog } from './api.js';
-import { count, percent } from './format.js';
+import { percent } from './format.js';
 import { period } from './route.js';
 
 const FAILING_SHARE = 0.05;
@@ -23,6 +23,19 @@ export const figures = (params) => api('history', { ...period(), ...params });
 const OLDER = [['1h', 'hour'], ['24h', 'day']];
 export const OLDER_EVERY_MS = 30000;
 export const olderFigures = (params) => !period() && OLDER.map(([since]) => figures({ ...params, since }));
+
+// The node orders the services that have a problem by cause, as for `why` and `check`. The page keeps that order.
+export const problemsUrl = () => api('problems', { ...period() });
+export const olderProblemsUrls = () => !period() && OLDER.map(([since]) => api('problems', { since }));
+
+// Returns { find(id), compare(a, b) } for the responses to these. Older ones only order the quiet services.
+export function problemIndex(latest, older) {
+  const ids = [latest, ...period() ? [] : older ?? []].flatMap((response) => response?.problems.map(idOf) ?? []);
+  const ranks = new Map([...new Set(ids)].map((id, rank) => [id, rank]));
+  const rank = (item) => ranks.get(idOf(item)) ?? ranks.size;
+  const byId = new Map(latest?.problems.map((problem) => [idOf(problem), problem]));
+  return { find: (id) => byId.get(id), compare: (a, b) => rank(a) - rank(b) };
+}
 
 // Adds the rows from olderFigures() whose key has none in a shorter period. Their `quiet` is 'hour' or 'day'.
 export function withQuiet(rows, older, keyOf) {
@@ -127,8 +140,8 @@ function healthOfEnded(row) {
   return { level: 'ok' };
 }
 
-// The worst of a service's requests, versions and endpoints. Endpoints are known only for the present.
-export function serviceHealth(service, total, versions = new Map()) {
+// The problem that the node reports for a service, unless its requests or one of its versions look worse.
+export function serviceHealth(problem, total, versions = new Map()) {
   const overall = healthOf(total);
   const found = [overall];
   for (const [name, row] of versions.size > 1 ? versions : []) {
@@ -136,13 +149,10 @@ export function serviceHealth(service, total, versions = new Map()) {
     const standsOut = health.level !== overall.level || health.share > 1.25 * overall.share;
     if (name && isTrouble(health) && standsOut) found.push({ ...health, text: `${name}: ${health.text}` });
   }
-  if (!period() && service?.healthy < service?.endpoints) {
-    const down = service.endpoints - service.healthy;
-    found.push(service.healthy === 0
-      ? { level: 'failing', text: 'no healthy endpoint', share: 1 }
-      : { level: 'degraded', text: `${down} of ${count(service.endpoints, 'endpoint')} not healthy` });
-  }
-  return found.sort(byHealth)[0];
+  const [worst] = found.sort(byHealth);
+  if (!problem) return { ...worst, quiet: total?.quiet };
+  if (total?.quiet || SEVERITY[worst.level] <= SEVERITY[problem.level]) return { ...problem, share: worst.share };
+  return { ...worst, text: `${problem.text}; ${worst.text}` };
 }
 
 let indexed = { from: null, services: new Map() };

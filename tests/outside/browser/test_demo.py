@@ -38,6 +38,25 @@ def shows(text, value):
     return abs(float(number.replace(",", "")) - value / UNITS[unit]) <= 0.5001 * 10**-digits
 
 
+def test_a_broken_instance_comes_before_the_callers_that_it_fails(page):
+    """It has a demo of its own, because an ejection would outlast it."""
+    with Demo() as own:
+        broken = next(s for s in own.services if (s["service"], s["version"]) == ("specialist", "v1"))
+        page.open(own.url)
+        page.wait(".calm", "No problems")
+        os.kill(broken["pid"], signal.SIGUSR1)
+        page.wait(".problem", "triage")
+        page.wait(".problem", "ejected")
+        assert page.texts(".problem strong") == ["specialist", "triage"]
+        page.go("#/services")
+        assert page.texts("tbody a")[:2] == ["specialist", "triage"]
+        page.click("tbody a", "triage")
+        page.click(".cause", "specialist")
+        page.wait(".endpoints tr.failing", "ejected by")
+        assert broken["address"] in page.texts(".endpoints tbody tr")[0]
+        page.leave()
+
+
 def test_the_graph_has_exactly_the_edges_of_the_demo(page, demo):
     """It runs before the other tests of the demo, whose own requests add an edge."""
     calls = {

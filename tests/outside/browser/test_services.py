@@ -1,9 +1,12 @@
 """The graph, the page of a service, and their history."""
 
 import os
+import re
 
 from acting import MARKUP, dashboard_of, edit_responses, overlapping_texts
 from test_cost import ask, billing, budgets
+from test_overview import error, provider
+from test_providers import USAGE, response
 
 from lib.gossamer import manifest, routes, service, subsets
 from lib.wait import shifted_clock, wait_for
@@ -33,8 +36,8 @@ def test_a_denied_caller_a_used_up_budget_and_a_quiet_service(page, mesh):
     assert [ask(node, "small").status for _ in range(4)] == [200, 200, 200, 429]
     with dashboard_of(node, page) as dashboard:
         page.open(dashboard.url)
-        page.wait(".problem", "100% refused")
-        page.wait(".problem", "25% refused")
+        page.wait(".problem", "5 of 5 calls refused")
+        page.wait(".problem", "1 of 4 calls refused")
         page.wait(".edge[data-key$='default/reports']", "3 req/h")
         assert overlapping_texts(page) == []
         for name, selector, text in (
@@ -158,10 +161,43 @@ def test_a_failure_from_three_hours_ago_is_traced_on_the_timeline_of_a_day(page,
         page.go("#/graph?range=24h")
         page.click(".step.failing")
         page.wait(".when", "3 h ago")
-        page.click(".problem.failing", "25% failed")
+        page.click(".problem.failing", "1 of 4 calls failed")
         page.wait(".causes tbody tr", app.address)
         assert page.texts("[data-key=Total] dd") == ["4 requests"] and page.texts(".notice") == []
         stat = node.json(*page.texts("#footer code")[0].split()[1:])["stat"]
         assert [(row["requests"], row["failed"]) for row in stat if row["direction"] == "outbound"] == [(4, 1)]
         page.click(".causes a", "1 attempt")
         page.wait("tr.request", "/status/500")
+
+
+def test_an_ejection_shows_on_a_node_that_makes_no_calls(page, mesh):
+    """The page gets no history, as if the failures were long past."""
+    good, bad = mesh.app("v1"), mesh.app("v2")
+    home, caller = mesh.node([service("tools", v1=good, v2=bad)]), mesh.node()
+    outliers = {"consecutive5xxErrors": 1, "baseEjectionTime": "5m"}
+    mesh.apply(home, subsets("tools", trafficPolicy={"outlierDetection": outliers}))
+    bad.status = 500
+    wait_for("the ejection", lambda: caller.ask() and caller.logged("endpoint.ejected"))
+    with dashboard_of(home, page) as dashboard:
+        page.open(dashboard.url)
+        edit_responses(page, "if (data.history) data.history = []")
+        page.go("#/services")
+        page.wait("tbody tr", "1 of 2 endpoints ejected")
+        page.go("#/graph")
+        page.wait(".box .trouble", "1 ejected")
+        page.click(".problem", "1 of 2 endpoints ejected")
+        page.wait(".badge", "ejected")
+        page.wait(".endpoints tr.failing", "ejected by 1 of 1 caller")
+        assert bad.address in page.texts(".endpoints tbody tr")[0]
+
+
+def test_a_provider_shows_the_nodes_whose_key_it_refuses(page, mesh):
+    first, second = mesh.app("first"), mesh.app("second")
+    first.raw, second.raw = error(401, "invalid_api_key"), response(USAGE)
+    _, old = (mesh.node(external=provider(mesh, key, key, first, second)) for key in ("new", "old"))
+    assert ask(old, "small").status == 200
+    with dashboard_of(mesh.node(), page) as dashboard:
+        page.open(dashboard.url)
+        page.go("#/service/default/llm")
+        page.wait(".endpoints tbody tr:is(.failing, .degraded)", "key refused on n2")
+        assert re.search(r"[0-9a-f]{6} on n1; [0-9a-f]{6} on n2", page.texts(".endpoints tbody tr")[0])

@@ -110,6 +110,8 @@ def test_a_tab_follows_a_dashboard_that_restarts_as_read_only(page, mesh):
     with dashboard_of(node, page, "--read-only", "--listen", "{}:{}".format(*first.address)) as second:
         page.wait(".empty", "needs the token")
         page.call("Page.navigate", url=second.url)  # only the fragment differs, so the browser loads nothing
+        scripts = f"{second.url.partition('#')[0]}main.js"
+        wait_for("the page to load itself", lambda: page.call("Browser.getVersion") and page.urls.count(scripts) == 2)
         page.click(".box", "tools")
         page.wait(".split", "read-only")
         assert page.texts(".weight input") == []
