@@ -16,6 +16,9 @@ base_sources = files(
     'fsm.c',
     'grant.c',
     'hist.c',
+    'json/json_check.c',
+    'json/json_lexer.c',
+    'json/json_part.c',
     'json_out.c',
     'label.c',
     'log_file.c',
@@ -62,7 +65,7 @@ base_sources = files(
 )
 
 cni_base_sources = files('alloc.c', 'buf.c', 'check.c', 'err.c', 'fsm.c', 'json_out.c', 'slice.c',
-    'os/file_posix.c')
+    'json/json_check.c', 'json/json_lexer.c', 'json/json_part.c', 'os/file_posix.c')
 
 # Uses the operating system. The simulator replaces these files (tests/sim/path).
 base_os_sources = files(

@@ -70,7 +70,7 @@ body_facts(struct exchange *x)
 bool
 body_outline(struct exchange *x)
 {
-    struct mcp_outline *o = x->body.outline;
+    struct json_outline *o = x->body.outline;
     bool is_done;
 
     if (!x->request_ended || x->body.state != BODY_KEPT || x->body.kept.len <= TURN_HELD_BYTES)
@@ -81,7 +81,7 @@ body_outline(struct exchange *x)
         for (size_t i = 0; i < OUTLINE_LEVELS; i++)
             o->spans[i] = body_new_buffer(x, o->text.len);
     }
-    is_done = mcp_read_outline(o, TURN_HELD_BYTES);
+    is_done = json_outline_advance(o, TURN_HELD_BYTES);
     exchange_charge(x);
     return is_done;
 }

@@ -32,7 +32,7 @@ bool body_waits_for_caller(const struct exchange *x);
  * that, so it is read only once. The result is valid as long as the body is kept. */
 const struct prompt_facts *body_facts(struct exchange *x);
 /* If the kept body is complete, and too large to be read in one turn, this makes a further part of
- * x->body.outline (mcp_read.h). Returns false while more such steps are needed. */
+ * x->body.outline (json_part.h). Returns false while more such steps are needed. */
 bool body_outline(struct exchange *x);
 /* Frees the kept body, so the request cannot be sent again. */
 void body_drop(struct exchange *x, enum request_body why);

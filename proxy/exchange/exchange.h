@@ -119,7 +119,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
     const struct prompt_facts *facts; /* see body_facts(); NULL until they are needed */
     const struct prompt_rates *rates; /* NULL unless a budget of money has needed them */
-    struct mcp_outline *outline;      /* see body_outline(); NULL for a small body */
+    struct json_outline *outline;      /* see body_outline(); NULL for a small body */
     struct estimate prompt;           /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got

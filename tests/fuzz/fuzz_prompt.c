@@ -32,10 +32,10 @@ check_outline(struct gs_slice body, const struct prompt_facts *plain)
 {
     GS_BUF_LOCAL(outer, 4096);
     GS_BUF_LOCAL(inner, 4096);
-    struct mcp_outline o = { body, { &outer, &inner } };
+    struct json_outline o = { body, { &outer, &inner } };
     struct prompt_facts f;
 
-    for (size_t steps = 0; !mcp_read_outline(&o, body.len % 61 + 1); steps++)
+    for (size_t steps = 0; !json_outline_advance(&o, body.len % 61 + 1); steps++)
         GS_ASSERT(steps <= 4 * body.len + 4);
     f = prompt_read(body, &o);
     GS_ASSERT(f.is_readable == plain->is_readable);

@@ -1,5 +1,5 @@
 /* fuzz_tokens.c - responses of language models. The model is always a valid label, and the result
- * does not depend on the pieces. Single bytes take the slow way, and larger pieces the fast one. */
+ * does not depend on the pieces, nor on the cached prefix, which single bytes never use. */
 #include <gossamer/base/check.h>
 
 #include "proxy/agents/read/form_read.h"
@@ -16,7 +16,9 @@ feed(struct tokens *t, const uint8_t *data, size_t size, size_t step)
     for (size_t i = 0; i < size; i += step)
         events += tokens_feed(t, gs_slice(data + i, size - i < step ? size - i : step));
     t->prefix = NULL;
-    memset(t->text + t->doc.len, 0, sizeof(t->text) - t->doc.len); /* unused */
+    /* These depend on where the pieces end. */
+    memset(t->text, 0, sizeof(t->text));
+    t->doc.lexer.in_word = false;
     return events;
 }
 

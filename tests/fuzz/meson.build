@@ -31,6 +31,7 @@ fuzz_targets = {
     'keys': mesh_dep,
     'kube': mesh_dep,
     'lexer': [proxy_dep, jansson_dep],
+    'json_lexer': [proxy_dep, jansson_dep],
     'manifest': [config_dep, model_dep],
     'mcp_filter': proxy_dep,
     'mcp_list': [proxy_dep, jansson_dep],

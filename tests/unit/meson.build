@@ -205,6 +205,7 @@ unit_tests = {
     'timers': base_dep,
     'handles': proxy_dep,
     'lexer': proxy_dep,
+    'json_lexer': [proxy_dep, jansson_dep],
     'tokens': proxy_dep,
     'unframe': proxy_dep,
     'prompt': proxy_dep,

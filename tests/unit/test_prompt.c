@@ -284,10 +284,10 @@ compare_with_outline(struct gs_slice text, size_t step_bytes)
     GS_BUF_LOCAL(outer, 4096);
     GS_BUF_LOCAL(inner, 4096);
     GS_ARENA_LOCAL(arena, 1024);
-    struct mcp_outline o = { text, { &outer, &inner } };
+    struct json_outline o = { text, { &outer, &inner } };
     struct prompt_facts plain = prompt_read(text, NULL), fast;
 
-    for (size_t before = 0; !mcp_read_outline(&o, step_bytes); before = o.at)
+    for (size_t before = 0; !json_outline_advance(&o, step_bytes); before = o.at)
         assert_true(o.at - before <= step_bytes + 16 || !plain.is_readable);
     fast = prompt_read(text, &o);
     assert_int_equal(fast.is_readable, plain.is_readable);

@@ -146,11 +146,11 @@ static bool
 edit_card(struct exchange *x, struct gs_slice card, struct gs_buf *out)
 {
     const char *copied = card.ptr, *end = card.ptr + card.len;
-    struct mcp_part p = { card };
+    struct json_part p = { card };
     struct lexer_token t;
     struct lexer l;
 
-    while (mcp_read_next(&p)) {
+    while (json_part_next(&p)) {
         if (gs_slice_eq(p.key, GS_SLICE("\"signatures\"")) && gs_slice_find(p.value, '{') >= 0)
             return false;
     }

@@ -30,19 +30,19 @@ mcp_list_is_method(struct gs_slice method)
 
 /* Clients in Go ignore the case of a key. */
 static bool
-has_key(const struct mcp_part *p, const char *key)
+has_key(const struct json_part *p, const char *key)
 {
     return p->key.len > 0 &&
            gs_slice_eq_nocase(gs_slice(p->key.ptr + 1, p->key.len - 2), gs_slice_str(key));
 }
 
-/* Like mcp_read_next(), but it sets a flaw if the JSON is invalid or a key has an escape, because
+/* Like json_part_next(), but it sets a flaw if the JSON is invalid or a key has an escape, because
  * such a key could hide a list from the filter. It is used only for the objects that lead to an
  * item's name. */
 static bool
-next(struct mcp_list *l, struct mcp_part *p)
+next(struct mcp_list *l, struct json_part *p)
 {
-    bool found = mcp_read_next(p);
+    bool found = json_part_next(p);
 
     if (!l->flaw && p->is_broken)
         l->flaw = "it is not valid JSON";
@@ -70,7 +70,7 @@ is_offered(struct mcp_list *l, const struct kind *k, struct gs_slice item)
     char text[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
     unsigned names = 0;
 
-    for (struct mcp_part p = { item }; item.ptr[0] == '{' && next(l, &p);) {
+    for (struct json_part p = { item }; item.ptr[0] == '{' && next(l, &p);) {
         if (has_key(&p, k->name) && names++ == 0)
             c.unreadable = mcp_read_name(p.value, text, &c.values[MCP_NAME]);
     }
@@ -96,7 +96,7 @@ filter_items(struct mcp_list *l, const struct kind *k, struct gs_slice list)
     size_t kept = 0;
 
     replace(l, list, "[");
-    for (struct mcp_part p = { list }; !l->flaw && next(l, &p);) {
+    for (struct json_part p = { list }; !l->flaw && next(l, &p);) {
         if (++l->items > MCP_LIST_ITEMS_MAX) {
             l->flaw = "it has too many items";
         } else if ((l->of_models ? is_model_offered : is_offered)(l, k, p.value)) {
@@ -110,7 +110,7 @@ filter_items(struct mcp_list *l, const struct kind *k, struct gs_slice list)
 }
 
 static const struct kind *
-kind_of(const struct mcp_part *p)
+kind_of(const struct json_part *p)
 {
     for (const struct kind *k = kinds; k < kinds + GS_COUNT(kinds); k++) {
         if (has_key(p, k->key) && gs_slice_starts(p->value, GS_SLICE("[")))
@@ -125,7 +125,7 @@ kind_of(const struct mcp_part *p)
 static void
 filter_result(struct mcp_list *l, struct gs_slice result)
 {
-    for (struct mcp_part p = { result }; next(l, &p);) {
+    for (struct json_part p = { result }; next(l, &p);) {
         const struct kind *k = kind_of(&p);
 
         l->is_found |= k != NULL;
@@ -139,7 +139,7 @@ filter_result(struct mcp_list *l, struct gs_slice result)
 static void
 filter_message(struct mcp_list *l, struct gs_slice message, bool may_be_batch)
 {
-    for (struct mcp_part p = { message }; next(l, &p);) {
+    for (struct json_part p = { message }; next(l, &p);) {
         bool is_object = gs_slice_starts(p.value, GS_SLICE("{"));
 
         if (p.closer == ']' && may_be_batch && is_object)
@@ -161,7 +161,7 @@ filter_message(struct mcp_list *l, struct gs_slice message, bool may_be_batch)
 static void
 filter_models(struct mcp_list *l, struct gs_slice message)
 {
-    for (struct mcp_part p = { message }; next(l, &p);) {
+    for (struct json_part p = { message }; next(l, &p);) {
         const struct kind k = { .name = model_list_name_keys(p.key) };
 
         if (!k.name || !gs_slice_starts(p.value, GS_SLICE("[")))

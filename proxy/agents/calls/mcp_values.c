@@ -8,7 +8,7 @@
 
 struct mcp_call
 mcp_values_read(const struct head *h, unsigned reads, struct gs_slice body,
-                const struct mcp_outline *outline, const struct prompt_facts *facts,
+                const struct json_outline *outline, const struct prompt_facts *facts,
                 struct gs_arena *arena)
 {
     struct mcp_call c = { .unreadable = NULL };

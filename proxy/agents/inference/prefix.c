@@ -50,13 +50,13 @@ feed(struct hashing *h, struct gs_slice text)
 }
 
 struct gs_slice
-prefix_read(struct gs_slice body, const struct mcp_outline *outline, struct prefix *out)
+prefix_read(struct gs_slice body, const struct json_outline *outline, struct prefix *out)
 {
     struct gs_slice values[GS_COUNT(members)] = { 0 };
     struct hashing h = { out };
 
-    for (struct mcp_part p = { body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
-         mcp_read_next(&p) && !p.is_broken;) {
+    for (struct json_part p = { body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
+         json_part_next(&p) && !p.is_broken;) {
         for (size_t i = 0; i < GS_COUNT(members); i++) {
             if (gs_slice_eq(p.key, gs_slice_str(members[i])))
                 values[i] = p.value;

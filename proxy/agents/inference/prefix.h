@@ -15,7 +15,7 @@
 #include <gossamer/base/slice.h>
 #include <gossamer/limits/inference.h>
 
-struct mcp_outline;
+struct json_outline;
 
 struct prefix {
     uint32_t count; /* 0: the request has no prompt, or one of less than a block */
@@ -26,7 +26,7 @@ uint32_t prefix_blocks(uint32_t count); /* the blocks that the first `count` has
 
 /* Hashes the prompt in the JSON body of a call to a model. Returns the value of the member "model"
  * as JSON, or an empty slice. If the JSON is not valid, the members before the error count. */
-struct gs_slice prefix_read(struct gs_slice body, const struct mcp_outline *outline,
+struct gs_slice prefix_read(struct gs_slice body, const struct json_outline *outline,
                             struct prefix *out);
 
 /* Between nodes, each hash is written as 8 hexadecimal digits. */

@@ -45,12 +45,12 @@ wait_line_of(const struct exchange *x)
 
 /* Is the body a response or a notification of JSON-RPC, and nothing else? */
 static bool
-asks_for_nothing(struct gs_slice body, const struct mcp_outline *outline)
+asks_for_nothing(struct gs_slice body, const struct json_outline *outline)
 {
-    struct mcp_part p = { body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
+    struct json_part p = { body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
     bool is_rpc = false;
 
-    while (mcp_read_next(&p) && !p.is_broken) {
+    while (json_part_next(&p) && !p.is_broken) {
         bool is_notification = gs_slice_eq(p.key, GS_SLICE("\"method\"")) &&
                                gs_slice_starts(p.value, GS_SLICE("\"notifications"));
 

@@ -40,7 +40,7 @@ model_list_name(struct gs_slice item, const char *keys, char text[static MCP_NAM
     struct named_model m = { .unreadable = NULL };
     unsigned names = 0;
 
-    for (struct mcp_part p = { item }; gs_slice_starts(item, GS_SLICE("{")) && mcp_read_next(&p);) {
+    for (struct json_part p = { item }; gs_slice_starts(item, GS_SLICE("{")) && json_part_next(&p);) {
         if (gs_slice_among_nocase(unquoted(p.key), keys) && !p.is_broken && names++ == 0)
             m.unreadable = mcp_read_name(p.value, text, &m.name);
     }
@@ -58,9 +58,9 @@ static struct gs_slice
 items_of(struct gs_slice json, const char *key)
 {
     struct gs_slice found = GS_SLICE_NONE;
-    struct mcp_part p = { json };
+    struct json_part p = { json };
 
-    while (mcp_read_next(&p)) {
+    while (json_part_next(&p)) {
         if (gs_slice_eq(unquoted(p.key), gs_slice_str(key)) &&
             gs_slice_starts(p.value, GS_SLICE("[")))
             found = p.value;
@@ -71,7 +71,7 @@ items_of(struct gs_slice json, const char *key)
 static bool
 has_more_pages(struct gs_slice json)
 {
-    for (struct mcp_part p = { json }; mcp_read_next(&p);) {
+    for (struct json_part p = { json }; json_part_next(&p);) {
         if (gs_slice_among(unquoted(p.key), "has_more nextPageToken") &&
             !gs_slice_among(p.value, "false null \"\""))
             return true;
@@ -87,7 +87,7 @@ model_list_next_page(struct gs_slice json)
 
     if (!has_more_pages(json))
         return next;
-    for (struct mcp_part p = { json }; mcp_read_next(&p);) {
+    for (struct json_part p = { json }; json_part_next(&p);) {
         if (!gs_slice_starts(p.value, GS_SLICE("\"")) || gs_slice_find(p.value, '\\') >= 0)
             continue;
         if (gs_slice_eq(unquoted(p.key), GS_SLICE("nextPageToken")))
@@ -121,7 +121,7 @@ model_list_page_path(struct gs_slice path, struct next_page next, struct gs_buf 
 static bool
 describes_model(struct gs_slice item)
 {
-    for (struct mcp_part p = { item }; mcp_read_next(&p);) {
+    for (struct json_part p = { item }; json_part_next(&p);) {
         if (gs_slice_among(unquoted(p.key), "object type")
                 ? gs_slice_eq(p.value, GS_SLICE("\"model\""))
                 : gs_slice_among(unquoted(p.key), "context_length supportedGenerationMethods "
@@ -138,13 +138,13 @@ model_list_content(struct gs_slice json)
     char text[MCP_NAME_BYTES_MAX] GS_UNINITIALIZED;
 
     json.len = GS_MIN(json.len, (size_t)START_BYTES);
-    for (struct mcp_part p = { json }; mcp_read_next(&p);) {
+    for (struct json_part p = { json }; json_part_next(&p);) {
         const char *keys = model_list_name_keys(p.key);
-        struct mcp_part first = { p.value };
+        struct json_part first = { p.value };
 
         has_sign |= gs_slice_eq(p.key, GS_SLICE("\"object\"")) &&
                     gs_slice_eq(p.value, GS_SLICE("\"list\""));
-        if (keys && !mcp_read_next(&first)) {
+        if (keys && !json_part_next(&first)) {
             is_empty = true;
         } else if (keys && !model_list_name(first.value, keys, text).unreadable) {
             has_name = true;
@@ -161,7 +161,7 @@ count_items(struct gs_slice json, const char *key)
 {
     size_t count = 0;
 
-    for (struct mcp_part p = { items_of(json, key) }; p.rest.len > 0 && mcp_read_next(&p);)
+    for (struct json_part p = { items_of(json, key) }; p.rest.len > 0 && json_part_next(&p);)
         count++;
     return count;
 }
@@ -228,12 +228,12 @@ put_items(const struct model_list *lists, size_t count, const char *key, uint64_
     gs_map_init(&m.seen, seed);
     gs_arena_init(&m.arena, NULL, 0, 4096);
     for (const struct model_list *l = lists; l < lists + count; l++) {
-        struct mcp_part p = { items_of(l->json, key) };
+        struct json_part p = { items_of(l->json, key) };
 
         if (p.rest.len > 0 && !has_key)
             (void)gs_buf_printf(out, "\"%s\":[", key);
         has_key |= p.rest.len > 0;
-        while (p.rest.len > 0 && mcp_read_next(&p)) {
+        while (p.rest.len > 0 && json_part_next(&p)) {
             if (begin_item(&m, l->target,
                            model_list_name(p.value, is_data ? "id" : "name slug", text)))
                 (void)gs_buf_put_slice(out, p.value);
@@ -263,7 +263,7 @@ model_list_merge(const struct model_list *lists, size_t count, uint64_t seed, st
     (void)gs_buf_put_str(out, "{");
     put_items(lists, count, "data", seed, out);
     put_items(lists, count, "models", seed, out);
-    for (struct mcp_part p = { base }; mcp_read_next(&p);) {
+    for (struct json_part p = { base }; json_part_next(&p);) {
         if (!model_list_name_keys(p.key))
             (void)gs_buf_printf(out, "%.*s:%.*s,", GS_SLICE_FMT(p.key), GS_SLICE_FMT(p.value));
     }

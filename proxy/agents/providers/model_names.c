@@ -1,5 +1,5 @@
 /* model_names.c - replaces the model names in a request with those that the target uses, as the
- * target's `models` setting maps them. A JSON lexer finds each "model" of the outer object, and
+ * target's `models` setting maps them. The lexer finds each "model" of the outer object, and
  * each name in OpenRouter's list "models". It reads keys and names as leniently as any server does,
  * so that a caller cannot avoid the replacement by an unusual spelling.
  *
@@ -11,10 +11,10 @@
 
 #include <stdlib.h>
 
+#include <gossamer/base/json_lexer.h>
 #include <gossamer/snapshot.h>
 
 #include "proxy/agents/models/llm.h"
-#include "proxy/agents/read/json_scan.h"
 
 /* The length of a name if each character is written as \uXXXX. */
 #define ESCAPED_MAX (6 * MODEL_NAME_MAX)
@@ -34,7 +34,7 @@ struct model_names {
     enum { SEARCHING, BEFORE_NAME, IN_NAME } state;
     /* Whether the first bytes of the body show that it is JSON; see sniff(). */
     enum { BODY_NEW, BODY_BRACE, BODY_JSON, BODY_OTHER } body;
-    bool in_string, is_escaped;
+    struct json_lexer lexer;
     bool in_list; /* inside an array of model names */
     uint64_t depth;
     size_t len;
@@ -53,7 +53,7 @@ static bool
 is_model_key(const struct model_names *r)
 {
     char plain[ESCAPED_MAX + 1];
-    struct gs_slice key = json_scan_unescape(gs_slice(r->text, r->len), plain);
+    struct gs_slice key = json_lexer_unescape(gs_slice(r->text, r->len), plain);
 
     return gs_slice_eq_nocase(key, GS_SLICE("model")) ||
            gs_slice_eq_nocase(key, GS_SLICE("models"));
@@ -78,7 +78,7 @@ name_for(const struct model_names *r)
 {
     char plain[ESCAPED_MAX + 1];
     struct gs_slice written = gs_slice(r->text, r->len);
-    struct gs_slice to = model_names_map(r->models, json_scan_unescape(written, plain));
+    struct gs_slice to = model_names_map(r->models, json_lexer_unescape(written, plain));
 
     return to.ptr ? to : written;
 }
@@ -121,7 +121,6 @@ send_name(struct model_names *r)
     pass(r, GS_SLICE("\""));
     pad(r, r->longest);
     r->state = SEARCHING;
-    r->in_string = false;
 }
 
 /* Sends a name that we have held back but cannot replace, because it is too long for any model or
@@ -137,50 +136,16 @@ send_unmapped(struct model_names *r)
     r->state = SEARCHING;
 }
 
-/* Reads one byte of a string. Returns true if c is the quote that ends the string. */
-static bool
-read_string(struct model_names *r, char c)
-{
-    bool ends = c == '"' && !r->is_escaped;
-
-    r->is_escaped = c == '\\' && !r->is_escaped;
-    if (!ends && r->len < sizeof(r->text))
-        r->text[r->len++] = c;
-    return ends;
-}
-
 static void
-search(struct model_names *r, char c)
+read_mark(struct model_names *r, const struct json_token *t)
 {
-    if (r->in_string) {
-        r->in_string = !read_string(r, c);
-    } else if (c == '"') {
-        r->in_string = true;
-        r->len = 0;
-        r->state = r->state == BEFORE_NAME || r->in_list ? IN_NAME : SEARCHING;
-    } else if (c == ':' && r->depth == 1 && is_model_key(r)) {
-        r->state = BEFORE_NAME;
-    } else if ((unsigned char)c > ' ') {
-        r->in_list = c == '[' ? r->state == BEFORE_NAME : r->in_list && c != ']' && c != '{';
-        r->depth += c == '{' || c == '[';
-        r->depth -= c == '}' || c == ']';
-        r->state = SEARCHING;
-    }
-}
+    bool begins_list = t->kind == LEX_OPEN && t->text.ptr[0] == '[' && r->state == BEFORE_NAME;
 
-/* Buffers the bytes of a model name until it ends. Returns the bytes that follow the name. */
-static struct gs_slice
-hold_name(struct model_names *r, struct gs_slice bytes)
-{
-    size_t at = 0;
-
-    while (at < bytes.len && r->state == IN_NAME) {
-        if (r->len == sizeof(r->text))
-            send_unmapped(r);
-        else if (read_string(r, bytes.ptr[at++]))
-            send_name(r);
-    }
-    return gs_slice_from(bytes, at);
+    r->state = t->kind == LEX_COLON && r->depth == 1 && is_model_key(r) ? BEFORE_NAME : SEARCHING;
+    if (t->kind == LEX_OPEN && r->depth++ > 0 && !begins_list)
+        json_lexer_skip(&r->lexer);
+    r->depth -= t->kind == LEX_CLOSE && r->depth > 0;
+    r->in_list = begins_list || (r->in_list && r->depth > 1);
 }
 
 /* Decides whether a body that is not declared as JSON is JSON after all: it is if it begins like an
@@ -210,37 +175,34 @@ sniff(struct model_names *r, struct gs_slice bytes)
     return gs_slice_from(bytes, at);
 }
 
-/* A faster way to read the text of a string, with the same effect as search() on each byte. Returns
- * how many bytes it has read. It always leaves the last byte, so input of single bytes takes only
- * the slow way, and the fuzzer can compare both ways. */
-static size_t
-skim_string(struct model_names *r, struct gs_slice bytes)
-{
-    const char *end = bytes.ptr + bytes.len - 1, *p = json_scan_text(bytes.ptr, end);
-    size_t len, room = sizeof(r->text) - r->len;
-
-    while (end - p >= 2 && *p == '\\')
-        p = json_scan_text(p + 2, end);
-    len = (size_t)(p - bytes.ptr);
-    memcpy(r->text + r->len, bytes.ptr, len < room ? len : room);
-    r->len += len < room ? len : room;
-    return len;
-}
-
 static void
 read_json(struct model_names *r, struct gs_slice bytes)
 {
-    while (bytes.len > 0) {
-        size_t at = 0;
+    const char *unsent = bytes.ptr;
+    struct json_token t;
 
-        while (at < bytes.len && r->state != IN_NAME) {
-            if (r->in_string && !r->is_escaped)
-                at += skim_string(r, gs_slice_from(bytes, at));
-            search(r, bytes.ptr[at++]);
+    while (json_lexer_next(&r->lexer, &bytes, &t)) {
+        size_t len_before = t.is_first ? 0 : r->len;
+
+        if (t.kind != LEX_STRING) {
+            read_mark(r, &t);
+            continue;
         }
-        pass(r, gs_slice_head(bytes, at));
-        bytes = hold_name(r, gs_slice_from(bytes, at));
+        if (t.is_first)
+            r->state = r->state == BEFORE_NAME || r->in_list ? IN_NAME : SEARCHING;
+        (void)json_lexer_collect(&t, r->text, sizeof(r->text), &r->len);
+        if (r->state != IN_NAME)
+            continue;
+        pass(r, gs_slice(unsent, (size_t)(t.text.ptr - unsent)));
+        unsent = bytes.ptr;
+        if (r->len == sizeof(r->text)) {
+            unsent = t.text.ptr + (r->len - len_before);
+            send_unmapped(r);
+        } else if (t.is_last) {
+            send_name(r);
+        }
     }
+    pass(r, gs_slice(unsent, (size_t)(bytes.ptr - unsent)));
 }
 
 /* JSON has NUL bytes only in UTF-16 and UTF-32, in which the lexer would miss the name. So each NUL

@@ -5,7 +5,6 @@
 
 #include <gossamer/base/check.h>
 
-#include "proxy/agents/read/json_scan.h"
 #include "proxy/agents/read/lexer.h"
 
 #define CODES_MAX 8
@@ -205,7 +204,7 @@ look_up(unsigned status, const struct error *e)
 {
     char plain[MESSAGE_BYTES];
     struct gs_slice message =
-        e->message.len > MESSAGE_BYTES ? e->message : json_scan_unescape(e->message, plain);
+        e->message.len > MESSAGE_BYTES ? e->message : json_lexer_unescape(e->message, plain);
     /* A new code under a known type may mean anything, so then only a known message counts. */
     bool is_unknown = !has_own_meaning(status) && has_unknown_code(e);
 

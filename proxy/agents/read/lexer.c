@@ -1,11 +1,8 @@
-/* lexer.c - reads JSON one byte at a time. It keeps the path of the current value, and compares it
- * with the table of fields. Inside an object or array that leads to no field, it only counts
- * brackets and skips strings. */
+/* lexer.c - keeps the path of the current JSON value, and compares it with the table of fields. An
+ * object or array that leads to no field is skipped. */
 #include "proxy/agents/read/lexer.h"
 
 #include <gossamer/base/check.h>
-
-#include "proxy/agents/read/json_scan.h"
 
 /* lexer.path_len has this value if the last key cannot be part of a field's path. */
 #define NO_PATH UINT8_MAX
@@ -19,7 +16,7 @@
 #define FNV_PRIME UINT64_C(0x100000001b3)
 
 /* Inside a \u escape, the state is IN_HEX plus the number of hex digits read so far. */
-enum state { BETWEEN, IN_WORD, IN_STRING, IN_ESCAPE, IN_HEX };
+enum state { IN_TEXT, IN_ESCAPE, IN_HEX };
 
 /* ---- paths ---- */
 
@@ -77,10 +74,6 @@ open_container(struct lexer *l, char bracket, struct lexer_token *out)
 {
     bool leads_on = l->depth == 0;
 
-    if (l->skipped > 0) {
-        l->skipped++;
-        return false;
-    }
     *out = (struct lexer_token){ LEXER_BEGIN };
     if (l->depth == 0)
         l->path_len = l->ends[0];
@@ -92,7 +85,8 @@ open_container(struct lexer *l, char bracket, struct lexer_token *out)
             (uint8_t)((l->lists & ~(1u << l->depth)) | (bracket == '[' ? 1u << l->depth : 0));
         begin_item(l);
     } else {
-        l->skipped = 1;
+        l->is_skipping = true;
+        json_lexer_skip(&l->json);
     }
     return out->kind == LEXER_BEGIN || out->id != 0;
 }
@@ -100,8 +94,8 @@ open_container(struct lexer *l, char bracket, struct lexer_token *out)
 static bool
 close_container(struct lexer *l, struct lexer_token *out)
 {
-    if (l->skipped > 0) {
-        l->skipped--;
+    if (l->is_skipping) {
+        l->is_skipping = false;
         return false;
     }
     if (l->depth == 0)
@@ -134,30 +128,6 @@ put_code(struct lexer *l, unsigned code)
 }
 
 static void
-begin_text(struct lexer *l, enum state state)
-{
-    l->state = (uint8_t)state;
-    l->len = 0;
-    l->hash = FNV_BASIS;
-    if (l->depth == 0 || l->skipped > 0)
-        l->field = 0;
-    else
-        l->field = l->expects_key && state == IN_STRING ? KEY : find_field(l, NULL);
-}
-
-static bool
-end_text(struct lexer *l, enum lexer_kind kind, struct lexer_token *out)
-{
-    l->state = BETWEEN;
-    *out = (struct lexer_token){ kind, l->field, gs_slice(l->text, l->len), l->hash ?: 1 };
-    if (l->field != KEY)
-        return l->field != 0;
-    l->expects_key = false;
-    set_path(l, ".", out->text);
-    return false;
-}
-
-static void
 read_escape(struct lexer *l, char c)
 {
     ptrdiff_t control = gs_slice_find(GS_SLICE("bfnrt"), c);
@@ -173,74 +143,66 @@ read_escape(struct lexer *l, char c)
     } else {
         put(l, (uint8_t)(control >= 0 ? "\b\f\n\r\t"[control] : c));
     }
-    l->state = IN_STRING;
+    l->state = IN_TEXT;
+}
+
+static void
+begin_text(struct lexer *l, enum json_kind kind)
+{
+    l->state = IN_TEXT;
+    l->len = 0;
+    l->hash = FNV_BASIS;
+    if (l->depth == 0)
+        l->field = 0;
+    else
+        l->field = l->expects_key && kind == LEX_STRING ? KEY : find_field(l, NULL);
 }
 
 static bool
-is_in_word(char c)
+read_text(struct lexer *l, const struct json_token *t, struct lexer_token *out)
 {
-    return gs_is_alnum(c) || c == '-' || c == '+' || c == '.';
-}
+    bool is_string = t->kind == LEX_STRING;
 
-static bool
-read_json(struct lexer *l, char c, struct lexer_token *out)
-{
-    if (l->state >= IN_ESCAPE) {
-        read_escape(l, c);
-    } else if (l->state == IN_STRING && c == '"') {
-        return end_text(l, LEXER_STRING, out);
-    } else if (l->state == IN_STRING && c == '\\') {
-        l->state = IN_ESCAPE;
-    } else if (l->state != BETWEEN) {
-        put(l, (uint8_t)c);
-    } else if (c == '"') {
-        begin_text(l, IN_STRING);
-    } else if (c == '{' || c == '[') {
-        return open_container(l, c, out);
-    } else if (c == '}' || c == ']') {
-        return close_container(l, out);
-    } else if (l->depth > 0 && l->skipped == 0 && c == ',') {
-        begin_item(l);
-    } else if (l->depth > 0 && l->skipped == 0 && is_in_word(c)) {
-        begin_text(l, IN_WORD);
-        put(l, (uint8_t)c);
+    if (t->is_first)
+        begin_text(l, t->kind);
+    if (l->field == 0)
+        return false;
+    GS_EACH(const char, c, t->text.ptr, t->text.len) {
+        if (l->state != IN_TEXT)
+            read_escape(l, *c);
+        else if (*c == '\\' && is_string)
+            l->state = IN_ESCAPE;
+        else
+            put(l, (uint8_t)*c);
     }
+    if (!t->is_last)
+        return false;
+    *out = (struct lexer_token){ is_string ? LEXER_STRING : LEXER_WORD, l->field,
+                                 gs_slice(l->text, l->len), l->hash ?: 1,
+                                 is_string && t->is_first ? t->text : GS_SLICE_NONE };
+    if (l->field != KEY)
+        return true;
+    l->expects_key = false;
+    set_path(l, ".", out->text);
     return false;
 }
 
-/* The fast way through a container that leads to no field, such as a tool's result with thousands
- * of rows. It does what read_json() would do, and returns the first byte that it must leave to the
- * slow way: the container's closing bracket, a control character that may end a line, or an escape
- * that is cut off or has hex digits. */
-static const char *
-skip_nested(struct lexer *l, const char *p, const char *end)
+static bool
+read_json(struct lexer *l, struct gs_slice *bytes, struct lexer_token *out)
 {
-    static const bool matters[UINT8_MAX + 1] = {
-        ['"'] = true, ['{'] = true,  ['['] = true,  ['}'] = true,
-        [']'] = true, ['\r'] = true, ['\n'] = true,
-    };
+    bool found = false;
 
-    for (l->field = 0; p < end; p++) {
-        if (l->state == IN_STRING) {
-            while (end - (p = json_scan_text(p, end)) >= 2 && *p == '\\' && (uint8_t)p[1] >= ' ' &&
-                   p[1] != 'u')
-                p += 2;
-            if (p == end || *p != '"')
-                break;
-            l->state = BETWEEN;
-        } else if (!matters[(uint8_t)*p]) {
-            continue;
-        } else if (*p == '"') {
-            l->state = IN_STRING;
-        } else if (*p == '{' || *p == '[') {
-            l->skipped++;
-        } else if ((*p == '}' || *p == ']') && l->skipped > 1) {
-            l->skipped--;
-        } else {
-            break;
-        }
+    for (struct json_token t; !found && json_lexer_next(&l->json, bytes, &t);) {
+        if (t.kind == LEX_OPEN)
+            found = open_container(l, t.text.ptr[0], out);
+        else if (t.kind == LEX_CLOSE)
+            found = close_container(l, out);
+        else if (t.kind == LEX_STRING || t.kind == LEX_WORD)
+            found = read_text(l, &t, out);
+        else if (t.kind == LEX_COMMA && l->depth > 0)
+            begin_item(l);
     }
-    return p;
+    return found;
 }
 
 /* ---- events ---- */
@@ -264,9 +226,9 @@ read_frame(struct lexer *l, char c)
         return;
     if (c == '\r' || c == '\n') {
         if (l->column == 0) {
-            l->state = BETWEEN;
+            l->json = (struct json_lexer){ .is_strict = false };
             l->depth = 0;
-            l->skipped = 0;
+            l->is_skipping = false;
         }
         l->column = 0;
     } else if (l->column < IN_DATA && (l->column > 0 || !is_order_mark(c))) {
@@ -303,27 +265,25 @@ lexer_hash(struct gs_slice text)
 bool
 lexer_next(struct lexer *l, struct gs_slice *bytes, struct lexer_token *out)
 {
-    const char *p = bytes->ptr, *end = bytes->len > 0 ? p + bytes->len : p, *string = NULL;
     bool found = false;
 
-    while (p != end && !found) {
-        if (l->skipped > 0 && l->state < IN_ESCAPE && l->column == IN_DATA &&
-            (p = skip_nested(l, p, end)) == end)
-            break;
-        if (l->state == IN_STRING && l->field == 0 && l->column == IN_DATA &&
-            (p = json_scan_text(p, end)) == end)
-            break;
-        if (l->is_stream && (l->column != IN_DATA || *p == '\r' || *p == '\n')) {
-            read_frame(l, *p++);
-        } else if (l->state == IN_WORD && !is_in_word(*p)) { /* that byte is read again */
-            found = end_text(l, LEXER_WORD, out);
+    if (!l->is_stream)
+        return read_json(l, bytes, out);
+    while (bytes->len > 0 && !found) {
+        size_t used = 1;
+
+        if (l->column == IN_DATA && l->data_bytes == 0)
+            l->data_bytes = gs_vector_find_line_end(bytes->ptr, bytes->len);
+        if (l->data_bytes > 0) {
+            struct gs_slice data = gs_slice_head(*bytes, GS_MIN(l->data_bytes, bytes->len));
+
+            found = read_json(l, &data, out);
+            used = (size_t)(data.ptr - bytes->ptr);
+            l->data_bytes -= used;
         } else {
-            string = l->state == BETWEEN ? p + 1 : string;
-            found = read_json(l, *p++, out);
+            read_frame(l, bytes->ptr[0]);
         }
+        *bytes = gs_slice_from(*bytes, used);
     }
-    if (found && out->kind == LEXER_STRING && string)
-        out->raw = gs_slice(string, (size_t)(p - 1 - string));
-    *bytes = gs_slice(p, (size_t)(end - p));
     return found;
 }

@@ -11,7 +11,7 @@
  * server might read other values from invalid JSON. mcp_read.h is the strict reader for that. */
 #pragma once
 
-#include <gossamer/base/slice.h>
+#include <gossamer/base/json_lexer.h>
 
 /* Only this many bytes of a value are kept. So a text of exactly this length may have been cut. */
 #define LEXER_TEXT_BYTES 96
@@ -48,6 +48,7 @@ struct lexer {
     bool is_stream;    /* the input is LEXER_EVENTS */
     /* Private to lexer.c. */
     bool after_cr, expects_key;
+    bool is_skipping; /* a container that leads to no field */
     uint8_t column, state, field;
     /* `depth` counts the open objects and arrays that lead to a field. `lists` has a bit for each
      * depth, which is set for an array. */
@@ -56,7 +57,8 @@ struct lexer {
     uint8_t ends[LEXER_DEPTH_MAX + 1];
     uint8_t path_len, len;
     uint16_t code;    /* of a \u escape */
-    uint64_t skipped; /* open containers that lead to no field */
+    struct json_lexer json;
+    size_t data_bytes; /* so many of the next bytes are known to be in the same "data:" line */
     uint64_t hash;
     const struct lexer_field *fields;
     char path[LEXER_PATH_BYTES], text[LEXER_TEXT_BYTES];

@@ -6,39 +6,29 @@
  * requests with such features. So this reader reports them as unreadable, instead of guessing how
  * the server reads them.
  *
- * The lexers in model_names.c and tokens.c read streams, and accept anything. This one validates a
- * whole document (RFC 8259), because in invalid JSON a lenient server might end a string or an
- * object at another place than we do. */
+ * The whole document must be valid (RFC 8259), because in invalid JSON a lenient server might end a
+ * string or an object at another place than we do. */
 #include "proxy/agents/read/mcp_read.h"
 
 #include <stdio.h>
 
 #include <gossamer/base/base64.h>
-#include <gossamer/base/json_out.h>
 #include <gossamer/limits/requests.h>
 
 #include "proxy/agents/providers/model_names.h"
-#include "proxy/agents/read/json_scan.h"
 
-#define SHOWN_BYTES 80     /* how much of a method or a name is shown */
-#define SPAN_BYTES_MIN 256 /* a shorter value is not in the outline, and so is read again */
-#define ESCAPE_BYTES_MAX 6 /* \uXXXX; no character of UTF-8 is longer */
+#define SHOWN_BYTES 80 /* how much of a method or a name is shown */
 
-enum scope { IN_MESSAGE, IN_PARAMS, ELSEWHERE };
+enum scope { IN_MESSAGE, IN_PARAMS, SCOPES };
 enum member { MEMBER_METHOD, MEMBER_PARAMS, MEMBER_NAME, MEMBER_URI, MEMBER_ID, MEMBER_OTHER };
 
 struct reader {
-    const char *at, *end;
     /* The values of the members that matter, as JSON text, by scope and member. A missing one is
      * empty. */
-    struct gs_slice found[ELSEWHERE][MEMBER_OTHER];
+    struct gs_slice found[SCOPES][MEMBER_OTHER];
     const char *flaw; /* the first reason why it is unreadable */
-    const struct mcp_outline *outline;
+    const struct json_outline *outline;
     uint32_t members; /* of the message and of its params, so far */
-};
-
-struct span {            /* a value in an outline, by its offsets */
-    uint32_t start, end; /* `end` is 0 if the value is invalid */
 };
 
 static void
@@ -48,140 +38,7 @@ note_flaw(struct reader *r, const char *why)
         r->flaw = why;
 }
 
-/* ---- JSON; these functions return false if it is not valid ---- */
-
-static bool
-take(struct reader *r, char c)
-{
-    if (r->at == r->end || *r->at != c)
-        return false;
-    r->at++;
-    return true;
-}
-
-static inline void
-skip_blanks(struct reader *r)
-{
-    const char *at = r->at;
-
-    while (at < r->end && (*at == ' ' || *at == '\n' || *at == '\r' || *at == '\t'))
-        at++;
-    r->at = at;
-}
-
-static bool
-take_word(struct reader *r, struct gs_slice word)
-{
-    if (!gs_slice_starts(gs_slice(r->at, (size_t)(r->end - r->at)), word))
-        return false;
-    r->at += word.len;
-    return true;
-}
-
-static bool
-take_digits(struct reader *r)
-{
-    const char *start = r->at;
-
-    while (r->at < r->end && *r->at >= '0' && *r->at <= '9')
-        r->at++;
-    return r->at > start;
-}
-
-static bool
-read_number(struct reader *r)
-{
-    (void)take(r, '-');
-    if ((!take(r, '0') && !take_digits(r)) || (take(r, '.') && !take_digits(r)))
-        return false;
-    if (!take(r, 'e') && !take(r, 'E'))
-        return true;
-    (void)(take(r, '+') || take(r, '-'));
-    return take_digits(r);
-}
-
-/* Returns the length of the escape at c, or 0 if it is invalid or cut off. Half of a surrogate pair
- * is accepted, because JavaScript writes one for a text that was cut. */
-static inline size_t
-escape_len(const unsigned char *c, size_t left)
-{
-    static const bool is_hex[UINT8_MAX + 1] = {
-        ['0' ... '9'] = true,
-        ['A' ... 'F'] = true,
-        ['a' ... 'f'] = true,
-    };
-    static const bool is_short[UINT8_MAX + 1] = {
-        ['"'] = true, ['/'] = true, ['\\'] = true, ['b'] = true,
-        ['f'] = true, ['n'] = true, ['r'] = true,  ['t'] = true,
-    };
-
-    if (left >= 2 && is_short[c[1]])
-        return 2;
-    if (left < ESCAPE_BYTES_MAX || c[1] != 'u')
-        return 0;
-    return (is_hex[c[2]] & is_hex[c[3]] & is_hex[c[4]] & is_hex[c[5]]) ? ESCAPE_BYTES_MAX : 0;
-}
-
-/* Returns the length of the character at c, which is not ASCII, or 0 if it is invalid or cut
- * off. */
-static inline size_t
-character_len(const unsigned char *c, size_t left)
-{
-    /* Chinese, Japanese and most of Korean begin with these bytes, which have no special cases. */
-    if (*c >= 0xe1 && *c <= 0xec && left >= 3)
-        return c[1] >> 6 == 2 && c[2] >> 6 == 2 ? 3 : 0;
-    return json_utf8_len(c, left);
-}
-
-/* Passes the characters and escapes of a string. Returns the address of the closing quote, of the
- * first one that is invalid or that `end` cuts off, or else `end`. Nearly all bytes of a prompt are
- * in strings, so this loop decides what a large one costs. */
-static const char *
-skip_text(const char *p, const char *end)
-{
-    while (p < end) {
-        const unsigned char *c = (const unsigned char *)p;
-        size_t len;
-
-        if (*c == '\\') {
-            len = escape_len(c, (size_t)(end - p));
-        } else if (*c >= 0x80) {
-            len = character_len(c, (size_t)(end - p));
-        } else {
-            len = (size_t)(json_scan_ascii(p, end) - p);
-        }
-        if (len == 0)
-            break;
-        p += len;
-    }
-    return p;
-}
-
-/* Reads a string whose opening quote has already been read. */
-static bool
-read_string(struct reader *r)
-{
-    r->at = skip_text(r->at, r->end);
-    return take(r, '"');
-}
-
-/* Reads a key with its quotes. It fails for one that is longer than max_bytes. */
-static bool
-read_key(struct reader *r, size_t max_bytes)
-{
-    const char *end = r->end;
-    bool is_valid;
-
-    if (!take(r, '"'))
-        return false;
-    if ((size_t)(end - r->at) > max_bytes)
-        r->end = r->at + max_bytes + 1;
-    is_valid = read_string(r);
-    if (!is_valid && r->end != end && r->end - r->at < ESCAPE_BYTES_MAX)
-        note_flaw(r, "a key is too long");
-    r->end = end;
-    return is_valid;
-}
+/* ---- the members ---- */
 
 /* Identifies a key of the message or of its params, and notes a flaw if a server might read the key
  * differently. Keys must be ASCII, because Go, for example, takes U+017F for an "s". */
@@ -204,257 +61,31 @@ member_of(struct reader *r, enum scope scope, struct gs_slice key)
     return gs_slice_eq(key, GS_SLICE("id")) ? MEMBER_ID : MEMBER_OTHER;
 }
 
-static bool read_value(struct reader *r, enum scope scope, unsigned depth);
-
-static int
-compare_spans(const void *a, const void *b)
+static void
+read_members(struct reader *r, enum scope scope, struct gs_slice object)
 {
-    const struct span *x = a, *y = b;
+    struct json_part p = { object, .count = r->members, .count_max = PROMPT_MEMBERS_MAX,
+                           .outline = r->outline };
 
-    return (x->start > y->start) - (x->start < y->start);
-}
+    while (json_part_next(&p) && p.closer == '}' && !p.is_broken) {
+        enum member m = member_of(r, scope, gs_slice(p.key.ptr + 1, p.key.len - 2));
 
-/* Passes a value whose members do not matter. If the outline has it, it is not read again. */
-static bool
-skip_value(struct reader *r, unsigned depth)
-{
-    const struct mcp_outline *o = r->outline;
-
-    for (unsigned level = 0; o && level < OUTLINE_LEVELS; level++) {
-        const struct gs_buf *all = o->spans[level];
-        const struct span key = { (uint32_t)(r->at - o->text.ptr) }, *s;
-
-        if (all->len > 0 &&
-            (s = bsearch(&key, all->ptr, all->len / sizeof(key), sizeof(key), compare_spans))) {
-            r->at = o->text.ptr + (s->end ?: s->start);
-            return s->end > 0;
-        }
+        if (m != MEMBER_OTHER)
+            r->found[scope][m] = p.value;
     }
-    return read_value(r, ELSEWHERE, depth);
-}
-
-static bool
-read_member(struct reader *r, enum scope scope, unsigned depth)
-{
-    const char *start = r->at;
-    enum member m = MEMBER_OTHER;
-    bool is_params;
-
-    if (scope != ELSEWHERE && ++r->members > PROMPT_MEMBERS_MAX) {
-        note_flaw(r, "it has too many members");
-        return false;
-    }
-    if (!read_key(r, scope == ELSEWHERE ? SIZE_MAX : PROMPT_KEY_BYTES_MAX))
-        return false;
-    if (scope != ELSEWHERE)
-        m = member_of(r, scope, gs_slice(start + 1, (size_t)(r->at - start) - 2));
-    skip_blanks(r);
-    if (!take(r, ':'))
-        return false;
-    skip_blanks(r);
-    start = r->at;
-    if (scope == ELSEWHERE)
-        return read_value(r, ELSEWHERE, depth);
-    is_params = scope == IN_MESSAGE && m == MEMBER_PARAMS && start < r->end && *start == '{';
-    if (!(is_params ? read_value(r, IN_PARAMS, depth) : skip_value(r, depth)))
-        return false;
-    /* A value at the very end of the input is ignored, because it may be a number that is cut
-     * off. */
-    if (m != MEMBER_OTHER && r->at < r->end)
-        r->found[scope][m] = gs_slice(start, (size_t)(r->at - start));
-    return true;
-}
-
-/* Reads an object or an array whose opening bracket has already been read. */
-static bool
-read_items(struct reader *r, char closer, enum scope scope, unsigned depth)
-{
-    if (depth > MCP_DEPTH_MAX) {
-        note_flaw(r, "it is nested too deeply");
-        return false;
-    }
-    skip_blanks(r);
-    if (take(r, closer))
-        return true;
-    do {
-        skip_blanks(r);
-        if (closer == '}' ? !read_member(r, scope, depth) : !read_value(r, ELSEWHERE, depth))
-            return false;
-        skip_blanks(r);
-    } while (take(r, ','));
-    return take(r, closer);
-}
-
-static bool
-read_value(struct reader *r, enum scope scope, unsigned depth)
-{
-    if (take(r, '"'))
-        return read_string(r);
-    if (take(r, '{'))
-        return read_items(r, '}', scope, depth + 1);
-    if (take(r, '['))
-        return read_items(r, ']', scope, depth + 1);
-    if (take(r, 't'))
-        return take_word(r, GS_SLICE("rue"));
-    if (take(r, 'f'))
-        return take_word(r, GS_SLICE("alse"));
-    return take(r, 'n') ? take_word(r, GS_SLICE("ull")) : read_number(r);
+    r->members = p.count;
+    if (p.closer == ']')
+        note_flaw(r, "it is a batch");
+    else if (p.is_broken)
+        note_flaw(r, p.limit ?: "it is not one JSON object in UTF-8");
 }
 
 static void
-read_message(struct reader *r)
+read_message(struct reader *r, struct gs_slice body)
 {
-    bool is_object;
-
-    skip_blanks(r);
-    if (take(r, '[')) {
-        note_flaw(r, "it is a batch");
-        return;
-    }
-    is_object = take(r, '{') && read_items(r, '}', IN_MESSAGE, 1);
-    skip_blanks(r);
-    if (!is_object || r->at != r->end)
-        note_flaw(r, "it is not one JSON object in UTF-8");
-}
-
-/* Takes the bracket that opens an object or an array, and returns the one that will close it.
- * Returns '\0' if neither begins here. */
-static inline char
-take_opener(struct reader *r)
-{
-    if (take(r, '{'))
-        return '}';
-    return take(r, '[') ? ']' : '\0';
-}
-
-bool
-mcp_read_next(struct mcp_part *p)
-{
-    const char *rest = p->rest.ptr ?: ""; /* an empty body has no buffer */
-    struct reader r = { rest, rest + p->rest.len, .outline = p->outline };
-    bool is_first = !p->closer;
-
-    skip_blanks(&r);
-    if (is_first)
-        p->closer = take_opener(&r);
-    p->is_broken |= !p->closer;
-    if (p->is_broken)
-        return false;
-    skip_blanks(&r);
-    if (take(&r, p->closer)) {
-        skip_blanks(&r);
-        p->is_broken = r.at != r.end;
-        return false;
-    }
-    p->is_broken = !is_first && !take(&r, ',');
-    p->is_broken |= p->count_max > 0 && ++p->count > p->count_max;
-    skip_blanks(&r);
-    p->key.ptr = r.at;
-    p->is_broken |=
-        p->closer == '}' && !read_key(&r, p->count_max > 0 ? PROMPT_KEY_BYTES_MAX : SIZE_MAX);
-    p->key.len = (size_t)(r.at - p->key.ptr);
-    skip_blanks(&r);
-    p->is_broken |= p->closer == '}' && !take(&r, ':');
-    if (p->is_broken)
-        return false;
-    skip_blanks(&r);
-    p->value.ptr = r.at;
-    p->is_broken = !skip_value(&r, 1);
-    p->value.len = (size_t)((p->is_broken ? r.end : r.at) - p->value.ptr);
-    p->rest = gs_slice(r.at, (size_t)(r.end - r.at));
-    return true;
-}
-
-/* ---- the outline; each of these functions returns the next state ---- */
-
-static enum outline_state
-end_value(struct mcp_outline *o, const struct reader *r)
-{
-    if (o->depth == 0)
-        return OUTLINE_DONE;
-    if (o->depth <= OUTLINE_LEVELS) {
-        struct span s = { o->starts[o->depth - 1], (uint32_t)(r->at - o->text.ptr) };
-
-        if (s.end - s.start >= SPAN_BYTES_MIN)
-            (void)gs_buf_put(o->spans[o->depth - 1], &s, sizeof(s));
-        o->starts[o->depth - 1] = 0;
-    }
-    return OUTLINE_AFTER;
-}
-
-static enum outline_state
-end_as_invalid(struct mcp_outline *o)
-{
-    for (unsigned level = 0; level < OUTLINE_LEVELS && o->starts[level] > 0; level++)
-        (void)gs_buf_put(o->spans[level], &(struct span){ o->starts[level] }, sizeof(struct span));
-    return OUTLINE_DONE;
-}
-
-static enum outline_state
-begin_value(struct mcp_outline *o, struct reader *r)
-{
-    char closer;
-
-    if (o->depth > 0 && o->depth <= OUTLINE_LEVELS)
-        o->starts[o->depth - 1] = (uint32_t)(r->at - o->text.ptr);
-    if (take(r, '"'))
-        return OUTLINE_STRING;
-    closer = take_opener(r);
-    if (!closer)
-        return read_value(r, ELSEWHERE, 0) ? end_value(o, r) : end_as_invalid(o);
-    if (o->depth == MCP_DEPTH_MAX)
-        return end_as_invalid(o);
-    skip_blanks(r);
-    if (take(r, closer))
-        return end_value(o, r);
-    o->closers[o->depth++] = closer;
-    return OUTLINE_ITEM;
-}
-
-/* Reads a key or a string up to its end, or up to `stop`. */
-static enum outline_state
-continue_string(struct mcp_outline *o, struct reader *r, const char *stop)
-{
-    /* Look a little further, so that a character or an escape that begins before `stop` is
-     * whole. */
-    r->at = skip_text(r->at, stop + GS_MIN(r->end - stop, (ptrdiff_t)ESCAPE_BYTES_MAX));
-    if (r->at >= stop)
-        return o->state;
-    if (!take(r, '"'))
-        return end_as_invalid(o);
-    if (o->state == OUTLINE_STRING)
-        return end_value(o, r);
-    skip_blanks(r);
-    return take(r, ':') ? OUTLINE_VALUE : end_as_invalid(o);
-}
-
-static enum outline_state
-advance(struct mcp_outline *o, struct reader *r, const char *stop)
-{
-    if (o->state == OUTLINE_KEY || o->state == OUTLINE_STRING)
-        return continue_string(o, r, stop);
-    skip_blanks(r);
-    if (o->state == OUTLINE_ITEM && o->closers[o->depth - 1] == '}')
-        return take(r, '"') ? OUTLINE_KEY : end_as_invalid(o);
-    if (o->state != OUTLINE_AFTER)
-        return begin_value(o, r);
-    if (take(r, ','))
-        return OUTLINE_ITEM;
-    return take(r, o->closers[--o->depth]) ? end_value(o, r) : end_as_invalid(o);
-}
-
-bool
-mcp_read_outline(struct mcp_outline *o, size_t bytes)
-{
-    struct reader r = { o->text.ptr + o->at, o->text.ptr + o->text.len };
-    const char *stop = r.at + GS_MIN(bytes, o->text.len - o->at);
-
-    while (o->state != OUTLINE_DONE && r.at < stop)
-        o->state = advance(o, &r, stop);
-    if (o->state != OUTLINE_DONE && r.at == r.end)
-        o->state = end_as_invalid(o);
-    o->at = (uint32_t)(r.at - o->text.ptr);
-    return o->state == OUTLINE_DONE;
+    read_members(r, IN_MESSAGE, body);
+    if (gs_slice_starts(r->found[IN_MESSAGE][MEMBER_PARAMS], GS_SLICE("{")))
+        read_members(r, IN_PARAMS, r->found[IN_MESSAGE][MEMBER_PARAMS]);
 }
 
 /* ---- the values ---- */
@@ -674,7 +305,7 @@ mcp_read_bytes(const struct head *h)
 }
 
 struct mcp_call
-mcp_read(const struct head *h, struct gs_slice body, const struct mcp_outline *outline,
+mcp_read(const struct head *h, struct gs_slice body, const struct json_outline *outline,
          struct gs_arena *arena)
 {
     struct reader r = { .flaw = mcp_read_flaw(h), .outline = outline };
@@ -686,9 +317,7 @@ mcp_read(const struct head *h, struct gs_slice body, const struct mcp_outline *o
             /* Only the id is of use, which is not worth a long turn. */
             body.len = outline ? body.len : GS_MIN(body.len, (size_t)TURN_HELD_BYTES);
         }
-        r.at = body.ptr;
-        r.end = body.ptr + body.len;
-        read_message(&r);
+        read_message(&r, body);
         read_values(&r, arena, &c);
     }
     if (!r.flaw && !headers_agree(h, &c))

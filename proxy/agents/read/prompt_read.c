@@ -1,12 +1,11 @@
 /* prompt_read.c - reads the few fields of a prompt that the node needs, such as "model" and
- * "stream", and finds the place at which include_usage can be added. It uses the strict reader of
+ * "stream", and finds the place at which include_usage can be added. It is as strict as
  * mcp_read.c. Start reading at prompt_read(). */
 #include "proxy/agents/read/prompt_read.h"
 
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/read/api_paths.h"
-#include "proxy/agents/read/json_scan.h"
 #include "proxy/agents/read/mcp_read.h"
 
 #define ASKED "\"include_usage\":true"
@@ -31,24 +30,24 @@ struct user { /* the best key for the end user so far */
 };
 
 static bool
-has_key(const struct mcp_part *p, struct gs_slice name)
+has_key(const struct json_part *p, struct gs_slice name)
 {
     return p->key.len == name.len + 2 && memcmp(p->key.ptr + 1, name.ptr, name.len) == 0;
 }
 
 /* The node trusts the caller about its user, so it does not matter here how a server reads it. */
 static void
-find_user(const struct mcp_part *member, struct user *u)
+find_user(const struct json_part *member, struct user *u)
 {
     for (size_t i = 0; i < u->rank; i++) {
         struct gs_slice inner = api_words(API_USER_KEY)->items[i], outer, json;
-        struct mcp_part p = { member->value, .count = u->members, .count_max = PROMPT_MEMBERS_MAX,
+        struct json_part p = { member->value, .count = u->members, .count_max = PROMPT_MEMBERS_MAX,
                               .outline = member->outline };
 
         if (!gs_slice_cut(&inner, '.', &outer) || !has_key(member, outer))
             continue;
         json = inner.len > 0 ? GS_SLICE_NONE : member->value;
-        while (json.len == 0 && mcp_read_next(&p))
+        while (json.len == 0 && json_part_next(&p))
             json = has_key(&p, inner) ? p.value : json;
         u->members = p.count;
         if (json.len > 2 && json.ptr[0] == '"')
@@ -64,7 +63,7 @@ struct output { /* the highest values so far */
 /* Servers disagree about which of two limits wins, so the higher one counts. A value that is no
  * plain number, such as Ollama's -1, may mean that there is no limit. */
 static void
-read_output(const struct mcp_part *p, struct output *o)
+read_output(const struct json_part *p, struct output *o)
 {
     struct gs_slice key = gs_slice(p->key.ptr + 1, p->key.len - 2);
     uint64_t n;
@@ -78,15 +77,15 @@ read_output(const struct mcp_part *p, struct output *o)
 }
 
 static void
-find_output(const struct mcp_part *member, struct output *o)
+find_output(const struct json_part *member, struct output *o)
 {
-    struct mcp_part p = { member->value, .count = o->members, .count_max = PROMPT_MEMBERS_MAX,
+    struct json_part p = { member->value, .count = o->members, .count_max = PROMPT_MEMBERS_MAX,
                           .outline = member->outline };
 
     read_output(member, o);
     if (!api_has_word(API_SETTINGS_KEY, gs_slice(member->key.ptr + 1, member->key.len - 2)))
         return;
-    while (mcp_read_next(&p) && p.closer == '}' && !p.is_broken)
+    while (json_part_next(&p) && p.closer == '}' && !p.is_broken)
         read_output(&p, o);
     o->members = p.count;
 }
@@ -116,12 +115,12 @@ prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena)
  * value of a missing member stays empty. Returns false if a server might read other values, for
  * example because a key occurs twice. The top of mcp_read.c explains how servers differ. */
 static bool
-find_members(struct gs_slice object, const struct mcp_outline *outline, const char *const *names,
+find_members(struct gs_slice object, const struct json_outline *outline, const char *const *names,
              struct gs_slice *values, size_t count, struct user *user, struct output *output)
 {
-    struct mcp_part p = { .rest = object, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
+    struct json_part p = { .rest = object, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
 
-    while (mcp_read_next(&p) && p.closer == '}') {
+    while (json_part_next(&p) && p.closer == '}') {
         struct gs_slice key = gs_slice(p.key.ptr + 1, p.key.len - 2);
 
         for (size_t i = 0; i < key.len; i++) {
@@ -193,7 +192,7 @@ names_other_models(const struct gs_slice values[static MEMBERS])
 }
 
 struct prompt_facts
-prompt_read(struct gs_slice body, const struct mcp_outline *outline)
+prompt_read(struct gs_slice body, const struct json_outline *outline)
 {
     static const char *const names[MEMBERS] = { "model",
                                                 "name",
@@ -267,14 +266,14 @@ is_key(struct gs_slice key, struct gs_slice name)
 
 /* If a request names several tiers, any of them may apply, so a dear one wins. */
 static void
-read_tier(const struct mcp_part *member, struct prompt_rates *r)
+read_tier(const struct json_part *member, struct prompt_rates *r)
 {
-    struct mcp_part inner = { member->value, .count_max = PROMPT_MEMBERS_MAX,
+    struct json_part inner = { member->value, .count_max = PROMPT_MEMBERS_MAX,
                               .outline = member->outline };
     struct gs_slice json = member->value;
 
     /* Bedrock writes {"type": "priority"}. */
-    if (gs_slice_starts(json, GS_SLICE("{")) && mcp_read_next(&inner))
+    if (gs_slice_starts(json, GS_SLICE("{")) && json_part_next(&inner))
         json = inner.value;
     if (json.len >= 2 && json.ptr[0] == '"' && prices_tier_is_cheap(&r->tier)) {
         struct tier_name tier = prices_tier_named(gs_slice(json.ptr + 1, json.len - 2));
@@ -295,7 +294,7 @@ read_modalities(struct gs_slice json, struct prompt_rates *r)
 }
 
 static void
-read_rates_of(const struct mcp_part *member, struct prompt_rates *r)
+read_rates_of(const struct json_part *member, struct prompt_rates *r)
 {
     GS_VEC_EACH(const struct gs_slice, name, api_words(API_TIER_KEY)) {
         if (is_key(member->key, *name))
@@ -303,14 +302,14 @@ read_rates_of(const struct mcp_part *member, struct prompt_rates *r)
     }
     GS_VEC_EACH(const struct gs_slice, name, api_words(API_MODALITIES_KEY)) {
         struct gs_slice inner = *name, outer;
-        struct mcp_part p = { member->value, .count_max = PROMPT_MEMBERS_MAX,
+        struct json_part p = { member->value, .count_max = PROMPT_MEMBERS_MAX,
                               .outline = member->outline };
 
         if (!gs_slice_cut(&inner, '.', &outer) || !is_key(member->key, outer))
             continue;
         if (inner.len == 0)
             read_modalities(member->value, r);
-        while (inner.len > 0 && mcp_read_next(&p)) {
+        while (inner.len > 0 && json_part_next(&p)) {
             if (is_key(p.key, inner))
                 read_modalities(p.value, r);
         }
@@ -341,53 +340,34 @@ marks_audio(struct gs_slice key, struct gs_slice value)
                : gs_slice_eq(value, GS_SLICE("input_audio")) && is_alike(key, "type");
 }
 
-/* `p` is behind the opening quote. The text may be cut off. */
-static struct gs_slice
-string_at(const char *p, const char *end)
-{
-    const char *at = p;
-
-    while ((at = json_scan_text(at, end)) < end && *at != '"')
-        at += *at == '\\' && end - at > 1 ? 2 : 1;
-    return gs_slice(p, (size_t)(at - p));
-}
-
-/* One pass, because mcp_read_next() would read megabytes of audio again at each level. */
+/* One pass, because json_part_next() would read megabytes of audio again at each level. */
 static bool
 has_audio_part(struct gs_slice json)
 {
     struct gs_slice text = GS_SLICE_NONE, key = GS_SLICE_NONE;
-    size_t depth = 0, foreign = 0; /* the depth at which the application's JSON begins, or 0 */
+    struct json_lexer l = { .is_strict = false };
+    struct json_token t;
+    size_t depth = 0;
 
-    for (size_t at = 0; at < json.len; at++) {
-        char c = json.ptr[at];
-
-        if (c == '"') {
-            text = string_at(json.ptr + at + 1, json.ptr + json.len);
-            at += text.len + 1;
-            if (foreign == 0 && key.ptr && marks_audio(key, text))
-                return true;
-        } else if (c == '{' || c == '[') {
-            if (foreign == 0 && key.ptr && !leads_to_parts(key, depth))
-                foreign = depth + 1;
-            depth++;
-        } else if ((c == '}' || c == ']') && depth > 0) {
-            foreign = foreign == depth ? 0 : foreign;
-            depth--;
-        }
-        if ((unsigned char)c > ' ')
-            key = c == ':' ? text : GS_SLICE_NONE;
+    while (json_lexer_next(&l, &json, &t)) {
+        if (t.kind == LEX_STRING && key.ptr && marks_audio(key, t.text))
+            return true;
+        if (t.kind == LEX_OPEN && key.ptr && !leads_to_parts(key, depth))
+            json_lexer_skip(&l);
+        depth += (size_t)((t.kind == LEX_OPEN) - (t.kind == LEX_CLOSE));
+        key = t.kind == LEX_COLON ? text : GS_SLICE_NONE;
+        text = t.text;
     }
     return false;
 }
 
 struct prompt_rates
-prompt_read_rates(struct gs_slice body, const struct mcp_outline *outline)
+prompt_read_rates(struct gs_slice body, const struct json_outline *outline)
 {
-    struct mcp_part p = { .rest = body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
+    struct json_part p = { .rest = body, .count_max = PROMPT_MEMBERS_MAX, .outline = outline };
     struct prompt_rates r = { .extras = 0 };
 
-    while (mcp_read_next(&p) && !p.is_broken)
+    while (json_part_next(&p) && !p.is_broken)
         read_rates_of(&p, &r);
     if ((gs_slice_contains(body, "\"input_audio\"") || gs_slice_contains(body, "\"audio/")) &&
         has_audio_part(body))

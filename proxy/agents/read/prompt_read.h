@@ -5,7 +5,7 @@
 #include <gossamer/base/slice.h>
 #include <gossamer/prices.h>
 
-struct mcp_outline;
+struct json_outline;
 
 struct prompt_facts {
     /* If false, servers might read the body differently, and the other members mean nothing. */
@@ -25,15 +25,15 @@ struct prompt_facts {
     size_t at;
     struct gs_slice unasked, asked;
 };
-/* It has no side effects. `outline` is that of the body (mcp_read.h), or NULL. */
-struct prompt_facts prompt_read(struct gs_slice body, const struct mcp_outline *outline);
+/* It has no side effects. `outline` is that of the body (json_part.h), or NULL. */
+struct prompt_facts prompt_read(struct gs_slice body, const struct json_outline *outline);
 
 struct prompt_rates { /* what a request asks for that has a rate of its own */
     struct tier_name tier;
     unsigned extras; /* a bit for each enum price_extra */
 };
 /* Reads those from a body that prompt_read() has found readable. */
-struct prompt_rates prompt_read_rates(struct gs_slice body, const struct mcp_outline *outline);
+struct prompt_rates prompt_read_rates(struct gs_slice body, const struct json_outline *outline);
 
 /* Returns the decoded user_json, in the arena. Its ptr is NULL if the request names no user. */
 struct gs_slice prompt_read_user(const struct prompt_facts *f, struct gs_arena *arena);

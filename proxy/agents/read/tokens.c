@@ -1,13 +1,11 @@
-/* tokens.c - finds the model, token usage and errors in a response. Its JSON lexer tracks nesting,
- * so that the word "usage" in generated text or in the arguments of a tool is not taken for the
- * usage. The lexer does not validate. We do not use the JSON library jansson here, because it needs
- * the whole document in memory. */
+/* tokens.c - finds the model, token usage and errors in a response. It tracks the nesting of the
+ * JSON, so that the word "usage" in generated text or in the arguments of a tool is not taken for
+ * the usage. It does not validate. */
 #include "proxy/agents/read/tokens.h"
 
 #include <gossamer/base/check.h>
 
 #include "proxy/agents/read/api_paths.h"
-#include "proxy/agents/read/json_scan.h"
 
 #define LINE_DATA 5
 #define LINE_OTHER 6
@@ -18,7 +16,6 @@
 
 #define MODALITY_OTHER UINT8_MAX /* in tokens_document.modality: text, or not known yet */
 
-enum state { IN_SPACE, IN_STRING, IN_ESCAPE, IN_NUMBER };
 enum scope {
     SCOPE_OTHER,
     SCOPE_ROOT,
@@ -33,7 +30,7 @@ enum scope {
     SCOPE_CACHED,
     SCOPE_OUTPUTS,
     SCOPE_TIER,
-    SCOPE_ERROR, /* this one and the next must be last; see needs_each_string() */
+    SCOPE_ERROR, /* from here on, a string matters even without a known key */
     SCOPE_SEARCHES,
 };
 enum key {
@@ -277,14 +274,9 @@ leave(struct tokens *t)
     end_document(t);
     t->is_bare = false;
     if (t->is_list) {
-        /* Keep `len` across the reset, so that the state is the same as after the fast path,
-         * skim_values(). */
-        uint8_t len = d->len;
-
         t->texts += d->has_text;
         t->messages += !d->is_ping;
         memset(d, 0, sizeof(*d));
-        d->len = len;
     }
 }
 
@@ -387,12 +379,33 @@ set_state(struct tokens *t, bool is_running, struct tier_name tier)
     t->tier = tier;
 }
 
+static uint64_t
+hash_id(struct gs_slice text)
+{
+    char plain[STAT_MODEL_BYTES] GS_UNINITIALIZED;
+
+    text = json_lexer_unescape(text, plain);
+    return gs_hash(text.ptr, text.len, 0) | 1;
+}
+
+static void
+set_model(struct tokens *t, struct gs_slice text)
+{
+    char plain[STAT_MODEL_BYTES] GS_UNINITIALIZED;
+    struct gs_slice name = json_lexer_unescape(text, plain);
+
+    if (text.len == sizeof(plain) || !stat_is_label(name))
+        name = GS_SLICE(STAT_OTHER);
+    t->has_model = true;
+    memcpy(t->model, name.ptr, name.len);
+}
+
+/* `text` has at most STAT_MODEL_BYTES of the string. */
 static void
 end_string(struct tokens *t, struct gs_slice text)
 {
     struct tokens_document *d = &t->doc;
 
-    d->state = IN_SPACE;
     if (text.len > 0 && is_generated(t))
         d->has_text = true;
     /* Only a string inside "error" makes it an error, so "error": null, {} or [] is none. */
@@ -418,19 +431,15 @@ end_string(struct tokens *t, struct gs_slice text)
         d->has_error = d->has_error || reports_error(d, text);
     }
     if (d->key == KEY_ID && is_at_top(d) && t->id == 0 && text.len > 0)
-        t->id = gs_hash(text.ptr, text.len, 0) | 1;
+        t->id = hash_id(text);
     if (d->key == KEY_STATUS && is_at_top(d))
         set_state(t, gs_slice_among(text, "queued in_progress"), t->tier);
     /* A response may begin with the tier that was requested, so the last one counts. */
     if ((d->key == KEY_TIER && (is_at_top(d) || scope_of(d) == SCOPE_USAGE)) ||
         (d->key == KEY_TYPE && scope_of(d) == SCOPE_TIER))
         set_state(t, t->is_running, prices_tier_named(text));
-    if (d->key != KEY_MODEL || !is_at_top(d))
-        return;
-    t->has_model = true;
-    if (text.len == sizeof(t->text) || !stat_is_label(text))
-        text = GS_SLICE(STAT_OTHER);
-    memcpy(t->model, text.ptr, text.len);
+    if (d->key == KEY_MODEL && is_at_top(d))
+        set_model(t, text);
 }
 
 /* Returns true if a count of this kind is expected in the JSON object `s`. The count of tokens
@@ -497,7 +506,6 @@ end_number(struct tokens *t)
     bool is_at_root = d->key >= KEY_ROOT_COUNT;
     int field = d->key - (is_at_root ? KEY_ROOT_COUNT : KEY_COUNT);
 
-    d->state = IN_SPACE;
     if (d->key >= KEY_WEB_SEARCHES && d->key <= KEY_AMOUNT && d->number <= UINT32_MAX &&
         is_in_usage(d))
         count_rated(t, (uint32_t)d->number);
@@ -512,191 +520,123 @@ end_number(struct tokens *t)
     d->numbers |= (uint8_t)(1U << field);
 }
 
+/* A number counts up to its first byte that is no digit. */
 static void
-feed_string(struct tokens *t, char c)
+read_word(struct tokens *t, const struct json_token *word)
 {
     struct tokens_document *d = &t->doc;
+    size_t at = 0;
 
-    if (d->state == IN_STRING && c == '"') {
-        end_string(t, gs_slice(t->text, d->len));
-    } else if (d->state == IN_STRING && c == '\\') {
-        d->state = IN_ESCAPE;
-    } else {
-        if (d->len < sizeof(t->text))
-            t->text[d->len++] = d->state == IN_ESCAPE && c != '/' ? '\\' : c;
-        d->state = IN_STRING;
+    /* JSON has no such word, so this is [DONE]. */
+    if (word->is_first && word->text.ptr[0] == 'D' && d->depth == 1)
+        t->has_end = true;
+    if (d->key < KEY_HOUR_WRITE) {
+        d->key = KEY_NONE;
+        return;
     }
+    if (word->is_first && word->text.ptr[0] == 'f' && d->key == KEY_BACKGROUND && is_at_top(d))
+        t->is_foreground = true;
+    for (; at < word->text.len && word->text.ptr[at] >= '0' && word->text.ptr[at] <= '9'; at++) {
+        if (d->number <= UINT32_MAX)
+            d->number = d->number * 10 + (uint64_t)(word->text.ptr[at] - '0');
+    }
+    if (at == word->text.len && !word->is_last)
+        return;
+    if (at > 0 || !word->is_first)
+        end_number(t);
+    d->number = 0;
+    d->key = KEY_NONE;
+}
+
+/* `rest` follows the piece. Most strings are whole, and are compared in place. */
+static inline void
+read_string(struct tokens *t, const struct json_token *piece, struct gs_slice rest)
+{
+    struct tokens_document *d = &t->doc;
+    struct gs_slice text = gs_slice(piece->text.ptr, GS_MIN(piece->text.len, sizeof(t->text)));
+    size_t len = d->len;
+
+    if (!piece->is_first || !piece->is_last)
+        text = json_lexer_collect(piece, t->text, sizeof(t->text), &len);
+    d->len = (uint8_t)text.len;
+    if (!piece->is_last)
+        return;
+    if (d->key != KEY_NONE || scope_of(d) >= SCOPE_ERROR)
+        end_string(t, text);
+    d->name = rest.len > 0 && (rest.ptr[0] == ',' || rest.ptr[0] == '}') ? KEY_NONE : key_of(text);
 }
 
 static inline void
-feed_mark(struct tokens *t, char c)
+read_mark(struct tokens *t, const struct json_token *mark)
 {
-    if (c == '{' || (c == '[' && !(t->is_list && t->doc.depth == 0)))
+    uint8_t key = mark->kind == LEX_COLON ? t->doc.name : KEY_NONE;
+
+    if (mark->kind == LEX_OPEN && (mark->text.ptr[0] == '{' || !t->is_list || t->doc.depth > 0))
         enter(t);
-    else if (c == '}' || c == ']')
+    else if (mark->kind == LEX_CLOSE)
         leave(t);
-    t->doc.key = KEY_NONE;
+    t->doc.key = key;
+    t->doc.name = KEY_NONE;
 }
 
+/* The events of a stream usually have the same bytes before their text. So t->prefix caches those
+ * bytes, together with the state after them. */
 static void
-feed_json(struct tokens *t, char c)
+cache_prefix(struct tokens *t, struct gs_slice bytes)
+{
+    if (bytes.len > sizeof(t->prefix->bytes))
+        return;
+    t->prefix->len = bytes.len;
+    memcpy(t->prefix->bytes, bytes.ptr, bytes.len);
+    memcpy(&t->prefix->doc, &t->doc, sizeof(t->doc));
+    memset(&t->prefix->doc.lexer, 0, sizeof(t->doc.lexer));
+}
+
+/* `event` is where the data of an event begins whose prefix may be cached, or NULL. A prefix never
+ * includes a count. */
+static void
+feed_json(struct tokens *t, struct gs_slice bytes, const char *event)
 {
     struct tokens_document *d = &t->doc;
+    struct json_token token GS_UNINITIALIZED;
 
-    if (d->state == IN_STRING || d->state == IN_ESCAPE) {
-        feed_string(t, c);
-        return;
-    }
-    if (d->key >= KEY_HOUR_WRITE && c >= '0' && c <= '9') {
-        if (d->state != IN_NUMBER)
-            d->number = 0;
-        if (d->number <= UINT32_MAX)
-            d->number = d->number * 10 + (uint64_t)(c - '0');
-        d->state = IN_NUMBER;
-        return;
-    }
-    if (d->state == IN_NUMBER)
-        end_number(t);
-    if (c == '"') {
-        d->state = IN_STRING;
-        d->len = 0;
-    } else if (c == ':') {
-        d->key = key_of(gs_slice(t->text, d->len));
-    } else if ((unsigned char)c > ' ') {
-        /* JSON has no such letter outside its strings, so this is [DONE]. */
-        if (c == 'D' && d->depth == 1)
-            t->has_end = true;
-        if (c == 'f' && d->key == KEY_BACKGROUND && is_at_top(d))
-            t->is_foreground = true;
-        feed_mark(t, c);
-    }
-}
-
-/* ---- the fast way: like feed_json(), but it stops before any control character ---- */
-
-static const char *
-skim_string(struct tokens *t, const char *p, const char *end)
-{
-    const char *stop = json_scan_text(p, end);
-    size_t len = (size_t)(stop - p), room = sizeof(t->text) - t->doc.len;
-
-    len = len < room ? len : room;
-    memcpy(t->text + t->doc.len, p, len);
-    t->doc.len += (uint8_t)len;
-    return stop;
-}
-
-/* The bytes that commas, numbers and words such as `true` consist of. The fast path skips these
- * bytes, unless we need the number that belongs to the current key. */
-static const bool is_filler[UINT8_MAX + 1] = { ['+' ... '9'] = true, ['a' ... 'z'] = true };
-
-static struct gs_slice
-shortened(struct gs_slice text)
-{
-    return gs_slice(text.ptr, text.len < STAT_MODEL_BYTES ? text.len : STAT_MODEL_BYTES);
-}
-
-/* In these objects a string matters even without a known key, so they take the slow path. */
-static bool
-needs_each_string(const struct tokens_document *d)
-{
-    return scope_of(d) >= SCOPE_ERROR;
-}
-
-/* Reads keys and values up to the next generated text, and returns where it has stopped. Whole
- * strings are compared in place. Only the last one is copied to t->text, because it may turn out to
- * be a key. */
-static const char *
-skim_values(struct tokens *t, const char *p, const char *end)
-{
-    struct tokens_document *d = &t->doc;
-    struct gs_slice text = gs_slice(t->text, d->len);
-    bool is_slow = needs_each_string(d);
-
-    while (p < end && !is_slow) {
-        if (*p == '"') {
-            const char *quote = json_scan_text(p + 1, end);
-
-            if (end - quote < 2 || *quote != '"' || d->key == KEY_TEXT)
-                break;
-            text = gs_slice(p + 1, (size_t)(quote - p - 1));
-            if (d->key != KEY_NONE)
-                end_string(t, shortened(text));
-            p = quote + 2;
-            if (quote[1] == ':')
-                d->key = key_of(text);
-            else if (quote[1] == ',')
-                d->key = KEY_NONE;
-            else
-                p--;
-        } else if (is_filler[(uint8_t)*p] && d->key < KEY_HOUR_WRITE) {
-            d->key = KEY_NONE;
-            if (!t->events) /* in a stream, the end of a line has a meaning */
-                p = json_scan_numbers(p + 1, end) - 1;
-            while (++p < end && is_filler[(uint8_t)*p])
-                continue;
-        } else if (*p == '{' || *p == '[' || *p == '}' || *p == ']') {
-            feed_mark(t, *p++);
-            is_slow = needs_each_string(d);
-        } else if (*p == ' ') {
-            p++;
+    while (json_lexer_next(&d->lexer, &bytes, &token)) {
+        if (token.kind == LEX_STRING) {
+            if (event && d->key == KEY_TEXT) {
+                cache_prefix(t, gs_slice(event, (size_t)(token.text.ptr - 1 - event)));
+                event = NULL;
+            }
+            read_string(t, &token, bytes);
+        } else if (token.kind == LEX_WORD) {
+            event = d->key >= KEY_HOUR_WRITE ? NULL : event;
+            d->name = KEY_NONE;
+            read_word(t, &token);
+            if (!t->events && token.is_last && d->depth > 1)
+                json_lexer_skip_words(&bytes);
         } else {
-            break;
+            read_mark(t, &token);
         }
     }
-    d->len = (uint8_t)shortened(text).len;
-    memmove(t->text, text.ptr, d->len);
-    return p;
 }
 
-/* Reads the beginning of a "data:" line. The events of a stream usually have the same bytes before
- * their text. So t->prefix caches those bytes, together with the lexer's state after them. If an
- * event begins with the cached bytes, we skip them and restore that state. The cached bytes never
- * include a token count. */
-static const char *
-skim_line(struct tokens *t, const char *p, const char *end)
+/* Reads the rest of a "data:" line, and returns its length. If it begins with the cached prefix,
+ * those bytes are skipped. */
+static size_t
+feed_data(struct tokens *t, struct gs_slice bytes, bool begins_event)
 {
     static const struct tokens_document empty;
-    struct tokens_prefix *last = memcmp(&t->doc, &empty, sizeof(empty)) == 0 ? t->prefix : NULL;
-    size_t len;
+    const struct tokens_prefix *last =
+        begins_event && memcmp(&t->doc, &empty, sizeof(empty)) == 0 ? t->prefix : NULL;
+    size_t known = last && last->len <= bytes.len ? last->len : 0, len;
 
-    t->column = LINE_DATA;
-    t->after_cr = false;
-    if (last && last->len > 0 && last->len <= (size_t)(end - p) &&
-        memcmp(p, last->bytes, last->len) == 0) {
+    if (known > 0 && memcmp(bytes.ptr, last->bytes, known) == 0)
         memcpy(&t->doc, &last->doc, sizeof(t->doc));
-        return p + last->len;
-    }
-    if (!last || (unsigned char)*p < ' ')
-        return p;
-    t->doc.has_data = true;
-    len = (size_t)(skim_values(t, p, end) - p); /* stops at the first number of a usage */
-    if (p + len < end && p[len] == '"' && t->doc.key == KEY_TEXT && len < sizeof(last->bytes)) {
-        feed_json(t, p[len++]);
-        last->len = len;
-        memcpy(last->bytes, p, last->len);
-        memcpy(&last->doc, &t->doc, sizeof(t->doc));
-    }
-    return p + len;
-}
-
-/* The fast path of the lexer. Returns a pointer to the first byte that has to go through the slow
- * path, which reads one byte at a time. */
-static const char *
-skim(struct tokens *t, const char *p, const char *end)
-{
-    bool begins_line = t->events && t->column == 0 && !t->is_bare;
-
-    if (begins_line && end - p > LINE_DATA && memcmp(p, "data:", LINE_DATA) == 0)
-        p = skim_line(t, p + LINE_DATA, end);
-    if ((t->events && t->column != LINE_DATA) || (unsigned char)*p < ' ')
-        return p;
-    t->doc.has_data = t->events;
-    if (t->doc.state == IN_SPACE)
-        return skim_values(t, p, end);
-    if (t->doc.state == IN_STRING)
-        return skim_string(t, p, end);
-    return p;
+    else
+        known = 0;
+    len = gs_vector_find_line_end(bytes.ptr + known, bytes.len - known);
+    t->doc.has_data |= len > 0;
+    feed_json(t, gs_slice(bytes.ptr + known, len), last && known == 0 ? bytes.ptr : NULL);
+    return known + len;
 }
 
 /* ---- events ---- */
@@ -747,6 +687,7 @@ end_event(struct tokens *t)
     return e;
 }
 
+/* Reads a byte that is not in the JSON of a "data:" line. */
 static enum ending
 feed_event(struct tokens *t, char c)
 {
@@ -765,10 +706,7 @@ feed_event(struct tokens *t, char c)
     } else if (t->is_bare || (t->column == 0 && c == '{' && !t->doc.has_data)) {
         t->is_bare = true;
         t->column = LINE_OTHER;
-        feed_json(t, c);
-    } else if (t->column == LINE_DATA) {
-        t->doc.has_data = true;
-        feed_json(t, c);
+        feed_json(t, gs_slice(&c, 1), NULL);
     } else if (t->column >= LINE_EVENT || (t->column == 0 && c == EVENT_ERROR[0])) {
         feed_event_name(t, c);
     } else if (t->column < LINE_DATA && (t->column > 0 || !is_order_mark(c))) {
@@ -782,17 +720,22 @@ tokens_feed_step(struct tokens *t, struct gs_slice bytes)
 {
     struct tokens_step s = { .used = bytes.len };
 
-    for (size_t i = 0; i < bytes.len; i++) {
-        enum ending e = ENDS_NOTHING;
+    if (!t->events)
+        feed_json(t, bytes, NULL);
+    for (size_t i = 0; t->events && i < bytes.len; i++) {
+        bool begins_data = t->column == 0 && !t->is_bare && bytes.len - i > LINE_DATA &&
+                           memcmp(bytes.ptr + i, "data:", LINE_DATA) == 0;
+        enum ending e;
 
-        /* skim(), the fast path, never gets the last byte. So input that is fed one byte at a time
-         * uses only the slow path, which lets the fuzzer compare the two paths. */
-        if (i + 1 < bytes.len)
-            i = (size_t)(skim(t, bytes.ptr + i, bytes.ptr + bytes.len - 1) - bytes.ptr);
-        if (t->events)
-            e = feed_event(t, bytes.ptr[i]);
-        else
-            feed_json(t, bytes.ptr[i]);
+        if (begins_data) {
+            t->column = LINE_DATA;
+            t->after_cr = false;
+            i += LINE_DATA;
+        }
+        if (t->column == LINE_DATA &&
+            (i += feed_data(t, gs_slice_from(bytes, i), begins_data)) == bytes.len)
+            break;
+        e = feed_event(t, bytes.ptr[i]);
         if (e == ENDS_NOTHING)
             continue;
         /* The event has only a usage. If the stream names no model, every event with data is
@@ -848,16 +791,15 @@ tokens_is_in_error(const struct tokens *t)
         return false;
     if (d->has_error || scope_of(d) == SCOPE_ERROR)
         return true;
-    return d->depth == 1 && d->key == KEY_ERROR && d->state != IN_SPACE;
+    return d->depth == 1 && d->key == KEY_ERROR && d->lexer.in_string;
 }
 
 bool
 tokens_has_text(const struct tokens *t)
 {
     const struct tokens_document *d = &t->doc;
-    bool in_string = d->state == IN_STRING || d->state == IN_ESCAPE;
 
-    return d->has_text || (in_string && d->len > 0 && is_generated(t));
+    return d->has_text || (d->lexer.in_string && d->len > 0 && is_generated(t));
 }
 
 void

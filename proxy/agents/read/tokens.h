@@ -5,6 +5,7 @@
  * (WHATWG HTML 9.2), or a sequence of JSON documents (see tokens.is_list). */
 #pragma once
 
+#include <gossamer/base/json_lexer.h>
 #include <gossamer/prices.h>
 #include <gossamer/stats.h>
 
@@ -99,7 +100,10 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         bool has_tools;
         uint16_t uses[PRICE_EXTRAS - EXTRA_FIRST_TOOL]; /* of the tools that the document lists */
         uint8_t scopes[6];                              /* the scope at each depth */
-        uint8_t state, key, len;
+        struct json_lexer lexer;
+        /* The key of the current value, and the one that the last string is if a colon follows. */
+        uint8_t key, name;
+        uint8_t len; /* of the last string, up to STAT_MODEL_BYTES */
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
         bool has_data, has_text, has_details;
         bool is_ping;
@@ -112,7 +116,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
          * result of a call, and does not count as an error of a model. */
         bool has_error, is_rpc;
     } doc;
-    char text[STAT_MODEL_BYTES]; /* beginning of the last string */
+    char text[STAT_MODEL_BYTES]; /* the beginning of a string that comes in pieces */
 };
 
 struct tokens_prefix { /* the beginning of an earlier event, and the state after it */

@@ -1,49 +1,8 @@
-/* cni.c - reads CNI input and edits plugin lists. It scans the JSON text itself, because an edit
- * needs the positions of values. */
+/* cni.c - reads CNI input and edits plugin lists. It does not parse them into a tree, because an
+ * edit needs the positions of values. */
 #include "mesh/features/kubernetes/parent/cni.h"
 
-static void
-skip_space(struct gs_slice *rest)
-{
-    while (rest->len > 0 && memchr(" \t\r\n", rest->ptr[0], 4))
-        *rest = gs_slice_from(*rest, 1);
-}
-
-static bool
-take(struct gs_slice *rest, char c)
-{
-    skip_space(rest);
-    if (rest->len == 0 || rest->ptr[0] != c)
-        return false;
-    *rest = gs_slice_from(*rest, 1);
-    return true;
-}
-
-/* Takes the next JSON value. False: there is none, or it is incomplete. */
-static bool
-take_value(struct gs_slice *rest, struct gs_slice *value)
-{
-    bool in_string = false;
-    size_t depth = 0, at = 0;
-
-    for (skip_space(rest); at < rest->len; at++) {
-        char c = rest->ptr[at];
-
-        if (in_string && c == '\\')
-            at++;
-        else if (c == '"')
-            in_string = !in_string;
-        else if (!in_string && depth == 0 && memchr(",:}] \t\r\n", c, 8))
-            break;
-        else if (!in_string)
-            depth += (size_t)((c == '{' || c == '[') - (c == '}' || c == ']'));
-    }
-    if (at == 0 || in_string || depth > 0)
-        return false;
-    *value = gs_slice_head(*rest, at);
-    *rest = gs_slice_from(*rest, at);
-    return true;
-}
+#include <gossamer/base/json_part.h>
 
 static struct gs_slice
 unquoted(struct gs_slice value)
@@ -56,17 +15,14 @@ unquoted(struct gs_slice value)
 struct gs_slice
 cni_member(struct gs_slice object, const char *key)
 {
-    struct gs_slice name, value, found = GS_SLICE("");
+    struct gs_slice found = GS_SLICE("");
+    struct json_part p = { object };
 
-    if (!take(&object, '{'))
-        return found;
-    do {
-        if (!take_value(&object, &name) || !take(&object, ':') || !take_value(&object, &value))
-            return GS_SLICE("");
-        if (gs_slice_eq(unquoted(name), gs_slice_str(key)))
-            found = value;
-    } while (take(&object, ','));
-    return take(&object, '}') ? found : GS_SLICE("");
+    while (json_part_next(&p) && p.closer == '}') {
+        if (gs_slice_eq(unquoted(p.key), gs_slice_str(key)))
+            found = p.value;
+    }
+    return p.is_broken ? GS_SLICE("") : found;
 }
 
 struct gs_slice
@@ -102,29 +58,27 @@ can_chain(struct gs_slice list)
 gs_err
 cni_edit_list(struct gs_slice list, struct gs_slice entry, struct gs_buf *out, struct gs_why *why)
 {
-    struct gs_slice rest = cni_member(list, "plugins"), plugin;
+    struct json_part p = { cni_member(list, "plugins") };
     const char *done; /* the end of the last plugin */
     size_t kept = 0;
 
-    if (!take(&rest, '['))
+    if (!gs_slice_starts(p.rest, GS_SLICE("[")))
         return gs_refuse(why, GS_E_MALFORMED, "it is not a valid list of plugins");
     if (entry.len > 0 && !can_chain(list))
         return gs_refuse(why, GS_E_UNSUPPORTED, "chained plugins need cniVersion 0.3.0 or later");
-    done = rest.ptr;
+    done = p.rest.ptr + 1;
     (void)gs_buf_put(out, list.ptr, (size_t)(done - list.ptr));
-    for (size_t seen = 0; take_value(&rest, &plugin); seen++) {
+    for (size_t seen = 0; json_part_next(&p); seen++) {
         /* Copy the comma before this plugin too, unless all plugins before it were dropped. */
-        const char *from = kept == 0 && seen > 0 ? plugin.ptr : done;
+        const char *from = kept == 0 && seen > 0 ? p.value.ptr : done;
 
-        if (!gs_slice_eq(cni_string(plugin, "type"), GS_SLICE(CNI_PLUGIN))) {
-            (void)gs_buf_put(out, from, (size_t)(rest.ptr - from));
+        if (!gs_slice_eq(cni_string(p.value, "type"), GS_SLICE(CNI_PLUGIN))) {
+            (void)gs_buf_put(out, from, (size_t)(p.rest.ptr - from));
             kept++;
         }
-        done = rest.ptr;
-        if (!take(&rest, ','))
-            break;
+        done = p.rest.ptr;
     }
-    if (kept == 0 || !take(&rest, ']'))
+    if (kept == 0)
         return gs_refuse(why, GS_E_MALFORMED, "it is not a valid list of plugins");
     if (entry.len > 0)
         (void)gs_buf_printf(out, ",\n    %.*s", GS_SLICE_FMT(entry));
@@ -145,11 +99,11 @@ cni_wrap(struct gs_slice configuration, struct gs_buf *out)
 bool
 cni_plugin_at(struct gs_slice list, size_t index, struct gs_slice *out)
 {
-    struct gs_slice rest = cni_member(list, "plugins"), plugin;
+    struct json_part p = { cni_member(list, "plugins") };
 
-    for (size_t i = 0; take(&rest, i == 0 ? '[' : ',') && take_value(&rest, &plugin); i++) {
+    for (size_t i = 0; json_part_next(&p) && p.closer == ']'; i++) {
         if (i == index) {
-            *out = plugin;
+            *out = p.value;
             return true;
         }
     }

@@ -1,4 +1,4 @@
-/* items.c - cuts a JSON response into its objects. It tracks only strings and nesting; the parser
+/* items.c - cuts a JSON response into its objects. It tracks only the nesting; the parser
  * checks the syntax. */
 #include "mesh/features/kubernetes/watch/items.h"
 
@@ -57,36 +57,50 @@ items_shorten(struct items *s)
 }
 
 static void
-put(struct items *s, char c)
+put(struct items *s, struct gs_slice bytes)
 {
+    size_t len = s->item.len + bytes.len;
+
     if (s->item_depth == 0) {
-        (void)gs_buf_put(&s->envelope, &c, 1);
-    } else if (s->skip_depth == 0 && !s->is_too_large) {
-        (void)gs_buf_put(&s->item, &c, 1);
-        if (s->in_metadata && s->depth >= s->item_depth + 2 &&
-            s->item.len > s->part_at + PART_BYTES_MAX) {
-            s->item.len = s->part_at;
-            s->skip_depth = s->item_depth + 2;
-        }
-        s->is_too_large = s->item.len + sizeof(TOO_LARGE) + 2 >= TREE_TEXT_MAX ||
+        (void)gs_buf_put_slice(&s->envelope, bytes);
+    } else if (s->skip_depth > 0 || s->is_too_large) {
+        return;
+    } else if (s->in_metadata && s->depth >= s->item_depth + 2 &&
+               len > s->part_at + PART_BYTES_MAX) {
+        s->item.len = s->part_at;
+        s->skip_depth = s->item_depth + 2;
+    } else {
+        s->is_too_large = len + sizeof(TOO_LARGE) + 2 >= TREE_TEXT_MAX ||
                           s->values + 2 >= TREE_NODES_MAX ||
                           s->depth + 2 >= s->item_depth + TREE_DEPTH_MAX;
+        if (!s->is_too_large)
+            (void)gs_buf_put_slice(&s->item, bytes);
     }
 }
 
 static void
-read_string(struct items *s, char c)
+replace_nuls(char *text, const char *end)
 {
-    put(s, c);
-    s->in_string = c != '"' || s->is_escaped;
-    s->is_escaped = c == '\\' && !s->is_escaped;
-    if (s->is_escaped)
-        s->escape_at = s->item.len;
-    else if (c == '0' && s->item.len == s->escape_at + 5 &&
-             memcmp(s->item.ptr + s->escape_at, "u0000", 5) == 0 && s->escape_at > 0)
-        memcpy(s->item.ptr + s->escape_at, "ufffd", 5);
-    if (s->in_string && s->name_len < sizeof(s->name))
-        s->name[s->name_len++] = c;
+    for (; text < end && (text = memchr(text, '\\', (size_t)(end - text))); text += 2) {
+        if (end - text >= 6 && memcmp(text + 1, "u0000", 5) == 0)
+            memcpy(text + 1, "ufffd", 5);
+    }
+}
+
+static void
+read_string(struct items *s, const struct json_token *t)
+{
+    if (t->is_first) {
+        put(s, GS_SLICE("\""));
+        s->string_at = s->item.len;
+    }
+    put(s, t->text);
+    (void)json_lexer_collect(t, s->name, sizeof(s->name), &s->name_len);
+    if (!t->is_last)
+        return;
+    put(s, GS_SLICE("\""));
+    if (s->item_depth > 0 && s->skip_depth == 0 && !s->is_too_large)
+        replace_nuls(s->item.ptr + s->string_at, s->item.ptr + s->item.len);
 }
 
 static void
@@ -95,10 +109,10 @@ open_value(struct items *s, char c)
     if (s->item_depth == 0 && c == '{' &&
         (s->in_list ? s->depth == 2 : s->depth == 1 && follows(s, "object"))) {
         if (!s->in_list)
-            put(s, '0');
+            put(s, GS_SLICE("0"));
         gs_buf_clear(&s->item);
         s->item_depth = s->depth + 1;
-        s->values = s->escape_at = s->metadata_end = s->status_at = 0;
+        s->values = s->metadata_end = s->status_at = 0;
         s->is_too_large = s->in_metadata = false;
     }
     s->depth++;
@@ -107,11 +121,13 @@ open_value(struct items *s, char c)
         s->in_metadata = follows(s, "metadata");
     else if (s->depth == s->item_depth + 2)
         s->part_at = s->item.len + 1;
-    put(s, c);
+    put(s, gs_slice(&c, 1));
     if (c == '[' && s->depth == 2 && follows(s, "items"))
         s->in_list = true;
     else if (c == '[' && s->item_depth > 0 && s->skip_depth == 0 && is_unneeded(s))
         s->skip_depth = s->depth;
+    if (s->skip_depth > 0)
+        json_lexer_skip(&s->lexer);
 }
 
 static enum items_result
@@ -121,7 +137,7 @@ close_value(struct items *s, char c)
 
     if (closed == s->skip_depth)
         s->skip_depth = 0;
-    put(s, c);
+    put(s, gs_slice(&c, 1));
     if (s->in_metadata && closed == s->item_depth + 1) {
         s->in_metadata = false;
         s->metadata_end = s->is_too_large ? 0 : s->item.len;
@@ -138,23 +154,23 @@ close_value(struct items *s, char c)
 }
 
 static enum items_result
-read_byte(struct items *s, char c)
+read_token(struct items *s, const struct json_token *t)
 {
-    if (c == ' ' || c == '\n' || c == '\r' || c == '\t')
-        return ITEMS_MORE;
-    if (s->depth == 0 && c != '{')
+    if (s->depth == 0 && (t->kind != LEX_OPEN || t->text.ptr[0] != '{'))
         return ITEMS_INVALID;
-    if (c == '}' || c == ']')
-        return close_value(s, c);
-    if (c == '{' || c == '[')
-        open_value(s, c);
-    else if (c != ',' || s->item_depth > 0 || !s->in_list)
-        put(s, c);
-    s->values += c == ',' && s->skip_depth == 0;
-    s->in_string = c == '"';
-    if (c == ':' && s->depth == s->item_depth && follows(s, "status") && !s->is_too_large)
+    if (t->kind == LEX_CLOSE)
+        return close_value(s, t->text.ptr[0]);
+    if (t->kind == LEX_STRING)
+        read_string(s, t);
+    else if (t->kind == LEX_OPEN)
+        open_value(s, t->text.ptr[0]);
+    else if (t->kind != LEX_COMMA || s->item_depth > 0 || !s->in_list)
+        put(s, t->text);
+    s->values += t->kind == LEX_COMMA && s->skip_depth == 0;
+    if (t->kind == LEX_COLON && s->depth == s->item_depth && follows(s, "status") &&
+        !s->is_too_large)
         s->status_at = s->item.len;
-    if (c != ':')
+    if (t->kind != LEX_COLON && t->kind != LEX_STRING)
         s->name_len = 0;
     return ITEMS_MORE;
 }
@@ -169,11 +185,7 @@ items_feed(struct items *s, struct gs_slice *bytes)
         items_fini(s);
         items_init(s);
     }
-    for (; bytes->len > 0 && result == ITEMS_MORE; *bytes = gs_slice_from(*bytes, 1)) {
-        if (s->in_string)
-            read_string(s, bytes->ptr[0]);
-        else
-            result = read_byte(s, bytes->ptr[0]);
-    }
+    for (struct json_token t; result == ITEMS_MORE && json_lexer_next(&s->lexer, bytes, &t);)
+        result = read_token(s, &t);
     return s->envelope.failed ? ITEMS_INVALID : result;
 }

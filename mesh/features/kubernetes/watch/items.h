@@ -14,18 +14,20 @@
 #pragma once
 
 #include <gossamer/base/buf.h>
+#include <gossamer/base/json_lexer.h>
 
 struct items {
     struct gs_buf item, envelope;
     unsigned depth;
     unsigned item_depth; /* the depth of the current item's members; 0: outside any item */
     unsigned skip_depth; /* the depth of the list whose content is being dropped; 0: none */
-    bool in_list, in_string, is_escaped, is_too_large, has_ended;
+    struct json_lexer lexer;
+    bool in_list, is_too_large, has_ended;
     bool in_metadata;
     size_t part_at;      /* where the content of the current map or list of `metadata` begins */
     size_t metadata_end; /* length of the item to the end of `metadata`; 0: not read yet */
     size_t status_at;    /* where the value of `status` begins; 0: not read yet */
-    size_t escape_at;    /* the position of the last backslash in the item */
+    size_t string_at;    /* where the text of the item's last string begins */
     size_t values;       /* how many JSON values the item has so far */
     char name[16];       /* the start of the last string */
     size_t name_len;
