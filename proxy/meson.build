@@ -107,6 +107,7 @@ proxy_sources = files(
     'agents/read/mcp_read.c',
     'agents/read/model_read.c',
     'agents/read/prompt_read.c',
+    'agents/read/prompt_stream.c',
     'agents/read/protocols.c',
     'agents/read/tokens.c',
     'agents/read/unframe.c',

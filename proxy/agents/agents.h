@@ -31,6 +31,7 @@
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/providers/unknown_error.h"
 #include "proxy/agents/read/model_read.h"
+#include "proxy/agents/read/prompt_stream.h"
 
 /* ---- the request ---- */
 
@@ -219,6 +220,13 @@ agents_on_send(struct exchange *x)
         prompt_prepare(x);
 }
 
+/* Returns by how many bytes include_usage makes the attempt's body longer. */
+static inline size_t
+agents_added_bytes(const struct exchange *x)
+{
+    return x->prompt ? prompt_added_bytes(x) : 0;
+}
+
 /* Returns the header with which another node learns the request's model and prompt. Its name is
  * empty if the request needs none. */
 static inline struct field
@@ -237,16 +245,18 @@ agents_map_models(struct exchange *x, const struct origin *o, struct head *h)
 
 /* Returns the side that gets the request's body. `names` is the result of agents_map_models(). */
 static inline struct side *
-agents_request_side(struct model_names *names, struct side *connection)
+agents_request_side(struct exchange *x, struct model_names *names, struct side *connection)
 {
-    return names ? model_names_wrap(names, connection) : connection;
+    struct side *side = names ? model_names_wrap(names, connection) : connection;
+
+    return x->prompt ? prompt_wrap(x, side) : side;
 }
 
 /* Returns the `connection` that was given to agents_request_side() for this attempt. */
 static inline struct side *
 agents_connection_side(const struct exchange *x)
 {
-    return model_names_unwrap(x->attempt.upstream);
+    return model_names_unwrap(prompt_stream_unwrap(x->attempt.upstream));
 }
 
 /* Returns the side that gets the response. For a provider or a model server, that is a preview,
@@ -259,7 +269,7 @@ agents_response_side(struct exchange *x)
 
     if (x->failover)
         return failover_open(x);
-    if (!(may_blame_caller || x->body.edit) || x->head.is_connect)
+    if (!(may_blame_caller || x->prompt) || x->head.is_connect)
         return &x->response;
     x->attempt.errors = preview_new_for_errors(x);
     return &x->attempt.errors->side;

@@ -64,7 +64,7 @@ open_with_own_head(struct exchange *x, struct upstream *conn)
     r = request_for_attempt(x, claim, &scratch);
     upstream = open_upstream(x, conn, &r.head);
     gs_arena_fini(&scratch);
-    return agents_request_side(r.names, upstream);
+    return agents_request_side(x, r.names, upstream);
 }
 
 struct step_result

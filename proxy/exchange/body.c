@@ -63,6 +63,7 @@ body_facts(struct exchange *x)
         facts = prompt_read(gs_buf_slice(&x->body.kept), x->body.outline);
         facts.user = prompt_read_user(&facts, &x->arena);
         x->body.facts = memcpy(gs_arena_alloc(&x->arena, sizeof(facts)), &facts, sizeof(facts));
+        x->body.seen = x->body.facts;
     }
     return x->body.facts;
 }
@@ -152,9 +153,9 @@ allow_size(struct exchange *x, size_t bytes)
         return true;
     retries = exchange_retries(x);
     most = x->head.has_length ? x->head.length : REPLAY_LARGE_BYTES_MAX;
-    is_wanted = (retries && retries->count > 0) || x->prompt || exchange_is_to_holder(x) ||
-                (x->placement && exchange_is_balanced(x)) || may_resend_call(x, bytes) ||
-                agents_may_ask_drained(x);
+    is_wanted = (retries && retries->count > 0) || bytes <= x->body.prompt_bytes_max ||
+                exchange_is_to_holder(x) || (x->placement && exchange_is_balanced(x)) ||
+                may_resend_call(x, bytes) || agents_may_ask_drained(x);
     if (!is_wanted || most > REPLAY_LARGE_BYTES_MAX || bytes > most)
         return false;
     /* Only raise the buffer's limit, because a hold may already have set a higher one. */
@@ -165,9 +166,12 @@ allow_size(struct exchange *x, size_t bytes)
 static void
 charge_as_kept(struct exchange *x)
 {
-    /* It cannot be dropped, so further uploads must not count on its memory. */
-    bool keeps_turn = x->body.is_needed && exchange_upload_is(x, INTAKE_ADMITTED);
+    bool keeps_turn = exchange_upload_is(x, INTAKE_ADMITTED);
 
+    /* A body that still arrives can insist only on the memory that was set aside for it. */
+    if (x->body.upload && !x->request_ended)
+        x->body.is_needed &= keeps_turn && x->body.kept.len <= x->body.upload->promised;
+    keeps_turn &= x->body.is_needed; /* further uploads must not count on its memory */
     if (x->body.kept.cap <= OVERLOAD_SMALL_BYTES || x->body.kept.cap == x->body.replay.bytes ||
         keeps_turn || overload_keep(x->worker, &x->body.replay, x->body.kept.cap) ||
         x->body.is_needed)
@@ -245,6 +249,12 @@ body_send(struct exchange *x, bool all)
         side_trailers(up, x->body.trailers);
     if (x->request_ended)
         side_end(up);
+    body_review(x);
+}
+
+void
+body_review(struct exchange *x)
+{
     if (x->body.kept.len == 0)
         return;
     if (!attempt_may_repeat(x))

@@ -25,6 +25,8 @@ void body_keep(struct exchange *x, struct gs_slice bytes);
  * `all`, it ignores the room. The trailers and the end of the request follow, if they have
  * arrived. */
 void body_send(struct exchange *x, bool all);
+/* Call it when all of the kept body has been sent. Drops it, unless it may be needed again. */
+void body_review(struct exchange *x);
 /* Is the endpoint waiting for the caller to send the rest of the request? If so, a delay is not the
  * endpoint's fault. */
 bool body_waits_for_caller(const struct exchange *x);

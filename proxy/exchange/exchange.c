@@ -436,6 +436,8 @@ request_end(struct side *to)
         agents_on_body_end_in_queue(x);
     else if (x->hold)
         hold_on_request(x);
+    if (x->prompt && x->body.unsent == 0 && gs_fsm_is(&x->fsm, X_SENT))
+        body_review(x); /* the end of the prompt has shown whether it may be rejected */
     exchange_end_if_done(x);
     exchange_check(x);
 }

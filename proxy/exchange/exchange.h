@@ -118,8 +118,11 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     struct head *trailers;      /* kept for a retry; NULL: none */
     const struct body_edit *edit; /* how the current attempt's body differs from `kept`; or NULL */
     const struct prompt_facts *facts; /* see body_facts(); NULL until they are needed */
+    /* For accounts only: `facts`, or else the user and is_background of a prompt that has streamed
+     * through. May be NULL. */
+    const struct prompt_facts *seen;
     const struct prompt_rates *rates; /* NULL unless a budget of money has needed them */
-    struct json_outline *outline;      /* see body_outline(); NULL for a small body */
+    struct json_outline *outline;     /* see body_outline(); NULL for a small body */
     struct estimate prompt;           /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got
@@ -128,8 +131,9 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     /* The bytes that are charged to the memory limit: the part of `kept` that `replay` does not
      * cover, the other buffers, and the arena if it has outgrown arena_bytes. */
     uint32_t charged;
-    enum request_body state; /* can the body that arrived so far be sent again? */
-    bool has_prompt;         /* the body looks like a request to a model: llm.h */
+    uint32_t prompt_bytes_max; /* x->prompt wants a body of up to this size to be kept */
+    enum request_body state;   /* can the body that arrived so far be sent again? */
+    bool has_prompt;           /* the body looks like a request to a model: llm.h */
     /* The endpoint might reject a field that the node has added (agents/models/prompt.c), or its
      * node might hand the request back (inference/wait.c). So the body is kept even if memory is
      * short, or the caller would get an error that the node has caused. */
@@ -260,7 +264,7 @@ struct exchange {
     struct held_limits *limits;    /* the limits that STEP_LIMITS has yet to apply */
     struct mirror *mirrors;        /* the copies that wait for the rest of the request */
     struct llm_watch *llm;         /* reads the response of a model */
-    struct prompt *prompt;         /* asks a model to report the usage of its stream */
+    struct prompt *prompt;         /* reads a prompt, or asks for the usage of its stream */
     struct named_model *model;     /* the model that the request asks for, if that was read */
     struct listing *listing;       /* waits for the lists of models of all targets */
     struct model_socket *socket;   /* a WebSocket to a model */

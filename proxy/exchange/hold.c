@@ -115,6 +115,13 @@ reads_whole_body(const struct exchange *x)
     return x->hold && x->hold->body_bytes > 0;
 }
 
+/* A large buffer grows by a quarter at a time. */
+static size_t
+with_growth(size_t bytes)
+{
+    return bytes + bytes / 4;
+}
+
 static void
 on_memory(struct intake_ticket *t)
 {
@@ -143,8 +150,9 @@ on_check(struct intake_ticket *t)
     bool is_slow = x->result.received - u->received < INTAKE_SLOW_BYTES;
 
     u->received = x->result.received;
-    if (x->request_ended || (reads_whole_body(x) && !is_slow))
+    if (x->request_ended || ((reads_whole_body(x) || x->body.is_needed) && !is_slow))
         return;
+    x->body.is_needed = false;
     intake_leave(x->worker, t);
     exchange_charge(x);
 }
@@ -174,16 +182,18 @@ take_memory(struct exchange *x, size_t bytes)
 struct step_result
 hold_for_memory(struct exchange *x)
 {
-    uint64_t length = x->head.has_length ? x->head.length : REPLAY_BYTES_MAX;
+    uint64_t usual = x->body.is_needed ? PROMPT_BYTES_MAX : REPLAY_BYTES_MAX;
+    uint64_t length = x->head.has_length ? x->head.length : usual;
 
-    if (take_memory(x, GS_MIN(length, (uint64_t)INTAKE_STREAMED_BYTES)))
+    if (take_memory(x, x->body.is_needed ? with_growth(length)
+                                         : GS_MIN(length, (uint64_t)INTAKE_STREAMED_BYTES)))
         return step_then(THEN_NEXT);
     return hold_start(x, WAIT_MEMORY, INTAKE_WAIT_MS, NULL, NULL);
 }
 
 /* A part of a body that is read whole has arrived. A request asks for its turn only then, so that
  * a client cannot take one with a mere head. If the length is unknown, it asks each time for as
- * much again. A large buffer grows by a quarter at a time. */
+ * much again. */
 static void
 take_memory_for_whole(struct exchange *x)
 {
@@ -197,7 +207,7 @@ take_memory_for_whole(struct exchange *x)
         exchange_upload_is(x, INTAKE_WAITING) ||
         (exchange_upload_is(x, INTAKE_ADMITTED) && x->body.upload->promised >= needed))
         return;
-    if (!take_memory(x, wanted + wanted / 4))
+    if (!take_memory(x, with_growth(wanted)))
         hold_set_wait(x, WAIT_MEMORY);
 }
 

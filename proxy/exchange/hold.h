@@ -64,7 +64,8 @@ hold_is_large_upload(const struct exchange *x)
         return false;
     if (x->head.has_length)
         return x->head.length > REPLAY_BYTES_MAX;
-    return x->worker->loop->blocks.frugal && !x->head.is_grpc && !x->head.is_connect;
+    return x->body.is_needed ||
+           (x->worker->loop->blocks.frugal && !x->head.is_grpc && !x->head.is_connect);
 }
 
 /* STEP_INTAKE: holds the request until there is memory to pass its body on (state/intake.h). */

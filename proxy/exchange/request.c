@@ -274,8 +274,8 @@ request_for_attempt(struct exchange *x, struct field claim, struct gs_arena *scr
         restore_host(x, &r.head);
     /* The length comes last. It follows from the caller's, and from this attempt's two edits of the
      * body, so it cannot be that of an earlier attempt. */
-    if (x->body.edit && r.head.has_length)
-        r.head.length += x->body.edit->text.len - x->body.edit->removed_bytes;
+    if (r.head.has_length)
+        r.head.length += agents_added_bytes(x);
     r.names = agents_map_models(x, o, &r.head);
     return r;
 }

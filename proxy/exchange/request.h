@@ -69,7 +69,7 @@ static inline bool
 request_differs_for_attempt(const struct exchange *x)
 {
     return x->wishes || x->attempt.endpoint->origin || x->time.deadline_ns > 0 || x->placement ||
-           x->body.edit || x->route.client_host.len > 0;
+           x->prompt || x->route.client_host.len > 0;
 }
 
 struct request_of_attempt {

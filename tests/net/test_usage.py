@@ -68,6 +68,27 @@ def test_a_stream_is_counted_although_its_caller_has_not_asked(mesh):
     n.wait_counter(3 * 120, "gossamer_llm_tokens_total")
 
 
+@pytest.mark.parametrize("options", [{}, {"stream_options": None}, {"stream_options": {"include_usage": False}}])
+def test_a_large_prompt_streams_through_and_is_still_read(mesh, options):
+    def do(stream, m, _):
+        heads.append(m)
+        calls.append(json.loads(stream.body(m).body))
+        stream.sock.sendall(like_openai(calls[-1]).replace(b'"model":"m",', b" " * 12))
+        return False
+
+    heads, calls, app = [], [], mesh.app("provider")
+    app._do_v1, n = do, external(mesh, app)
+    call = {**options, "messages": [{"content": "x" * 5_000_000}], "model": "late", "user": "ann", "stream": True}
+    request = http1.request("POST", "/v1/chat/completions", "llm", JSON, json.dumps(call).encode())
+    with n.client() as c:
+        c.send(request[:20_000])
+        wait_for("the head", lambda: heads)
+        assert b"prompt_tokens" not in c.send(request[20_000:]).response().body
+    assert calls == [{**call, "stream_options": {"include_usage": True}}]
+    rows = wait_for("the cost", lambda: n.json("cost", "--since", "2d", "--by", "user,model")["cost"])
+    assert [(r["user"], r["model"], r["input_tokens"]) for r in rows] == [("ann", "late", 100)]
+
+
 def test_the_usage_stays_hidden_if_the_metrics_are_turned_off_meanwhile(mesh):
     def serve(call):
         n.config["metrics"] = {"llm": False}

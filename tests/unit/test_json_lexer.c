@@ -30,9 +30,27 @@ static void
 put_string(struct gs_buf *out, size_t number)
 {
     static const char *const parts[] = {
-        "a", "plain text, ", "\\\\", "\\\"", "\\n", "\\/\\b\\f\\r\\t", "\\u00e9", "\\uABcd",
-        "\\ud83d\\ude00", "}]", "{[", ":,", "\x7f", "\xc2\x80", "\xdf\xbf", "\xe0\xa0\x80",
-        "\xe8\xae\xa2", "\xed\x9f\xbf", "\xef\xbf\xbf", "\xf0\x90\x80\x80", "\xf4\x8f\xbf\xbf",
+        "a",
+        "plain text, ",
+        "\\\\",
+        "\\\"",
+        "\\n",
+        "\\/\\b\\f\\r\\t",
+        "\\u00e9",
+        "\\uABcd",
+        "\\ud83d\\ude00",
+        "}]",
+        "{[",
+        ":,",
+        "\x7f",
+        "\xc2\x80",
+        "\xdf\xbf",
+        "\xe0\xa0\x80",
+        "\xe8\xae\xa2",
+        "\xed\x9f\xbf",
+        "\xef\xbf\xbf",
+        "\xf0\x90\x80\x80",
+        "\xf4\x8f\xbf\xbf",
     };
     const char *own[] = { PICK(parts), PICK(parts), PICK(parts) };
 
@@ -47,7 +65,7 @@ put_string(struct gs_buf *out, size_t number)
 static void
 put_value(struct gs_buf *out, unsigned depth)
 {
-    static const char *const words[] = { "0",     "-0",   "12",   "-3.25", "1e5",
+    static const char *const words[] = { "0",      "-0",   "12",   "-3.25", "1e5",
                                          "0.5E-3", "2e+2", "true", "false", "null" };
     uint64_t kind = depth == 0 ? 2 + gs_rng_below(&rng, 2) : gs_rng_below(&rng, depth < 4 ? 4 : 2);
 
@@ -93,7 +111,8 @@ valid_documents_are_read_like_jansson(void **state)
 static void
 damaged_documents_get_the_verdict_of_jansson(void **state)
 {
-    static const char bytes[] = "\"\\{}[],:0e.-+ux \n\f\x01\x80\x8f\x90\x9f\xa0\xbf\xc0\xc1\xc2\xe0\xed\xf0\xf4\xf5\xff";
+    static const char bytes[] =
+        "\"\\{}[],:0e.-+ux \n\f\x01\x80\x8f\x90\x9f\xa0\xbf\xc0\xc1\xc2\xe0\xed\xf0\xf4\xf5\xff";
     GS_BUF_LOCAL(text, 1 << 20);
     int valid = 0;
 

@@ -49,7 +49,8 @@ json_lexer_skip(struct json_lexer *l)
 void json_lexer_skip_words(struct gs_slice *bytes);
 /* Adds a piece of a string or a word to `room`, which has *len bytes so far. What does not fit is
  * dropped. Returns the text so far. */
-struct gs_slice json_lexer_collect(const struct json_token *t, char *room, size_t size, size_t *len);
+struct gs_slice json_lexer_collect(const struct json_token *t, char *room, size_t size,
+                                   size_t *len);
 /* Decodes the escapes \/ and \u00XX, which Go, for example, uses to write '&' as \u0026. Any other
  * escape is replaced with a single backslash. `out` needs room for text.len bytes. */
 struct gs_slice json_lexer_unescape(struct gs_slice text, char *out);

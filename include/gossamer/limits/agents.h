@@ -18,10 +18,16 @@
 #define MODEL_LIST_BYTES_MAX (4u << 20) /* bytes of one target's list; a longer list is left out */
 
 /* ---- asking a model for its usage ---- */
-/* A node asks a model to report the tokens of a stream by adding include_usage to the request. This
- * is the longest request body to which it adds that field. If a budget counts the call's tokens,
- * the limit is 32 MiB instead. */
+/* A node asks a model to report the tokens of a stream by adding include_usage to the request. Up
+ * to this size, it sets memory aside for a prompt that it may have to send again: to another
+ * target, or without that field. If a budget counts the call's tokens, the limit is 32 MiB. */
 #define PROMPT_BYTES_MAX (4u << 20)
+/* Of a prompt that streams through, the node keeps so much in case its connection is stale. */
+#define PROMPT_RESEND_BYTES (1u << 20)
+/* In such a prompt, the node reads only the members up to this size, such as the model and the
+ * user. */
+#define PROMPT_MEMBER_BYTES 4096
+#define PROMPT_SMALL_BYTES_MAX (64 * 1024) /* all those members together */
 /* If a model rejects a request because of include_usage, the node leaves that field out for this
  * long. */
 #define PROMPT_REJECTED_MS 600000

@@ -90,8 +90,8 @@ check_escapes(const char *block, unsigned len, uint64_t unusual, struct json_due
     if (others != 0)
         others &= ~WHERE(block, (v == '/') | (v == 'b') | (v == 'f') | (v == 'r') | (v == 't'));
     if (digits != 0)
-        digits &= ~WHERE(block, ((v >= '0') & (v <= '9')) |
-                                    (((v | 0x20) >= 'a') & ((v | 0x20) <= 'f')));
+        digits &=
+            ~WHERE(block, ((v >= '0') & (v <= '9')) | (((v | 0x20) >= 'a') & ((v | 0x20) <= 'f')));
     return others | digits;
 }
 

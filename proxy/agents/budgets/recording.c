@@ -22,9 +22,9 @@ recording_user_of(const struct exchange *x, char out[static SPENDING_VALUE_MAX +
 {
     struct head h = *x->asked;
 
-    h.mcp = &(struct mcp_call){ .user = x->body.facts && !x->route.account_is_header
-                                            ? x->body.facts->user
-                                            : GS_SLICE_NONE };
+    h.mcp =
+        &(struct mcp_call){ .user = x->body.seen && !x->route.account_is_header ? x->body.seen->user
+                                                                                : GS_SLICE_NONE };
     return per_value_name(&h, GS_SLICE("baggage"), GS_SLICE(USER_MEMBER), out) ?: x->route.account;
 }
 

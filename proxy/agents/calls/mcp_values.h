@@ -10,5 +10,5 @@ struct prompt_facts;
  * on the model are ignored. The list in the response is filtered instead, so that a caller who may
  * use only one model can still find that model. */
 struct mcp_call mcp_values_read(const struct head *h, unsigned reads, struct gs_slice body,
-                                const struct json_outline *outline, const struct prompt_facts *facts,
-                                struct gs_arena *arena);
+                                const struct json_outline *outline,
+                                const struct prompt_facts *facts, struct gs_arena *arena);

@@ -710,7 +710,7 @@ static bool
 is_pending(const struct exchange *x)
 {
     const struct llm_watch *l = x->llm;
-    bool has_asked = x->body.facts && x->body.facts->is_background;
+    bool has_asked = x->body.seen && x->body.seen->is_background;
 
     if (!(l->tokens.is_running || has_asked) || l->is_poll || x->result.status != 200 ||
         l->tokens.has_error || !(api_path_of(x->head.path)->traits & API_BACKGROUND))

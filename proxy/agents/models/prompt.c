@@ -1,18 +1,19 @@
-/* prompt.c - holds the request of a call to a model until its body is complete, reads it, and lets
- * the budgets admit it. It adds include_usage to the request of a stream, and remembers the
- * endpoints that reject that field. Start reading at prompt_admit(). */
+/* prompt.c - reads the request of a call to a model, and lets the budgets admit it. It adds
+ * include_usage to the request of a stream, and remembers the endpoints that reject that field.
+ * Start reading at prompt_admit(). */
 #include "proxy/agents/models/prompt.h"
 
 #include <gossamer/limits/agents.h>
 #include <gossamer/limits/spending.h>
 
 #include "proxy/agents/budgets/billing.h"
+#include "proxy/agents/budgets/cost.h"
 #include "proxy/agents/budgets/reservation.h"
 #include "proxy/agents/budgets/unknown_paths.h"
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/read/model_read.h"
-#include "proxy/agents/read/prompt_read.h"
+#include "proxy/agents/read/prompt_stream.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/hold.h"
 
@@ -21,8 +22,42 @@ struct prompt {                      /* in the arena of the exchange */
     uint64_t model;                  /* a hash of the model's name */
     /* The hash of the endpoint that has just responded to include_usage with 400 or 422, or 0. */
     uint64_t rejected_by;
-    bool is_field_blamed; /* the error of the current attempt names that field */
+    bool has_asked;          /* the current attempt has that field */
+    bool is_field_blamed;    /* the error of the current attempt names it */
+    struct passing *passing; /* NULL if the prompt was read whole */
 };
+
+struct passing {                 /* a prompt that streams through; in the arena of the exchange */
+    struct prompt_stream stream; /* of the current attempt */
+    struct exchange *exchange;
+    bool may_ask;
+};
+
+/* ---- what endpoints and services have done before ---- */
+
+/* An item of these tables has the upper half of its key, and the second at which it expires. */
+static void
+remember(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
+{
+    uint64_t until_s = (x->worker->loop->now_ms + PROMPT_REJECTED_MS) / 1000;
+
+    table[key % PROMPT_REJECTIONS_MAX] = key >> 32 << 32 | (uint32_t)until_s;
+}
+
+static bool
+recalls(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
+{
+    uint64_t item = table[key % PROMPT_REJECTIONS_MAX];
+
+    return item >> 32 == key >> 32 && (uint32_t)item > x->worker->loop->now_ms / 1000;
+}
+
+/* In `acceptances`, it means that some endpoint of the service has accepted include_usage. */
+static uint64_t
+key_of_service(const struct exchange *x)
+{
+    return gs_hash(&x->service_id, sizeof(x->service_id), x->worker->opts->seed);
+}
 
 /* ---- before the first attempt ---- */
 
@@ -41,30 +76,51 @@ may_change(const struct head *h)
            !head_find(h, GS_SLICE("content-md5"));
 }
 
+/* Is it a prompt that the node reads only to count its tokens? Only these APIs name a user in the
+ * body, need include_usage, or name the model only there. */
+static bool
+is_only_counted(const struct exchange *x)
+{
+    const struct head *h = &x->head;
+
+    if (x->route.egress || !x->llm || x->route.counts_tokens || !head_has_body(h))
+        return false;
+    return (api_path_of(h->path)->kind == LLM_PATH_MODEL ||
+            has_trait(x, API_ASKS_USAGE | API_BACKGROUND | API_UNNAMED)) &&
+           gs_slice_contains(head_value(h, GS_SLICE("content-type")), "json");
+}
+
 /* Returns how many bytes of the body the node waits for at most, or 0 if it does not need the body.
  * Under a budget the node waits for every prompt, because the reservation depends on the prompt's
  * size. Otherwise a caller could send the headers of a thousand requests while the budget has room,
- * and their prompts afterwards. */
+ * and their prompts afterwards. Among several targets, the model decides which are cooling down. Of
+ * a prompt that streams through, the first bytes show whether it is JSON in UTF-8. */
 static size_t
 bytes_to_hold(const struct exchange *x)
 {
     const struct head *h = &x->head;
-    struct gs_slice type = head_value(h, GS_SLICE("content-type"));
-    size_t bytes = x->route.counts_tokens ? REPLAY_LARGE_BYTES_MAX : PROMPT_BYTES_MAX;
+    bool has_failover = x->failover && x->route.service->endpoint_count > 1;
+    size_t bytes = has_failover ? PROMPT_BYTES_MAX : REPLAY_BYTES_MAX;
 
     if (targets_choose_by_model(x) && model_read_bytes(h) > 0)
         return model_read_bytes(h);
-    if (x->route.egress || !(x->llm || (x->route.counts_tokens && billing_needs_turn(x))))
+    if (is_only_counted(x))
+        return h->has_length && h->length > bytes ? 1 : bytes;
+    if (x->route.egress || !x->route.counts_tokens || !(x->llm || billing_needs_turn(x)))
         return 0;
-    if (!head_has_body(h) || (h->has_length && h->length > bytes))
+    if (!head_has_body(h) || (h->has_length && h->length > REPLAY_LARGE_BYTES_MAX))
         return 0;
-    if (x->route.counts_tokens)
-        return billing_is_upload(h) ? 0 : bytes;
-    /* Only these APIs name a user in the body, need include_usage, or name the model only there. */
-    if (api_path_of(h->path)->kind != LLM_PATH_MODEL &&
-        !has_trait(x, API_ASKS_USAGE | API_BACKGROUND | API_UNNAMED))
-        return 0;
-    return gs_slice_contains(type, "json") ? bytes : 0;
+    return billing_is_upload(h) ? 0 : REPLAY_LARGE_BYTES_MAX;
+}
+
+static void
+set_model(struct exchange *x, const struct prompt_facts *body)
+{
+    struct named_model m = model_read(&x->head, body, &x->arena);
+
+    m.api = targets_needed_api(x);
+    x->model = memcpy(gs_arena_alloc(&x->arena, sizeof(m)), &m, sizeof(m));
+    x->retries.tried.model = x->model;
 }
 
 /* Reads the request's body if it is complete, and sets x->model. Returns what prompt_read() has
@@ -77,20 +133,40 @@ read_request(struct exchange *x)
     struct prompt_facts f = { .is_readable = is_whole || !head_has_body(&x->head) ||
                                              billing_is_upload(&x->head) };
     const struct prompt_facts *body = is_whole ? body_facts(x) : NULL;
-    uint32_t api = targets_needed_api(x);
 
-    if (is_whole || api || targets_choose_by_model(x)) {
-        struct named_model m = model_read(&x->head, body, &x->arena);
-
-        m.api = api;
-        x->model = memcpy(gs_arena_alloc(&x->arena, sizeof(m)), &m, sizeof(m));
-        x->retries.tried.model = x->model;
-    }
+    if (is_whole || targets_needed_api(x) || targets_choose_by_model(x))
+        set_model(x, body);
     if (is_whole && has_trait(x, API_ASKS_USAGE | API_BACKGROUND))
         f = *body;
     if (!x->llm || !has_trait(x, API_ASKS_USAGE))
         f.asked.len = 0;
     return f;
+}
+
+static bool
+may_stream(const struct exchange *x)
+{
+    struct gs_slice start = gs_buf_slice(&x->body.kept);
+
+    return !x->request_ended && is_only_counted(x) && model_names_can_read(&x->head) &&
+           !hold_has_other_body(x) && start.len > 1 && start.ptr[1] != '\0';
+}
+
+/* If the service may reject include_usage, the prompt must be kept, or its caller would get an
+ * error that the node has caused. */
+static void
+begin_passing(struct exchange *x)
+{
+    struct passing *p = gs_arena_zalloc(&x->arena, sizeof(*p));
+
+    p->exchange = x;
+    p->may_ask = has_trait(x, API_ASKS_USAGE) && may_change(&x->head);
+    p->stream.small = body_new_buffer(x, PROMPT_SMALL_BYTES_MAX);
+    x->prompt = gs_arena_zalloc(&x->arena, sizeof(*x->prompt));
+    x->prompt->passing = p;
+    x->body.prompt_bytes_max = p->may_ask ? REPLAY_LARGE_BYTES_MAX : PROMPT_RESEND_BYTES;
+    x->body.is_needed = p->may_ask && !(x->head.has_length && x->head.length > PROMPT_BYTES_MAX) &&
+                        !recalls(x, x->worker->proxy->acceptances, key_of_service(x));
 }
 
 static struct step_result
@@ -107,6 +183,9 @@ on_body(struct exchange *x, enum hold_result result, void *arg GS_UNUSED)
     if (f.asked.len > 0 && may_change(&x->head)) {
         x->prompt = gs_arena_alloc(&x->arena, sizeof(*x->prompt));
         *x->prompt = (struct prompt){ { f.at, f.unasked.len, f.asked }, f.model };
+        x->body.prompt_bytes_max = REPLAY_LARGE_BYTES_MAX;
+    } else if (may_stream(x)) {
+        begin_passing(x);
     }
     if (targets_choose_by_model(x) && model_read_is_hidden(&x->head))
         r = REASON_NEEDS_HTTP;
@@ -216,23 +295,6 @@ key_of_caller(const struct exchange *x)
     return gs_hash(name, strlen(name), key_of(x));
 }
 
-/* An item of these tables has the upper half of its key, and the second at which it expires. */
-static void
-remember(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
-{
-    uint64_t until_s = (x->worker->loop->now_ms + PROMPT_REJECTED_MS) / 1000;
-
-    table[key % PROMPT_REJECTIONS_MAX] = key >> 32 << 32 | (uint32_t)until_s;
-}
-
-static bool
-recalls(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
-{
-    uint64_t item = table[key % PROMPT_REJECTIONS_MAX];
-
-    return item >> 32 == key >> 32 && (uint32_t)item > x->worker->loop->now_ms / 1000;
-}
-
 static bool
 has_accepted(const struct exchange *x)
 {
@@ -246,22 +308,91 @@ record_rejection(const struct exchange *x, uint64_t key)
     counter_add(&x->worker->counters.llm_usage_rejected, 1);
 }
 
+static bool
+should_ask(const struct exchange *x)
+{
+    _Atomic uint64_t *rejections = x->worker->proxy->rejections;
+    /* Under a budget, a caller must not turn its counts into estimates with an invalid request. */
+    bool is_suspected =
+        !has_accepted(x) && !x->route.counts_tokens && recalls(x, rejections, key_of_caller(x));
+
+    return x->prompt->rejected_by != x->attempt.endpoint->hash && !is_suspected &&
+           !recalls(x, rejections, key_of(x));
+}
+
 void
 prompt_prepare(struct exchange *x)
 {
-    _Atomic uint64_t *rejections = x->worker->proxy->rejections;
     struct prompt *p = x->prompt;
-    bool is_unproven = !has_accepted(x);
-    /* Under a budget, a caller must not turn its counts into estimates with an invalid request. */
-    bool is_suspected =
-        is_unproven && !x->route.counts_tokens && recalls(x, rejections, key_of_caller(x));
-    bool asks = p->rejected_by != x->attempt.endpoint->hash && !is_suspected &&
-                !recalls(x, rejections, key_of(x));
 
     p->is_field_blamed = false;
-    x->body.is_needed = asks && is_unproven;
-    x->body.edit = asks ? &p->asks_for_usage : NULL;
+    p->has_asked = !p->passing && should_ask(x);
+    if (p->passing)
+        return;
+    x->body.is_needed = p->has_asked && !has_accepted(x);
+    x->body.edit = p->has_asked ? &p->asks_for_usage : NULL;
 }
+
+bool
+prompt_has_asked(const struct exchange *x)
+{
+    return x->prompt->has_asked;
+}
+
+/* ---- a prompt that streams through ---- */
+
+/* If the response has begun before the prompt has ended, it is too late to ask. */
+static bool
+on_facts(struct prompt_stream *s, const struct prompt_facts *f, bool is_final)
+{
+    struct exchange *x = GS_CONTAINER(s, struct passing, stream)->exchange;
+    struct prompt_facts *seen = gs_arena_zalloc(&x->arena, sizeof(*seen));
+    struct prompt *p = x->prompt;
+
+    seen->user = prompt_read_user(f, &x->arena);
+    seen->is_background = f->is_background;
+    x->body.seen = x->body.facts ?: seen;
+    if (!gs_fsm_is(&x->fsm, X_SENT))
+        return false;
+    set_model(x, f);
+    cost_on_attempt(x);
+    p->model = f->model;
+    p->has_asked = is_final && f->asked.len > 0 && should_ask(x);
+    if (has_accepted(x) || (is_final && !p->has_asked)) {
+        x->body.prompt_bytes_max = PROMPT_RESEND_BYTES;
+        x->body.is_needed = false;
+    }
+    return p->has_asked;
+}
+
+static bool
+is_padded(const struct exchange *x)
+{
+    return x->prompt->passing && x->prompt->passing->may_ask && x->head.has_length;
+}
+
+size_t
+prompt_added_bytes(const struct exchange *x)
+{
+    if (x->body.edit)
+        return x->body.edit->text.len - x->body.edit->removed_bytes;
+    return is_padded(x) ? PROMPT_STREAM_ROOM : 0;
+}
+
+struct side *
+prompt_wrap(struct exchange *x, struct side *upstream)
+{
+    struct passing *p = x->prompt->passing;
+
+    if (!p)
+        return upstream;
+    gs_buf_clear(p->stream.small);
+    p->stream =
+        (struct prompt_stream){ on_facts, p->stream.small, p->may_ask, is_padded(x), upstream };
+    return prompt_stream_side(&p->stream);
+}
+
+/* ---- the response ---- */
 
 /* Does the error name the field? It does not if the field's value follows, because the error then
  * only quotes the request. */
@@ -300,7 +431,8 @@ may_try_without(const struct exchange *x)
 bool
 prompt_is_rejected(struct exchange *x, const struct head *h)
 {
-    if (!x->body.edit || !prompt_may_reject(h) || (!x->prompt->is_field_blamed && has_accepted(x)))
+    if (!x->prompt->has_asked || !prompt_may_reject(h) ||
+        (!x->prompt->is_field_blamed && has_accepted(x)))
         return false;
     if (x->body.state == BODY_KEPT && (x->prompt->is_field_blamed || may_try_without(x))) {
         x->prompt->rejected_by = x->attempt.endpoint->hash;
@@ -320,11 +452,13 @@ prompt_on_response(struct exchange *x, const struct head *h)
 {
     if (h->status != 200 || !head_is_event_stream(h))
         return false;
-    if (x->body.edit)
+    if (x->prompt->has_asked) {
+        remember(x, x->worker->proxy->acceptances, key_of_service(x));
         remember(x, x->worker->proxy->acceptances, key_of(x));
+    }
     if (x->prompt->rejected_by == x->attempt.endpoint->hash) {
         x->worker->proxy->acceptances[key_of(x) % PROMPT_REJECTIONS_MAX] = 0;
         record_rejection(x, key_of(x));
     }
-    return x->body.edit != NULL;
+    return x->prompt->has_asked;
 }

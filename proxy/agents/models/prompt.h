@@ -2,10 +2,10 @@
  * token usage.
  *
  * A stream of chat completions reports its token usage only if the request has "stream_options":
- * {"include_usage": true}. Most frameworks leave that out, so the node adds it. To do so, the node
- * holds the request until its body is complete. It cannot decide earlier, because "stream" may be
- * the last field, and it cannot send the headers first, because they must have the body's new
- * length. */
+ * {"include_usage": true}. Most frameworks leave that out, so the node adds it.
+ *
+ * The node holds a prompt until it is complete only if it is small, or if a budget or the choice of
+ * a target depends on it. Any other streams through (read/prompt_stream.h). */
 #pragma once
 
 #include "proxy/exchange/exchange.h"
@@ -19,7 +19,8 @@ prompt_is_wanted(const struct exchange *x)
 }
 
 /* STEP_PROMPT: reads the request, and lets the budgets admit it. It may first wait for the body. It
- * sets x->prompt if the node has to ask for the usage, and x->model if it has read the model. */
+ * sets x->prompt if the node may have to ask for the usage, or reads the prompt while it passes,
+ * and x->model if it has read the model. */
 struct step_result prompt_admit(struct exchange *x);
 /* STEP_TURN: admits a call for which billing_needs_turn() holds, after the caller's earlier one. */
 struct step_result prompt_take_turn(struct exchange *x);
@@ -38,6 +39,11 @@ prompt_may_reject(const struct head *response)
 /* Call it each time before the request is sent. It decides whether this endpoint gets
  * include_usage, which it does unless it has rejected that field. */
 void prompt_prepare(struct exchange *x);
+/* Returns by how many bytes the current attempt's body is longer than the caller's. */
+size_t prompt_added_bytes(const struct exchange *x);
+/* Returns the side that gets the current attempt's body in place of `upstream`. */
+struct side *prompt_wrap(struct exchange *x, struct side *upstream);
+bool prompt_has_asked(const struct exchange *x); /* has this attempt got include_usage? */
 void prompt_on_error(struct exchange *x, struct gs_slice body); /* before prompt_is_rejected() */
 /* Call it with each final response. Returns true if the endpoint may have rejected include_usage,
  * and has done nothing else. The request must then be sent again, and will not have that field. */

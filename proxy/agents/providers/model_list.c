@@ -40,7 +40,8 @@ model_list_name(struct gs_slice item, const char *keys, char text[static MCP_NAM
     struct named_model m = { .unreadable = NULL };
     unsigned names = 0;
 
-    for (struct json_part p = { item }; gs_slice_starts(item, GS_SLICE("{")) && json_part_next(&p);) {
+    for (struct json_part p = { item };
+         gs_slice_starts(item, GS_SLICE("{")) && json_part_next(&p);) {
         if (gs_slice_among_nocase(unquoted(p.key), keys) && !p.is_broken && names++ == 0)
             m.unreadable = mcp_read_name(p.value, text, &m.name);
     }

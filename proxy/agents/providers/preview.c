@@ -175,7 +175,7 @@ judge(struct preview *p)
     if (p->blame == BLAME_MODEL && may_lack_model(p->exchange, &p->head))
         p->exchange->placement->lacks_model =
             p->head.status == 404 || gs_slice_contains(body, "found");
-    if (p->exchange->body.edit && prompt_may_reject(&p->head))
+    if (p->exchange->prompt && prompt_has_asked(p->exchange) && prompt_may_reject(&p->head))
         prompt_on_error(p->exchange, body);
     if (p->head.status < 400)
         key_mask_error(&p->mask, p->body, p->len);
@@ -225,7 +225,8 @@ needs_body(const struct exchange *x, const struct head *h)
         return false;
     if (may_lack_model(x, h))
         return true;
-    return (x->body.edit && prompt_may_reject(h)) || (x->placement && h->status == 500);
+    return (x->prompt && prompt_has_asked(x) && prompt_may_reject(h)) ||
+           (x->placement && h->status == 500);
 }
 
 static void

@@ -56,7 +56,7 @@ struct lexer {
     /* The length of the path at each depth; [0] is that of the root. */
     uint8_t ends[LEXER_DEPTH_MAX + 1];
     uint8_t path_len, len;
-    uint16_t code;    /* of a \u escape */
+    uint16_t code; /* of a \u escape */
     struct json_lexer json;
     size_t data_bytes; /* so many of the next bytes are known to be in the same "data:" line */
     uint64_t hash;

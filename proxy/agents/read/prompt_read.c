@@ -8,8 +8,6 @@
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/agents/read/mcp_read.h"
 
-#define ASKED "\"include_usage\":true"
-
 /* Might a server take this key for `name`? Go's servers ignore the case of a key, and Google's also
  * accept "streamOptions" for "stream_options". */
 static bool
@@ -42,7 +40,7 @@ find_user(const struct json_part *member, struct user *u)
     for (size_t i = 0; i < u->rank; i++) {
         struct gs_slice inner = api_words(API_USER_KEY)->items[i], outer, json;
         struct json_part p = { member->value, .count = u->members, .count_max = PROMPT_MEMBERS_MAX,
-                              .outline = member->outline };
+                               .outline = member->outline };
 
         if (!gs_slice_cut(&inner, '.', &outer) || !has_key(member, outer))
             continue;
@@ -80,7 +78,7 @@ static void
 find_output(const struct json_part *member, struct output *o)
 {
     struct json_part p = { member->value, .count = o->members, .count_max = PROMPT_MEMBERS_MAX,
-                          .outline = member->outline };
+                           .outline = member->outline };
 
     read_output(member, o);
     if (!api_has_word(API_SETTINGS_KEY, gs_slice(member->key.ptr + 1, member->key.len - 2)))
@@ -237,14 +235,15 @@ prompt_read(struct gs_slice body, const struct json_outline *outline)
         f.asked = GS_SLICE("true");
     } else if (has_options) {
         at = v[OPTIONS].ptr + 1;
-        f.asked = gs_slice_contains(v[OPTIONS], "\"") ? GS_SLICE(ASKED ",") : GS_SLICE(ASKED);
+        f.asked = gs_slice_contains(v[OPTIONS], "\"") ? GS_SLICE(PROMPT_ASKED ",")
+                                                      : GS_SLICE(PROMPT_ASKED);
     } else if (v[OPTIONS].len > 0) {
         at = v[OPTIONS].ptr;
         f.unasked = GS_SLICE("null");
-        f.asked = GS_SLICE("{" ASKED "}");
+        f.asked = GS_SLICE("{" PROMPT_ASKED "}");
     } else {
         at = v[STREAM].ptr + v[STREAM].len;
-        f.asked = GS_SLICE(",\"stream_options\":{" ASKED "}");
+        f.asked = GS_SLICE(PROMPT_OPTIONS_ASKED);
     }
     f.at = (size_t)(at - body.ptr);
     GS_ASSERT(f.at + f.unasked.len <= body.len);
@@ -269,7 +268,7 @@ static void
 read_tier(const struct json_part *member, struct prompt_rates *r)
 {
     struct json_part inner = { member->value, .count_max = PROMPT_MEMBERS_MAX,
-                              .outline = member->outline };
+                               .outline = member->outline };
     struct gs_slice json = member->value;
 
     /* Bedrock writes {"type": "priority"}. */
@@ -303,7 +302,7 @@ read_rates_of(const struct json_part *member, struct prompt_rates *r)
     GS_VEC_EACH(const struct gs_slice, name, api_words(API_MODALITIES_KEY)) {
         struct gs_slice inner = *name, outer;
         struct json_part p = { member->value, .count_max = PROMPT_MEMBERS_MAX,
-                              .outline = member->outline };
+                               .outline = member->outline };
 
         if (!gs_slice_cut(&inner, '.', &outer) || !is_key(member->key, outer))
             continue;

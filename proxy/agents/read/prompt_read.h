@@ -7,6 +7,9 @@
 
 struct json_outline;
 
+#define PROMPT_ASKED "\"include_usage\":true"
+#define PROMPT_OPTIONS_ASKED ",\"stream_options\":{" PROMPT_ASKED "}" /* the longest edit */
+
 struct prompt_facts {
     /* If false, servers might read the body differently, and the other members mean nothing. */
     bool is_readable;
@@ -15,7 +18,7 @@ struct prompt_facts {
     struct gs_slice model_json;         /* the value of "model", with its quotes; may be empty */
     struct gs_slice model_or_name_json; /* the same, or else the value of "name": see API_NAME */
     uint64_t model;                     /* a hash of model_json */
-    struct gs_slice user;               /* from prompt_read_user(); only body_facts() sets it */
+    struct gs_slice user;               /* from prompt_read_user(); prompt_read() leaves it empty */
     struct gs_slice user_json;          /* the end user, with its quotes; may be empty */
     /* The most tokens that the request lets the model write, in all its answers; 0: not stated. */
     uint32_t output_limit;

@@ -103,7 +103,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         struct json_lexer lexer;
         /* The key of the current value, and the one that the last string is if a colon follows. */
         uint8_t key, name;
-        uint8_t len; /* of the last string, up to STAT_MODEL_BYTES */
+        uint8_t len;     /* of the last string, up to STAT_MODEL_BYTES */
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
         bool has_data, has_text, has_details;
         bool is_ping;
