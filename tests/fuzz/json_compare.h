@@ -1,4 +1,4 @@
-/* json_compare.h - compares mesh/base/json with jansson on one text, for a unit test and a fuzzer. */
+/* json_compare.h - compares mesh/base/json with jansson on one text, for a test and a fuzzer. */
 #pragma once
 
 #include <jansson.h>

@@ -1,4 +1,4 @@
-/* test_json_lexer.c - compares the lexer and its validator with jansson, on generated documents that
+/* test_json_lexer.c - compares the lexer and its validator with jansson, on generated texts that
  * are cut into pieces at random places. */
 #include <setjmp.h>
 #include <stdarg.h>

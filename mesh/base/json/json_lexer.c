@@ -143,7 +143,7 @@ check_text(const char *block, unsigned len, uint64_t escaped, struct json_dues *
     return wrong;
 }
 
-/* ---- blocks; these return the place at which the string or the container ends, or else len ---- */
+/* ---- blocks; these return where the string or the container ends, or else len ---- */
 
 ALWAYS_INLINE unsigned
 read_text(struct json_lexer *l, const char *block, unsigned len)
