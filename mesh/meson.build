@@ -65,6 +65,7 @@ mesh_sources = files(
     'api/stat.c',
     'api/status.c',
     'api/versions.c',
+    'api/weights.c',
     'api/why.c',
     'features/backup/bans.c',
     'features/backup/command.c',

@@ -144,6 +144,7 @@ const struct command cmd_analyze = {
     .help = "Report problems of the manifests in these files; this needs no node. Without\n"
             "files, report problems of the routing policy that the node uses. Exits with 1 if\n"
             "there are errors.",
+    .example = "gossamer analyze -R -f policy/",
     .operands = { "[FILE...]", 0, CLI_TEXTS_MAX },
     CLI_OPTIONS(options),
     .run = analyze,

@@ -76,6 +76,7 @@ const struct command cmd_apply = {
             "This also deletes the objects that were applied under that name before, and have\n"
             "left the files; with -n, only those in that namespace. A pruning that opens a\n"
             "service needs --force. An unchanged file undoes no promotion.",
+    .example = "gossamer apply -f routes.yaml",
     .operands = { "[FILE...]", 0, CLI_TEXTS_MAX },
     CLI_OPTIONS(apply_options),
     .run = send_files,
@@ -106,6 +107,7 @@ const struct command cmd_delete = {
     .help = "Delete an object of the routing policy, or all objects of these files together.\n"
             "An object that others need is only deleted with --force. Requests that they\n"
             "route there then get 503.",
+    .example = "gossamer delete virtualservice web",
     .operands = { "KIND NAME | -f FILE", 0, 2 },
     CLI_OPTIONS(delete_options),
     .run = delete_objects,

@@ -146,6 +146,27 @@ ask_result(const struct ask *a)
                     a->body.len);
 }
 
+const char *
+ask_caller(struct ask *a, const char *name)
+{
+    const char *dot = name ? strchr(name, '.') : NULL;
+
+    if (!dot || strchr(name, '/') || strchr(dot + 1, '.'))
+        return name;
+    return gs_arena_printf(&a->arena, "%s/%.*s", dot + 1, (int)(dot - name), name);
+}
+
+void
+ask_split_service(struct ask *a, const char **name, const char **ns)
+{
+    const char *slash = *name ? strchr(*name, '/') : NULL;
+
+    if (!slash || slash == *name || !slash[1])
+        return;
+    *ns = gs_arena_strdup(&a->arena, gs_slice(*name, (size_t)(slash - *name)));
+    *name = slash + 1;
+}
+
 int
 ask_service_name(struct ask *a, const char **name, const char **ns)
 {
@@ -153,7 +174,8 @@ ask_service_name(struct ask *a, const char **name, const char **ns)
     const struct tree *found;
     int code;
 
-    if (!dot)
+    ask_split_service(a, name, ns);
+    if (!dot || *name != typed)
         return CLI_GO_ON;
     code = ask_get(a, ask_param(a, ask_param(a, "/api/v1/services?mesh=false", "service", typed),
                                 "namespace", *ns));

@@ -50,9 +50,13 @@ bool ask_print_json(const struct ask *a);
 int ask_and_print(struct ask *a, const char *method, const char *path, uint64_t timeout_ms,
                   const char *field, const char *suffix);
 
-/* Splits "web.ai" or "web.ai.svc.cluster.local" into the name "web" and the namespace "ai". It
- * first asks the node, and keeps the name whole if a service has those dots in its name. "web" and
- * "web.mesh" name no namespace, so they leave *ns as it is, which may be NULL. Returns as
+/* Turns "web.ai", as tables show a caller, into the node's "ai/web". Accepts NULL. */
+const char *ask_caller(struct ask *a, const char *name);
+/* Splits "ai/web" into a name and a namespace. Any other name, and NULL, stay as they are. */
+void ask_split_service(struct ask *a, const char **name, const char **ns);
+/* Splits "ai/web", "web.ai" or "web.ai.svc.cluster.local" into the name "web" and the namespace
+ * "ai". It first asks the node, and keeps the name whole if a service has those dots in its name.
+ * "web" and "web.mesh" name no namespace, so they leave *ns as it is, which may be NULL. Returns as
  * ask_node() does. */
 int ask_service_name(struct ask *a, const char **name, const char **ns);
 

@@ -72,14 +72,10 @@ is_failure(const struct tree *t)
 const char *
 causes_short_name(struct gs_arena *a, const char *name)
 {
-    const char *slash = strchr(name, '/');
-    int ns_len =
-        slash && strncmp(name, "default/", strlen("default/")) != 0 ? (int)(slash - name) : 0;
+    const char *slash = strchr(name, '/'), *port = slash ? strchr(slash, ':') : NULL;
 
-    if (!slash)
-        return name;
-    return gs_arena_printf(a, "%.*s%s%.*s", (int)strcspn(slash + 1, ":"), slash + 1,
-                           ns_len > 0 ? "." : "", ns_len, name);
+    return list_service_text(
+        a, port ? gs_arena_strdup(a, gs_slice(name, (size_t)(port - name))) : name, NULL);
 }
 
 const char *

@@ -62,6 +62,14 @@ struct cli_option {
 #define CLI_WORDS(list) { .kind = VALUE_WORD, .words = (list) }
 /* clang-format on */
 
+/* For a command that -n only filters. -A is then the default, and cli_parse() refuses both. */
+extern bool cli_all_namespaces;
+/* clang-format off */
+#define CLI_NAMESPACE_OPTIONS(ns, text)                                                            \
+    { 'n', "namespace", CLI_TEXT, &(ns), "NS", text },                                             \
+    { 'A', "all-namespaces", CLI_SWITCH, &cli_all_namespaces, NULL, "all namespaces (default)" }
+/* clang-format on */
+
 /* Prints the error for two arguments that cannot be combined. Returns CLI_USAGE. */
 int cli_refuse_both(const char *command, const char *one, const char *other);
 

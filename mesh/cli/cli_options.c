@@ -16,6 +16,8 @@ struct parse {
     const char *given[OPTIONS_MAX]; /* the value of each option so far; NULL: none */
 };
 
+bool cli_all_namespaces;
+
 /* ---- help ---- */
 
 static void
@@ -48,6 +50,19 @@ cli_put_kinds(struct gs_buf *out)
     (void)gs_buf_printf(out, "\nKinds:\n%s\n", policy_kind_list(&a, 85));
 }
 
+static void
+put_example(const char *example, struct gs_buf *out)
+{
+    struct gs_slice rest = gs_slice_str(example), line;
+
+    if (!example)
+        return;
+    (void)gs_buf_put_str(out, strchr(example, '\n') ? "Examples:\n" : "Example:\n");
+    while (gs_slice_cut(&rest, '\n', &line))
+        (void)gs_buf_printf(out, "    %.*s\n", GS_SLICE_FMT(line));
+    (void)gs_buf_put_str(out, "\n");
+}
+
 static int
 help(const struct command *cmd)
 {
@@ -56,6 +71,7 @@ help(const struct command *cmd)
 
     put_usage(cmd, usage);
     (void)gs_buf_printf(&out, "%s\n\n%s\n\n", usage, cmd->help);
+    put_example(cmd->example, &out);
     for (size_t i = 0; i < cmd->option_count; i++)
         option_help(&cmd->options[i], &out);
     option_help(&(struct cli_option){ .letter = 'h', .name = "help", .help = "this text" }, &out);
@@ -268,6 +284,8 @@ cli_parse(struct invocation *in, int argc, char **argv)
         if (code != CLI_GO_ON)
             return code;
     }
+    if (cli_all_namespaces && p.given[find_letter(&cmd, 'n') - cmd.options])
+        return cli_refuse_both(cmd.name, "-A", "-n");
     argv[count + 1] = NULL;
     in->operands = argv + 1;
     in->count = count;

@@ -313,11 +313,70 @@ cli_table_row(struct cli_table *t, const char *const *cells)
 
 struct layout {
     size_t *widths;
-    size_t wrapped; /* the column whose text wraps; SIZE_MAX: none */
+    size_t wrapped;    /* the column whose text wraps at blanks; SIZE_MAX: none */
+    bool breaks_names; /* other columns are narrowed too */
 };
 
+#define NAME_WIDTH_MIN 12
+
+/* Returns the width to which the names in a column may be broken. What people copy, such as an id
+ * or an address, stays whole. */
+static size_t
+least_width(const struct cli_table *t, const struct layout *l, size_t c)
+{
+    struct gs_slice header = gs_slice_str(t->headers[c]);
+
+    if (c == l->wrapped || gs_slice_among(header, "ID RUN ADDRESS ENDPOINT INSTANCE KEY"))
+        return l->widths[c];
+    return GS_MIN(l->widths[c], GS_MAX(width_of(header), (size_t)NAME_WIDTH_MIN));
+}
+
+/* Narrows the widest columns until the table fits. If it never would, its names stay whole. */
+static void
+narrow_names(const struct cli_table *t, struct layout *l)
+{
+    size_t total = GAP * (t->columns - 1), spare = 0;
+
+    for (size_t c = 0; c < t->columns; c++) {
+        total += l->widths[c];
+        spare += l->widths[c] - least_width(t, l, c);
+    }
+    l->breaks_names = total > t->width && total - spare <= t->width;
+    for (; l->breaks_names && total > t->width; total--) {
+        size_t widest = SIZE_MAX;
+
+        for (size_t c = 0; c < t->columns; c++) {
+            if (l->widths[c] > least_width(t, l, c) &&
+                (widest == SIZE_MAX || l->widths[c] > l->widths[widest]))
+                widest = c;
+        }
+        l->widths[widest]--;
+    }
+}
+
+/* Like take_line(), but it also breaks a word, if possible after one of its separators. */
+static struct gs_slice
+take_piece(const char **text, size_t room)
+{
+    const char *start = *text;
+    struct gs_slice line = take_line(text, room);
+
+    if (width_of(line) <= room)
+        return line;
+    while (width_of(line) > room || ((unsigned char)start[line.len] & 0xc0) == 0x80)
+        line.len--;
+    for (size_t len = line.len; len > line.len / 2; len--) {
+        if (strchr("-./,_", start[len - 1])) {
+            line.len = len;
+            break;
+        }
+    }
+    *text = start + line.len;
+    return line;
+}
+
 /* Computes the width of each column. If the table is too wide, the column with the longest text is
- * narrowed, and wraps. Only a text with blanks can wrap. */
+ * narrowed, and wraps at its blanks. If that is not enough, long names are broken too. */
 static struct layout
 lay_out(const struct cli_table *t)
 {
@@ -344,6 +403,7 @@ lay_out(const struct cli_table *t)
 
         l.widths[l.wrapped] = t->width > others + WRAP_MIN ? t->width - others : WRAP_MIN;
     }
+    narrow_names(t, &l);
     return l;
 }
 
@@ -351,27 +411,33 @@ static void
 render_row(const struct cli_table *t, struct layout l, const char *const *cells, const char *end,
            struct gs_buf *out)
 {
-    const char *rest = "";
-    size_t indent = 0;
+    const char **rest = gs_alloc(t->columns * sizeof(*rest));
+    bool has_more = true;
 
-    for (size_t i = 0; i < t->columns; i++) {
-        struct gs_slice text = gs_slice_str(cells[i]);
-        size_t width;
+    memcpy(rest, cells, t->columns * sizeof(*rest));
+    for (; has_more; end = "\n") {
+        size_t blanks = 0; /* written only before a text, so that no line ends with any */
 
-        if (i == l.wrapped) {
-            rest = cells[i];
-            text = take_line(&rest, l.widths[i]);
+        has_more = false;
+        for (size_t i = 0; i < t->columns; i++) {
+            struct gs_slice text = gs_slice_str(rest[i]);
+
+            if (width_of(text) <= l.widths[i])
+                rest[i] = "";
+            else if (l.breaks_names)
+                text = take_piece(&rest[i], l.widths[i]);
+            else
+                text = take_line(&rest[i], l.widths[i]);
+            if (text.len > 0) {
+                (void)gs_buf_printf(out, "%*s%.*s", (int)blanks, "", GS_SLICE_FMT(text));
+                blanks = 0;
+            }
+            blanks += GAP + l.widths[i] - GS_MIN(width_of(text), l.widths[i]);
+            has_more |= rest[i][0] != '\0';
         }
-        indent += i < l.wrapped ? l.widths[i] + GAP : 0;
-        width = width_of(text);
-        (void)gs_buf_put_slice(out, text);
-        if (i + 1 < t->columns) /* no trailing blanks */
-            (void)gs_buf_printf(out, "%*s",
-                                (int)(GAP + (width < l.widths[i] ? l.widths[i] - width : 0)), "");
+        (void)gs_buf_put_str(out, end);
     }
-    (void)gs_buf_put_str(out, end);
-    if (*rest)
-        put_further_lines(out, rest, indent, l.widths[l.wrapped]);
+    gs_free(rest);
 }
 
 void

@@ -22,7 +22,7 @@ struct command {
     const char *alias;   /* another word that runs the command, and that no help shows; or NULL */
     const char *summary; /* one line, for the list of commands */
     const char *help;
-    const char *example; /* a command line, or several; the help ends with it */
+    const char *example; /* a command line, or several, for the help */
     struct {
         const char *usage; /* for the help, such as "FILE..."; NULL if there are none */
         int min, max;

@@ -44,6 +44,7 @@ static const struct command show_command = {
     .help = "Print the configuration that gossamer run would use with the same options. It does\n"
             "not ask a running node, so pass the same -c. The output is a valid configuration\n"
             "file. With -o table or json, every value has its origin.",
+    .example = "gossamer config show --origin",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = show,

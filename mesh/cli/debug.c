@@ -41,6 +41,7 @@ static const struct command blocks_command = {
     .name = "debug blocks",
     .summary = "list the blocked nodes",
     .help = "List the nodes that gossamer debug block cuts this one off from.",
+    .example = "gossamer debug blocks",
     .run = blocks,
 };
 
@@ -72,6 +73,7 @@ static const struct command block_command = {
     .help = "Stop this node from connecting and sending to others, to test a partition of the\n"
             "mesh: block at both ends. Needs a node started with gossamer run --allow-faults,\n"
             "and ends when it stops.",
+    .example = "gossamer debug block a2",
     .operands = { "NODE...", 1, CLI_TEXTS_MAX },
     .run = block,
 };
@@ -93,6 +95,7 @@ static const struct command unblock_command = {
     .name = "debug unblock",
     .summary = "connect it again",
     .help = "End what gossamer debug block started.",
+    .example = "gossamer debug unblock --all",
     .operands = { "NODE...|--all", 0, CLI_TEXTS_MAX },
     CLI_OPTIONS(unblock_options),
     .run = unblock,
@@ -139,6 +142,7 @@ static const struct command log_command = {
     .name = "debug log",
     .summary = "show or change the log level",
     .help = "Show or change the log level of the running node. The change ends with a restart.",
+    .example = "gossamer debug log debug --for 10m",
     .operands = { "[error|warn|info|debug]", 0, 1 },
     CLI_OPTIONS(log_options),
     .run = set_log,

@@ -63,6 +63,7 @@ const struct command cmd_demo = {
             "terminal, the mesh keeps running until Ctrl-C. The demo needs no root and no\n"
             "configuration, and removes its files. It exits with 0 if every step succeeded.\n\n"
             "gossamer demo serve runs only the sample service; see its --help.",
+    .example = "gossamer demo --keep",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = demo,

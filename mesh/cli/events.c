@@ -351,6 +351,7 @@ const struct command cmd_events = {
         "reloads and restarts, and drops the most frequent kind first. Those that limited\n"
         "nodes cause are kept in addition. -o wide prints all fields, and also routine events,\n"
         "such as a change of endpoints. With -f and -o json, each line is an object.",
+    .example = "gossamer events --since 2h",
     CLI_OPTIONS(options),
     .run = run,
 };

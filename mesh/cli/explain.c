@@ -156,6 +156,7 @@ const struct command cmd_explain = {
     .help = "Show where a request would go: the service, the rule that matches, the subsets and\n"
             "their shares, and the response. No request is sent.\n\n"
             "For a TCP connection: gossamer explain CONNECT tcp://db:5432",
+    .example = "gossamer explain GET http://web/cart -H 'x-tester: yes'",
     .operands = { "METHOD URL", 2, 2 },
     CLI_OPTIONS(options),
     .run = explain,

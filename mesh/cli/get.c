@@ -164,6 +164,7 @@ const struct command cmd_get = {
             "requests.\n\n"
             "States: active; inactive (valid, but it has no effect now); pending (it waits for\n"
             "another object); rejected (this node cannot use it). WHY has the reason.",
+    .example = "gossamer get virtualservice web -o yaml",
     .operands = { "[KIND [NAME]]", 0, 2 },
     CLI_OPTIONS(options),
     .run = run,

@@ -92,6 +92,7 @@ const struct command cmd_identity = {
     .summary = "show the certificates of this node, and what it trusts",
     .help = "Show the SPIFFE IDs of this node and its services, and the roots that it trusts.\n"
             "With `bundle`, print these roots as PEM.",
+    .example = "gossamer node identity",
     .operands = { "[bundle]", 0, 1 },
     .run = identity,
 };

@@ -33,6 +33,7 @@ static const struct command generate_command = {
     .summary = "print a new mesh key",
     .help = "Print a new key for gossip.key_file. All nodes of a mesh need the same key.\n"
             "Anyone with this key can join your mesh. Keep the file secret.",
+    .example = "gossamer keys generate > gossip.key",
     .shared = CLI_NEITHER,
     .run = generate,
 };
@@ -48,6 +49,7 @@ static const struct command export_command = {
     .summary = "print the current mesh key, for a new node",
     .help = "Print the current mesh key. New nodes need it as their gossip.key_file.\n"
             "Anyone with this key can join your mesh. Keep the file secret.",
+    .example = "gossamer keys export",
     .run = export_key,
 };
 
@@ -127,9 +129,9 @@ const struct command cmd_invite = {
             "only as the services in --runs, and cannot change policy. Keep the invite secret.\n"
             "An invite for one machine admits a new one for 24 hours, and one for a group has no\n"
             "such limit. A machine that has joined stays. gossamer keys ban NAME ends the invite.\n"
-            "The new node is in this node's site. For another site, write NAME@SITE.\n\n"
-            "    gossamer invite a4 --runs shop/web,shop/cache > a4.key\n"
-            "    sudo gossamer install --join 10.0.0.1 --key a4.key    # on the new machine",
+            "The new node is in this node's site. For another site, write NAME@SITE.",
+    .example = "gossamer invite a4 --runs shop/web,shop/cache > a4.key\n"
+               "sudo gossamer install --join 10.0.0.1 --key a4.key    # on the new machine",
     .operands = { "NAME", 1, 1 },
     CLI_OPTIONS(invite_options),
     .shared = CLI_ONLY_SOCKET,
@@ -177,6 +179,7 @@ const struct command cmd_invites = {
         "List the invites of the mesh. An open invite admits new machines, up to NODES at a time.\n"
         "An expired one admits only machines that have joined before, and an ended one admits\n"
         "none. An invite that was made with --key appears when a machine first uses it.",
+    .example = "gossamer invites",
     .run = list_invites,
 };
 
@@ -473,6 +476,7 @@ static const struct command rotate_command = {
             "Invites stay valid, unless a full node is left out.\n\n"
             "If the disk or the memory of a node has leaked, use gossamer keys ban instead,\n"
             "because a copy of its node.key fetches every later key.",
+    .example = "gossamer keys rotate",
     CLI_OPTIONS(options),
     .run = rotate,
 };
@@ -488,6 +492,7 @@ const struct command cmd_ban = {
             "The name of an invite bans all its nodes and ends it, also if none has joined yet.\n"
             "For one node of a group, add --group or --only. Both end the invite of that group.\n"
             "Other invites stay valid, unless the banned node is a full one.",
+    .example = "gossamer keys ban a4",
     .operands = { "NAME...", 1, CLI_TEXTS_MAX },
     .options = options,
     .option_count = 4, /* leaves out --to, --without and --end-invites */

@@ -54,6 +54,7 @@ const struct command cmd_leave = {
         "Requests that outlast timeouts.drain (30s) are cut. If yours take minutes, first run\n"
         "gossamer drain NODE, and wait until gossamer why --open shows no call there.\n"
         "Afterwards, run gossamer undrain NODE on another node.",
+    .example = "gossamer node leave",
     .run = leave,
 };
 
@@ -117,6 +118,7 @@ const struct command cmd_forget = {
     .help = "Remove a dead node and its services on all nodes now, instead of after a day.\n"
             "NODE is a name or an id. The node can join again if it still has the key.\n"
             "It does not get the key of a later gossamer keys rotate.",
+    .example = "gossamer node forget a3",
     .operands = { "[NODE...]", 0, MEMBERS_MAX },
     CLI_OPTIONS(forget_options),
     .run = forget_nodes,
@@ -144,6 +146,7 @@ const struct command cmd_open = {
             "A node whose mesh.state was damaged then serves without the policy that it lost.\n\n"
             "If all full nodes have lost their disks, use --from with a limited node that you\n"
             "trust, and then read the output of gossamer get.",
+    .example = "gossamer node open --from a1",
     CLI_OPTIONS(open_options),
     .run = open_node,
 };

@@ -32,9 +32,31 @@ const char *
 list_ms_text(struct gs_arena *arena, double ms)
 {
     if (ms < 999.95)
-        return gs_arena_printf(arena, "%.1f ms", ms);
-    return ms < 99950 ? gs_arena_printf(arena, "%.1f s", ms / 1000)
-                      : gs_arena_printf(arena, "%.1f min", ms / 60000);
+        return gs_arena_printf(arena, "%.1fms", ms);
+    return ms < 59950 ? gs_arena_printf(arena, "%.1fs", ms / 1000)
+                      : list_age_text(arena, round(ms / 1000));
+}
+
+const char *
+list_share_text(struct gs_arena *arena, double share)
+{
+    double percent = share > 0 && share < 1 ? fmin(fmax(100 * share, 0.01), 99.99) : 100 * share;
+
+    return gs_arena_printf(arena, "%.2f%%", percent);
+}
+
+const char *
+list_service_text(struct gs_arena *arena, const char *name, const char *ns)
+{
+    const char *slash = name && !ns ? strchr(name, '/') : NULL;
+
+    if (slash && !strchr(slash + 1, '/') && strncmp(name, "node/", strlen("node/")) != 0) {
+        ns = gs_arena_strdup(arena, gs_slice(name, (size_t)(slash - name)));
+        name = slash + 1;
+    }
+    if (!name || !ns || !ns[0] || strcmp(ns, "default") == 0)
+        return name;
+    return gs_arena_printf(arena, "%s.%s", name, ns);
 }
 
 /* rate() in the dashboard's format.js has the same rule. */
@@ -42,7 +64,7 @@ static const char *
 rate_text(struct gs_arena *arena, double per_second)
 {
     if (per_second == 0 || per_second >= 0.1)
-        return gs_arena_printf(arena, "%.1f", per_second);
+        return gs_arena_printf(arena, "%.1f/s", per_second);
     if (per_second * 60 >= 0.8)
         return gs_arena_printf(arena, "%.0f/min", per_second * 60);
     if (per_second * 3600 >= 0.8)
@@ -156,6 +178,9 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
     case LIST_TEXT:
     case LIST_ITEMS:
         break;
+    case LIST_SERVICE:
+        return list_service_text(
+            arena, text, strcmp(c->key, "service") == 0 ? tree_text(row, "namespace") : NULL);
     case LIST_STATE:
         if (tree_is(row, "state", "ejected"))
             text =
@@ -170,12 +195,12 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         if (!tree_text(row, "not_retried"))
             break;
         return gs_arena_printf(arena, "%s; %s", text, tree_text(row, "not_retried"));
-    case LIST_PERCENT: /* rounds down, so that a single failure does not look like 100 % */
-        if (tree_is(row, "requests", "0"))
-            return NULL;
-        return gs_arena_printf(arena, "%.2f%%", floor(number * 10000 + 1e-6) / 100);
+    case LIST_SUCCESS:
+        return tree_is(row, "requests", "0") ? NULL : list_share_text(arena, number);
     case LIST_SHARE:
-        return gs_arena_printf(arena, "%.0f%%", 100 * number);
+        return list_share_text(arena, number);
+    case LIST_PERCENT:
+        return list_share_text(arena, number / 100);
     case LIST_MS:
         return number > 0 ? list_ms_text(arena, fmax(number, 0.1)) : NULL;
     case LIST_RATE:
@@ -188,9 +213,6 @@ cell(struct gs_arena *arena, const struct list_column *c, const struct tree *row
         return tree_is(row, "unit", "cost") ? list_money_text(arena, number) : text;
     case LIST_COST:
         return cost_text(arena, row);
-    case LIST_SPAN_MS:
-        return number < 1000 ? gs_arena_printf(arena, "%.1f ms", number)
-                             : list_age_text(arena, number / 1000);
     case LIST_AGE:
         return list_age_text(arena, wall_seconds() - number);
     case LIST_AGE_MS:
@@ -296,8 +318,8 @@ list_print_filter(const char *ns)
                       ns);
 }
 
-static const char *
-time_for_node(struct ask *a, const char *text)
+const char *
+list_time_for_node(struct ask *a, const char *text)
 {
     uint64_t ms;
 
@@ -306,11 +328,23 @@ time_for_node(struct ask *a, const char *text)
     return gs_arena_printf(&a->arena, "%.3f", (double)ms / 1000);
 }
 
+/* A period includes all of its last day, as in `gossamer cost`. */
+static const char *
+bound_for_node(struct ask *a, const char *text, bool is_end)
+{
+    struct period days;
+
+    if (!text || !period_read_days(text, (uint64_t)(wall_seconds() * 1000), &days))
+        return list_time_for_node(a, text);
+    return gs_arena_printf(&a->arena, "%.0f",
+                           (double)(is_end ? days.until_ms : days.since_ms) / 1000);
+}
+
 const char *
 list_period_path(struct ask *a, const char *path, const struct list_period *p)
 {
-    path = ask_param(a, path, "since", time_for_node(a, p->since));
-    return ask_param(a, path, "until", time_for_node(a, p->until));
+    path = ask_param(a, path, "since", bound_for_node(a, p->since, false));
+    return ask_param(a, path, "until", bound_for_node(a, p->until, true));
 }
 
 /* ---- asking ---- */
@@ -346,10 +380,13 @@ refuse_unless_listed(struct ask *a, const char *command, const char *service, co
 int
 list_fetch(struct ask *a, const char *path, const char *name, const char *service, const char *ns)
 {
-    const char *dot = service && !ns ? strchr(service, '.') : NULL;
     struct ask services = { .socket = a->socket };
-    int code = list_get(a, path, service, ns);
+    const char *dot;
+    int code;
 
+    ask_split_service(a, &service, &ns);
+    dot = service && !ns ? strchr(service, '.') : NULL;
+    code = list_get(a, path, service, ns);
     /* If no service has this name with a dot, read it as NAME.NAMESPACE. */
     if (code == CLI_GO_ON && tree_list(a->root, name)->count == 0 && dot) {
         ns = dot + 1;
@@ -360,7 +397,7 @@ list_fetch(struct ask *a, const char *path, const char *name, const char *servic
         return code;
     /* The list is empty. A service that exists may have no rows, so ask whether it exists. */
     ask_open(&services);
-    code = list_get(&services, "/api/v1/services", NULL, ns);
+    code = list_get(&services, "/api/v1/services?mesh=false", NULL, ns);
     if (code == CLI_GO_ON)
         code = refuse_unless_listed(&services, name, service, ns);
     (void)ask_close(&services, code);

@@ -11,28 +11,32 @@ struct list_period {
 /* clang-format off */
 #define LIST_PERIOD_OPTIONS(p)                                                                     \
     { 0, "since", CLI_TEXT, &(p).since, "TIME",                                                    \
-      "from this time on: an age such as 20m, or 2026-01-31T14:00:00Z" },                          \
+      "from this time on: 20m, yesterday, or 2026-01-31T14:00:00Z" },                              \
     { 0, "until", CLI_TEXT, &(p).until, "TIME", "up to this time" }
 /* clang-format on */
 
 /* Adds ?since= and ?until=. A time without a zone is local to this command, not to the node. */
 const char *list_period_path(struct ask *a, const char *path, const struct list_period *p);
+/* Returns a time of day as seconds since 1970, and any other text, or NULL, as it is. */
+const char *list_time_for_node(struct ask *a, const char *text);
 
 enum list_form {
     LIST_TEXT,
+    /* A service or a caller, as list_service_text(). The key "service" gets the row's namespace. */
+    LIST_SERVICE,
     LIST_STATE, /* adds the field `why`, if any: "unhealthy: GET /healthz: 404" */
     /* Why a request failed, followed by the field `not_retried` if there is one. For a request
      * without a failure, it shows the field `retried`. */
     LIST_WHY,
-    LIST_PERCENT, /* 0.998 is "99.80%", rounded down; "-" if the field `requests` is 0 */
-    LIST_SHARE,   /* 0.667 is "67%" */
+    LIST_SUCCESS, /* as LIST_SHARE; "-" if the field `requests` is 0 */
+    LIST_SHARE,   /* as list_share_text() */
+    LIST_PERCENT, /* the same, for a field that goes from 0 to 100 */
     LIST_MS,      /* as list_ms_text(); 0 is "-", because nothing was measured */
-    LIST_RATE,    /* per second, with one decimal; a low rate is "3/min", "2/h" or "1/d" */
+    LIST_RATE,    /* "12.5/s"; a low rate is "3/min", "2/h" or "1/d" */
     LIST_BYTES,   /* 1536 is "1.5 KiB" */
     LIST_TOKENS,  /* adds the field estimated_KEY, and a mark if that is not 0: "~1540" */
     LIST_COST,    /* the same for money; a remark below the table reports unpriced_tokens */
     LIST_AMOUNT,  /* of a budget: money if the field `unit` is "cost", and otherwise text */
-    LIST_SPAN_MS, /* 200000 is "3m20s"; less than a second: as LIST_MS */
     /* The field is a time in seconds since 1970, and is shown as its age, such as "3m20s". */
     LIST_AGE,
     LIST_AGE_MS, /* like LIST_AGE, but the field is in milliseconds */
@@ -71,10 +75,16 @@ void list_print(const struct list_column *columns, size_t count, struct tree *co
  * to list_use_currency(), as list_get() does. */
 const char *list_money_text(struct gs_arena *arena, double amount);
 void list_use_currency(const struct tree *root);
-/* Formats a duration, such as "45s", "3m20s", "5h10m" or "12d3h". */
-/* A latency: "1.2 ms", "3.4 s" or "2.1 min". */
+/* Formats a service as commands take it: "web" in the namespace "default", and otherwise
+ * "web.shop". If ns is NULL, the name may be "shop/web". Other names, such as "node/a1", stay as
+ * they are. */
+const char *list_service_text(struct gs_arena *arena, const char *name, const char *ns);
+/* 0.998 is "99.80%". Only exactly 0 and 1 are shown as "0.00%" and "100.00%". */
+const char *list_share_text(struct gs_arena *arena, double share);
+/* Formats a duration as options take it: "1.2ms", "3.4s", "3m20s" or "5h10m". */
 const char *list_ms_text(struct gs_arena *arena, double ms);
 const char *list_bytes_text(struct gs_arena *arena, double bytes); /* as LIST_BYTES */
+/* The same for whole seconds: "45s", "3m20s" or "12d3h". */
 const char *list_age_text(struct gs_arena *arena, double seconds);
 enum list_time { LIST_DATE_TIME, LIST_CLOCK }; /* "2026-01-31 14:00:00", "14:00:00" */
 /* Formats a time, given in seconds since 1970, in the local time zone. */

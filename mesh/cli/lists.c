@@ -12,7 +12,7 @@
 static const char *only_ns;
 
 static const struct cli_option options[] = {
-    { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "only this namespace" },
+    CLI_NAMESPACE_OPTIONS(only_ns, "only this namespace"),
 };
 
 static void
@@ -79,8 +79,7 @@ static void
 print_load(struct ask *a, const struct tree *rows)
 {
     static const struct list_column columns[] = {
-        { "SERVICE", "service" },
-        { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+        { "SERVICE", "service", LIST_SERVICE },
         { "ADDRESS", "address" },
         { "NODE", "node" },
         { "IN FLIGHT", "in_flight" },
@@ -143,7 +142,8 @@ print_providers(struct ask *a, const struct tree *rows)
                          !tree_is(nodes->items[i], "state", "healthy");
             if (names)
                 cli_table_row(
-                    &t, (const char *[]){ tree_text(row, "service"),
+                    &t, (const char *[]){ list_service_text(&a->arena, tree_text(row, "service"),
+                                                            tree_text(row, "namespace")),
                                           tree_text_or(row, "name", tree_text(row, "address")),
                                           tree_text(nodes->items[i], "key"),
                                           tree_text(nodes->items[i], "state"), names });
@@ -191,11 +191,15 @@ static int
 list_services(struct invocation *in)
 {
     static const struct list_column columns[] = {
-        { "SERVICE", "service" },     { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
-        { "PORT", "port" },           { "PROTOCOL", "protocol" },
-        { "HEALTHY", "healthy" },     { "EJECTED", "ejected", LIST_TEXT, LIST_IF_ANY },
-        { "ENDPOINTS", "endpoints" }, { "SUBSETS", "subsets", LIST_ITEMS },
-        { "POLICY", "policy" },       { "ONLY ON", "only_on", LIST_TEXT, LIST_IF_PRESENT },
+        { "SERVICE", "service", LIST_SERVICE },
+        { "PORT", "port" },
+        { "PROTOCOL", "protocol" },
+        { "HEALTHY", "healthy" },
+        { "EJECTED", "ejected", LIST_TEXT, LIST_IF_ANY },
+        { "ENDPOINTS", "endpoints" },
+        { "SUBSETS", "subsets", LIST_ITEMS },
+        { "POLICY", "policy" },
+        { "ONLY ON", "only_on", LIST_TEXT, LIST_IF_PRESENT },
     };
 
     return run(in, columns, GS_COUNT(columns),
@@ -207,6 +211,7 @@ const struct command cmd_services = {
     .summary = "list the services of the mesh",
     .help = "List the services of the mesh, with their endpoints, subsets and VirtualService.\n"
             "ONLY ON names the nodes that have a provider, if the others cannot call it.",
+    .example = "gossamer services -n shop",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_services,
@@ -216,8 +221,7 @@ static int
 list_endpoints(struct invocation *in)
 {
     static const struct list_column columns[] = {
-        { "SERVICE", "service" },
-        { "NAMESPACE", "namespace" },
+        { "SERVICE", "service", LIST_SERVICE },
         { "PORT", "port" },
         { "SUBSETS", "subsets", LIST_ITEMS },
         { "NAME", "name", LIST_TEXT, LIST_IF_PRESENT },
@@ -254,6 +258,7 @@ const struct command cmd_endpoints = {
         "is the same on nodes that have the same key.\n\n"
         "Instances with models or slots are listed again, with the requests of all callers.\n"
         "CACHED is the share of their recent prompts that they had seen before.",
+    .example = "gossamer endpoints web",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_endpoints,
@@ -263,9 +268,13 @@ static int
 list_authz(struct invocation *in)
 {
     static const struct list_column columns[] = {
-        { "SERVICE", "service" },   { "NAMESPACE", "namespace" }, { "PORT", "port" },
-        { "POLICY", "policy" },     { "RULE", "rule" },           { "RESULT", "result" },
-        { "REQUESTS", "requests" }, { "CLIENT", "client" },
+        { "SERVICE", "service", LIST_SERVICE },
+        { "PORT", "port" },
+        { "POLICY", "policy" },
+        { "RULE", "rule" },
+        { "RESULT", "result" },
+        { "REQUESTS", "requests" },
+        { "CLIENT", "client", LIST_SERVICE },
     };
 
     return run(in, columns, GS_COUNT(columns), "there are no rules and no decisions yet");
@@ -282,6 +291,7 @@ const struct command cmd_authz = {
             "CLIENT names the callers that a dry run would deny, the clients that call without\n"
             "mutual TLS, and the hosts that are connected straight to an instance now (direct).\n\n"
             "gossamer authz suggest prints the least policy that allows the calls that were seen.",
+    .example = "gossamer authz web",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = list_authz,
@@ -322,5 +332,6 @@ const struct command cmd_members = {
         "that was stopped with gossamer node leave has left. The invites of limited nodes follow "
         "the\n"
         "table.",
+    .example = "gossamer members -o wide",
     .run = list_members,
 };

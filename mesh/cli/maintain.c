@@ -71,6 +71,7 @@ const struct command cmd_drain = {
             "flight are completed. This lasts until undrain, also over restarts. A drained node\n"
             "still serves its own applications. A drained instance is used if no other is left.\n"
             "gossamer endpoints shows on the drained node how many requests are still ACTIVE.",
+    .example = "gossamer drain a2 --reason \"new disk\"",
     .operands = { "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT|SERVICE/TARGET", 1, 1 },
     CLI_OPTIONS(options),
     .run = maintain,
@@ -81,6 +82,7 @@ const struct command cmd_undrain = {
     .summary = "send requests to a drained node or instance again",
     .help = "Undo gossamer drain. Pass the same argument that you passed to drain.\n"
             "gossamer get Maintenance -A lists everything that is drained.",
+    .example = "gossamer undrain a2",
     .operands = { "NODE|SERVICE/NODE|SERVICE/ADDRESS:PORT|SERVICE/TARGET", 1, 1 },
     CLI_OPTIONS(undrain_options),
     .run = maintain,
@@ -91,6 +93,7 @@ const struct command cmd_weight = {
     .summary = "give an instance a larger or smaller share",
     .help = "Give instances of a service a larger or smaller share of its requests: 100 is\n"
             "normal, 10 is a tenth of that, 0 stops requests. This lasts until it is changed.",
+    .example = "gossamer weight web/a2 10",
     .operands = { "SERVICE/NODE|SERVICE/ADDRESS:PORT|SERVICE/TARGET PERCENT", 2, 2 },
     CLI_OPTIONS(options),
     .run = maintain,

@@ -328,6 +328,7 @@ const struct command cmd_run = {
             "fails: the old process finishes those in flight, and then exits. If the new one\n"
             "cannot start, the old one goes on. With systemd, use systemctl reload gossamer.\n"
             "The main process of a container refuses a take-over from inside the container.",
+    .example = "gossamer run -c gossamer.yaml",
     CLI_OPTIONS(run_options),
     .shared = CLI_NEITHER,
     .run = run,

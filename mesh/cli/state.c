@@ -51,6 +51,7 @@ const struct command cmd_new_mesh = {
             "It keeps the policy. It drops the node id, the members and rotated keys, so the\n"
             "key file applies again. All directories of one mesh get the same new id, and can\n"
             "join each other. Use --id to keep several copies apart, or to merge two meshes.",
+    .example = "gossamer node new-mesh /var/lib/gossamer",
     .operands = { "DIR", 1, 1 },
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,

@@ -187,5 +187,6 @@ const struct command cmd_status = {
         "Show the nodes, the services, today's cost (UTC), the running rollouts, and the worst\n"
         "problems of the last minute, root causes first. It exits with 0 even if there are\n"
         "problems; for monitoring, use gossamer check.",
+    .example = "gossamer status",
     .run = run,
 };

@@ -34,10 +34,11 @@ print_text(const struct tree *r)
     GS_ARENA_LOCAL(arena, 64);
 
     (void)printf("%s  %s  %s %s://%s%s  %s %s  %s ", tree_text_or(r, "time", "?"),
-                 tree_text_or(r, "caller", "-"), tree_text_or(r, "method", "?"),
-                 is_tcp ? "tcp" : "http", tree_text_or(r, "host", "?"),
-                 is_tcp ? "" : tree_text_or(r, "path", ""), tree_text_or(r, "status", "?"),
-                 tree_text_or(r, "flag", "-"), list_ms_text(&arena, tree_number(r, "ms")));
+                 list_service_text(&arena, tree_text_or(r, "caller", "-"), NULL),
+                 tree_text_or(r, "method", "?"), is_tcp ? "tcp" : "http",
+                 tree_text_or(r, "host", "?"), is_tcp ? "" : tree_text_or(r, "path", ""),
+                 tree_text_or(r, "status", "?"), tree_text_or(r, "flag", "-"),
+                 list_ms_text(&arena, tree_number(r, "ms")));
     if (is_tcp)
         (void)printf("%s received=%s sent=%s", tree_text(r, "open") ? " still open" : "",
                      tree_text_or(r, "received_bytes", "0"), tree_text_or(r, "sent_bytes", "0"));
@@ -157,7 +158,7 @@ check_service(const struct tap *t)
     int code;
 
     ask_open(&a);
-    code = ask_get(&a, ask_param(&a, "/api/v1/services", "namespace", t->ns));
+    code = ask_get(&a, ask_param(&a, "/api/v1/services?mesh=false", "namespace", t->ns));
     if (code == CLI_GO_ON)
         code = find_service(t, &a);
     (void)ask_close(&a, code);
@@ -167,7 +168,7 @@ check_service(const struct tap *t)
 static struct tap given;
 
 static const struct cli_option options[] = {
-    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only to this namespace" },
+    CLI_NAMESPACE_OPTIONS(given.ns, "only to this namespace"),
     { 0, "from", CLI_TEXT, &given.caller, "CALLER", "only from this service or node" },
     { 0, "method", CLI_TEXT, &given.method, "METHOD", "only this method" },
     { 0, "path", CLI_TEXT, &given.path, "PREFIX", "only paths that begin with this" },
@@ -188,6 +189,7 @@ run(struct invocation *in)
     given.ask = &in->ask;
     given.id = gs_rng_seed_from_system();
     given.service = in->operands[0];
+    given.caller = ask_caller(&in->ask, given.caller);
     if (given.service && (code = check_service(&given)) != CLI_GO_ON)
         return code;
     while ((code = read_once(&given)) == CLI_GO_ON) {
@@ -204,6 +206,7 @@ const struct command cmd_tap = {
     .help = "Print the requests of the whole mesh as they end. Headers and query parameters\n"
             "whose names suggest a secret are masked. With -o json, each line is an object.\n"
             "A TCP connection is also printed every 10 seconds while it is open.",
+    .example = "gossamer tap web --status 5xx",
     .operands = { "[SERVICE|HOST]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,

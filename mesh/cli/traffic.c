@@ -31,13 +31,12 @@ static struct {
 
 /* clang-format off */
 #define KEY_COLUMNS                                                                                \
-    { "SERVICE", "service" },                                                                      \
-    { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },                                  \
+    { "SERVICE", "service", LIST_SERVICE },                                                        \
     { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },                                                \
     { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },                                                \
     { "SUBSET", "subset", LIST_TEXT, LIST_IF_ANY },                                                \
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },                                          \
-    { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },                                            \
+    { "CALLER", "caller", LIST_SERVICE, LIST_IF_PRESENT },                                         \
     { "FROM", "caller_site", LIST_TEXT, LIST_IF_PRESENT },                                         \
     { "NODE", "node", LIST_TEXT, LIST_IF_PRESENT }
 #define UNSERVED_COLUMNS                                                                           \
@@ -56,8 +55,8 @@ static const struct list_column stat_columns[] = {
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },
     UNSERVED_COLUMNS,
-    { "SUCCESS", "success_rate", LIST_PERCENT },
-    { "RPS", "rps", LIST_RATE },
+    { "SUCCESS", "success_rate", LIST_SUCCESS },
+    { "RATE", "rps", LIST_RATE },
     { "P50", "p50_ms", LIST_MS },
     { "P95", "p95_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
@@ -92,7 +91,7 @@ static const struct list_column tcp_columns[] = {
     { "OPEN", "open_connections" },
     { "RECEIVED", "received_bytes", LIST_BYTES },
     { "SENT", "sent_bytes", LIST_BYTES },
-    { "DURATION", "connection_mean_ms", LIST_SPAN_MS },
+    { "DURATION", "connection_mean_ms", LIST_MS },
 };
 
 static const struct list_column tool_columns[] = {
@@ -103,8 +102,8 @@ static const struct list_column tool_columns[] = {
     { "FAILED", "failed" },
     { "TOOL ERRORS", "tool_errors" },
     UNSERVED_COLUMNS,
-    { "SUCCESS", "success_rate", LIST_PERCENT },
-    { "RPS", "rps", LIST_RATE, LIST_WIDE },
+    { "SUCCESS", "success_rate", LIST_SUCCESS },
+    { "RATE", "rps", LIST_RATE, LIST_WIDE },
     { "P50", "p50_ms", LIST_MS },
     { "P95", "p95_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
@@ -118,19 +117,18 @@ static const struct list_column route_columns[] = {
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },
     UNSERVED_COLUMNS,
-    { "SUCCESS", "success_rate", LIST_PERCENT },
-    { "RPS", "rps", LIST_RATE, LIST_WIDE },
+    { "SUCCESS", "success_rate", LIST_SUCCESS },
+    { "RATE", "rps", LIST_RATE, LIST_WIDE },
     { "P50", "p50_ms", LIST_MS },
     { "P95", "p95_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
 };
 
 static const struct list_column edge_columns[] = {
-    { "CALLER", "caller" },
+    { "CALLER", "caller", LIST_SERVICE },
     { "FROM", "caller_site", LIST_TEXT, LIST_IF_PRESENT },
     { "CALLER VERSION", "caller_version", LIST_TEXT, LIST_IF_PRESENT },
-    { "SERVICE", "service" },
-    { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+    { "SERVICE", "service", LIST_SERVICE },
     { "PORT", "port", LIST_TEXT, LIST_IF_PRESENT },
     { "SITE", "site", LIST_TEXT, LIST_IF_PRESENT },
     { "VERSION", "version", LIST_TEXT, LIST_IF_PRESENT },
@@ -140,8 +138,8 @@ static const struct list_column edge_columns[] = {
     { "REQUESTS", "requests" },
     { "FAILED", "failed" },
     UNSERVED_COLUMNS,
-    { "SUCCESS", "success_rate", LIST_PERCENT },
-    { "RPS", "rps", LIST_RATE },
+    { "SUCCESS", "success_rate", LIST_SUCCESS },
+    { "RATE", "rps", LIST_RATE },
     { "P50", "p50_ms", LIST_MS, LIST_WIDE },
     { "P99", "p99_ms", LIST_MS },
     { "SECURED", "secured" },
@@ -151,7 +149,7 @@ static const struct list_column edge_columns[] = {
     { "CONNECTIONS", "connections", LIST_TEXT, LIST_WIDE },
     { "RECEIVED", "received_bytes", LIST_BYTES, LIST_WIDE },
     { "SENT", "sent_bytes", LIST_BYTES, LIST_WIDE },
-    { "DURATION", "connection_mean_ms", LIST_SPAN_MS, LIST_WIDE },
+    { "DURATION", "connection_mean_ms", LIST_MS, LIST_WIDE },
     { "TOTAL P99", "total_p99_ms", LIST_MS, LIST_WIDE },
     { "RETRIES", "retries", LIST_TEXT, LIST_WIDE },
     { "CODES", "codes", LIST_ITEMS, LIST_WIDE },
@@ -812,7 +810,7 @@ watch(struct invocation *in)
 
 /* clang-format off */
 #define TRAFFIC_OPTIONS                                                                            \
-    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only this namespace" },                        \
+    CLI_NAMESPACE_OPTIONS(given.ns, "only this namespace"),                                        \
     { 0, "by", CLI_VALUE, &given.by, "WHAT",                                                       \
       "a row for each service, node, caller, version, MCP tool or route",                          \
       CLI_WORDS("service|node|caller|version|tool|route") },                                       \
@@ -834,9 +832,7 @@ const struct command cmd_stat = {
     .name = "stat",
     .summary = "show requests, failures and latency",
     .help =
-        "Show the requests to each service in the whole mesh, as its callers saw them. For "
-        "example:\n"
-        "  gossamer stat web --since 20m --by version\n\n"
+        "Show the requests to each service in the whole mesh, as its callers saw them.\n\n"
         "A row covers the last minute. For a quiet service, it covers the last hour or day.\n"
         "Nodes keep an hour in steps of 10 s, and a day in steps of 5 minutes.\n\n"
         "  SUBSET       for an external service, also the attempts at each of its targets\n"
@@ -860,6 +856,7 @@ const struct command cmd_stat = {
         "--until,\n"
         "JSON and YAML have the counts since each process started, and the rates of the last "
         "minute.",
+    .example = "gossamer stat web --since 20m --by version",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(stat_options),
     .run = run_stat,
@@ -896,6 +893,7 @@ const struct command cmd_edges = {
         "  PARTIAL         responses of models with an incomplete count\n"
         "  ~               an estimate of the tokens that these responses have not reported\n"
         "  RELAYED TOKENS  the service has passed them on; they count at its own call to the model",
+    .example = "gossamer edges llm --since today",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(edges_options),
     .run = run_edges,

@@ -17,13 +17,6 @@ static const struct cli_option options[] = {
 static int
 version(struct invocation *in GS_UNUSED)
 {
-    static const char *const headers[] = { "PART", "VERSION" };
-    const char *const rows[][2] = {
-        { "gossamer", build_version() },
-        { "commit", build_commit() },
-        { "llhttp", build_llhttp() },
-    };
-    struct cli_table t;
     GS_BUF_LOCAL(out, 4096);
 
     if (licenses && format != CLI_TABLE)
@@ -39,12 +32,8 @@ version(struct invocation *in GS_UNUSED)
         json_obj_end(&j);
         cli_print_json(format, gs_buf_slice(&out));
     } else {
-        cli_table_init(&t, headers, GS_COUNT(headers));
-        for (size_t i = 0; i < GS_COUNT(rows); i++)
-            cli_table_row(&t, rows[i]);
-        cli_table_render(&t, cli_colour(stdout), &out);
-        cli_table_fini(&t);
-        cli_print(gs_buf_slice(&out));
+        (void)printf("gossamer %s\ncommit %s\n%s\n", build_version(), build_commit(),
+                     build_llhttp());
     }
     return CLI_GOOD;
 }
@@ -53,6 +42,7 @@ const struct command cmd_version = {
     .name = "version",
     .summary = "print the version",
     .help = "Print the version, the commit, and the HTTP parser.",
+    .example = "gossamer version -o json",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = version,

@@ -421,12 +421,18 @@ static void
 print_requests(const struct tree *list)
 {
     static const struct list_column columns[] = {
-        { "TIME", "time" },         { "AT", "at" },
-        { "CALLER", "caller" },     { "METHOD", "method" },
-        { "HOST", "host" },         { "PATH", "path" },
-        { "STATUS", "status" },     { "FLAG", "flag" },
-        { "ATTEMPTS", "attempts" }, { "ENDPOINT", "endpoint" },
-        { "WHY", "why", LIST_WHY }, { "ID", "id" },
+        { "TIME", "time" },
+        { "AT", "at" },
+        { "CALLER", "caller", LIST_SERVICE },
+        { "METHOD", "method" },
+        { "HOST", "host" },
+        { "PATH", "path" },
+        { "STATUS", "status" },
+        { "FLAG", "flag" },
+        { "ATTEMPTS", "attempts" },
+        { "ENDPOINT", "endpoint" },
+        { "WHY", "why", LIST_WHY },
+        { "ID", "id" },
     };
 
     list_print(columns, GS_COUNT(columns), list->items, list->count, CLI_WIDE);
@@ -445,7 +451,7 @@ static const struct cli_option options[] = {
     { 0, "open", CLI_SWITCH, &given.open, NULL, "list open requests, and what each one waits for" },
     LIST_PERIOD_OPTIONS(given.period),
     { 0, "service", CLI_TEXT, &given.service, "NAME", "only requests to this service" },
-    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "only requests to this namespace" },
+    CLI_NAMESPACE_OPTIONS(given.ns, "only requests to this namespace"),
 };
 
 /* Fetches the requests. A service such as "web.shop" is first taken as a whole name, because the
@@ -737,6 +743,7 @@ const struct command cmd_why = {
         "An id also finds a request that is still open.\n\n"
         "The id of a run, from `gossamer cost --by run`, shows its calls to models, tools and\n"
         "agents as a tree. Repetitions share a line, which has their sums; -o wide lists each.",
+    .example = "gossamer why web --since 20m",
     .operands = { "[SERVICE | ID]", 0, 1 },
     CLI_OPTIONS(options),
     .run = run,

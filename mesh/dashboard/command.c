@@ -158,6 +158,7 @@ const struct command cmd_dashboard = {
             "nodes. The command prints a URL with a secret token, and serves the page until\n"
             "you stop it. On a terminal, it also opens $BROWSER or the desktop's browser.\n"
             "From another machine, use ssh -L or kubectl port-forward, with any local port.",
+    .example = "gossamer dashboard --read-only",
     CLI_OPTIONS(options),
     .shared = CLI_ONLY_SOCKET,
     .run = dashboard,

@@ -491,6 +491,7 @@ const struct command cmd_demo_serve = {
     .help = "Run a sample service that responds with its name and version, as JSON. As an\n"
             "agent, it also speaks A2A. SIGUSR1 makes it respond 500, or 429 as a model. SIGALRM\n"
             "makes its tasks fail, and SIGURG lowers their scores. SIGUSR2 repairs it.",
+    .example = "gossamer demo serve --name web --version v1 --listen 127.0.0.1:8080",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = serve,

@@ -76,6 +76,35 @@ period_read_time(struct gs_slice text, uint64_t now_ms, uint64_t *out_ms)
            text.len < sizeof(copy) && (read_epoch(copy, out_ms) || read_calendar(copy, out_ms));
 }
 
+bool
+period_read_days(const char *text, uint64_t now_ms, struct period *out)
+{
+    const time_t now = (time_t)(now_ms / 1000);
+    bool is_yesterday = gs_slice_eq_nocase(gs_slice_str(text), GS_SLICE("yesterday"));
+    struct tm read = { .tm_mday = 1 }, first, end;
+    bool is_month = false;
+    const char *rest;
+
+    if (is_yesterday || gs_slice_eq_nocase(gs_slice_str(text), GS_SLICE("today"))) {
+        if (!localtime_r(&now, &read))
+            return false;
+    } else {
+        rest = strptime(text, "%Y-%m", &read);
+        is_month = rest && *rest == '\0';
+        if (!rest || read.tm_year < 71 ||
+            (!is_month && (!(rest = strptime(rest, "-%d", &read)) || *rest != '\0')))
+            return false;
+    }
+    first = end = (struct tm){ .tm_year = read.tm_year,
+                               .tm_mon = read.tm_mon,
+                               .tm_mday = read.tm_mday - is_yesterday,
+                               .tm_isdst = -1 };
+    end.tm_mon += is_month;
+    end.tm_mday += !is_month;
+    *out = (struct period){ (uint64_t)mktime(&first) * 1000, (uint64_t)mktime(&end) * 1000 };
+    return true;
+}
+
 static uint64_t
 round_up(uint64_t n, uint64_t unit)
 {

@@ -14,6 +14,9 @@ struct period {
  * and without a zone it is local time. False: it is none of these. */
 bool period_read_time(struct gs_slice text, uint64_t now_ms, uint64_t *out_ms);
 
+/* Reads "today", "yesterday", a day ("2026-01-31") or a month ("2026-01"), in local time. */
+bool period_read_days(const char *text, uint64_t now_ms, struct period *out);
+
 /* The history stores its counts in time intervals called steps. Returns the period, widened so that
  * it begins and ends on the boundaries of steps. *step_s is the length of a step that the caller
  * wants. It is rounded up to a multiple of the length that the history has for this period. If it

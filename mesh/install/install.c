@@ -508,10 +508,10 @@ const struct command cmd_install = {
             "default configuration, unless the Debian package has done that. It never replaces\n"
             "a key, or a configuration that you have changed. To upgrade, run a newer binary.\n\n"
             "Only --start and --join start the node and its capture, also at each boot. They\n"
-            "reload a node that runs, and exit with 4 if it is not ready after 30 s.\n\n"
-            "    sudo gossamer install --start                    # the first machine, 10.0.0.1\n"
-            "    sudo gossamer keys export                        # prints its mesh key\n"
-            "    sudo gossamer install --join 10.0.0.1 --key -    # any other; paste the key",
+            "reload a node that runs, and exit with 4 if it is not ready after 30 s.",
+    .example = "sudo gossamer install --start                    # the first machine, 10.0.0.1\n"
+               "sudo gossamer keys export                        # prints its mesh key\n"
+               "sudo gossamer install --join 10.0.0.1 --key -    # any other; paste the key",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = run_install,

@@ -464,6 +464,7 @@ const struct command cmd_register = {
             "If the node is stopped or another node does not respond, it warns and exits with 0.\n"
             "If the instance is not healthy in time, it exits with 4. In a unit, write:\n"
             "  ExecStartPost=+/usr/bin/gossamer register web 127.0.0.1:8080 --health /healthz",
+    .example = "gossamer register web 127.0.0.1:8080 --label version=v2",
     .operands = { "SERVICE [ADDRESS]", 1, 2 },
     CLI_OPTIONS(register_options),
     .run = run,
@@ -487,6 +488,7 @@ const struct command cmd_deregister = {
             "If requests remain after the timeout, it exits with 4. With --close, it ends them\n"
             "instead, as the pools of database clients need. In a unit, write:\n"
             "  ExecStop=+/usr/bin/gossamer deregister web 127.0.0.1:8080",
+    .example = "gossamer deregister web 127.0.0.1:8080",
     .operands = { "SERVICE [ADDRESS]", 1, 2 },
     CLI_OPTIONS(deregister_options),
     .run = run,

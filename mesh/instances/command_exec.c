@@ -28,6 +28,7 @@
 
 #define WAIT_MS 60000 /* the longest wait for a node that reloads, or for the instance to drain */
 #define TURN_MS 100 /* how often signals are handled while this process waits for something else */
+#define PAUSE_MAX_MS 2000 /* between two looks at a command that listens, but is not healthy */
 #define SECRET_BYTES 18
 
 /* The exit codes of env(1), which few commands use themselves. */
@@ -44,7 +45,8 @@ struct wrapper {
     /* The bodies of the two registrations. Without --port, only `caller` is registered. */
     struct gs_slice caller, instance;
     struct gs_addr address; /* of the instance */
-    enum { INSTANCE_NONE, INSTANCE_STARTING, INSTANCE_LISTENING, INSTANCE_LEAVING } state;
+    enum { INSTANCE_NONE, INSTANCE_STARTING, INSTANCE_READY, INSTANCE_LEAVING } state;
+    uint64_t look_ms, pause_ms; /* when to ask next whether it is healthy, and the pause before */
     uint64_t leave_by_ms;
     int held_signal; /* the signal to pass to the command once the instance has left; 0: none */
     pid_t child;
@@ -385,7 +387,7 @@ on_signal(struct wrapper *w, const siginfo_t *s)
     bool has_reached_command =
         s->si_code == SI_KERNEL && s->si_signo != SIGHUP && s->si_signo != SIGALRM;
 
-    if (stops && (w->state == INSTANCE_STARTING || w->state == INSTANCE_LISTENING)) {
+    if (stops && (w->state == INSTANCE_STARTING || w->state == INSTANCE_READY)) {
         w->state = INSTANCE_LEAVING;
         w->leave_by_ms = now_ms() + WAIT_MS;
         w->held_signal = has_reached_command ? 0 : s->si_signo;
@@ -416,16 +418,26 @@ leave_for_a_turn(struct wrapper *w)
 }
 
 /* Once the command listens, registers the instance again with a short wait. That makes the node run
- * a health check now, and not up to 2 s later. */
+ * a health check now, and not up to 2 s later. The status is 200 once the instance is healthy. */
 static void
 look_for_listener(struct wrapper *w)
 {
     struct gs_addr at = gs_listen_localhost(w->address.port);
+    struct ask a = { .socket = w->ask->socket }; /* its own, so that memory does not grow */
 
-    if (gs_listen_owner(&at, gs_listen_device(&at)).uid == GS_UID_NONE)
+    if (now_ms() < w->look_ms || gs_listen_owner(&at, gs_listen_device(&at)).uid == GS_UID_NONE)
         return;
-    w->state = INSTANCE_LISTENING;
-    (void)post(w, "register", w->instance, TURN_MS, &(struct gs_why){ "" });
+    ask_open(&a);
+    if (post(&(struct wrapper){ &a }, "register", w->instance, TURN_MS, &(struct gs_why){ "" }) ==
+            GS_E_OK &&
+        a.status == 200) {
+        w->state = INSTANCE_READY;
+        (void)fprintf(stderr, "gossamer: %s is ready on port %u, and gets requests\n",
+                      given.service, w->address.port);
+    }
+    (void)ask_close(&a, CLI_GOOD);
+    w->pause_ms = GS_MIN(w->pause_ms + TURN_MS, (uint64_t)PAUSE_MAX_MS);
+    w->look_ms = now_ms() + w->pause_ms;
 }
 
 /* Returns the status of the command. */
@@ -575,16 +587,17 @@ static const struct cli_option options[] = {
 const struct command cmd_exec = {
     .name = "exec",
     .summary = "run a command as a service, without root",
-    .help = "Run a command whose calls count as those of a service, for example:\n\n"
-            "    gossamer exec --as triage --port 9001 -- python triage.py\n\n"
+    .help = "Run a command whose calls count as those of a service.\n\n"
             "The command gets a proxy port of its own, in HTTP_PROXY, the related variables and\n"
             "JAVA_TOOL_OPTIONS. The port admits only this user, and closes with the command. It\n"
             "separates the processes of one trusted user, and is no security boundary.\n\n"
             "With --port, the command is also an instance of the service, at the service's port\n"
-            "80. On SIGTERM, it first gets no new requests, and gets the signal when the others\n"
-            "have ended, or after 60 s. A second SIGTERM is passed on at once.\n\n"
+            "80. A line on standard error says when it is ready. On SIGTERM, it first gets no new\n"
+            "requests, and gets the signal when the others have ended, or after 60 s. A second\n"
+            "SIGTERM is passed on at once.\n\n"
             "The exit status is that of the command. It is 125 if the node refuses or does not\n"
             "run, 126 if the command cannot be run, and 127 if it is not found.",
+    .example = "gossamer exec --as triage --port 9001 -- python triage.py",
     .operands = { "PROGRAM [ARG...]", 1, INT_MAX, .are_command = true },
     CLI_OPTIONS(options),
     .shared = CLI_ONLY_SOCKET,

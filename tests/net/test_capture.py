@@ -178,7 +178,7 @@ def test_every_protocol_works_by_name(mesh, capture):
     for name in "web", "web.mesh", "web.default.mesh", "web.default.svc.cluster.local", "front", "front.mesh":
         assert ask(name).body == b"web"
     wait_for("the counts", lambda: here.stat("web") == there.stat("web", "inbound") == {"200": 6})
-    assert "default/me" in there.cli("edges")[0]
+    assert re.search("^me ", there.cli("edges")[0], re.M)
     assert ask("cart.shop.mesh").body == ask("cart.mesh").body == b"cart"
     assert all(n.endswith((".mesh", ".svc.cluster.local")) for n in names() if "." in n) and "cart" not in names()
     assert [n["message"].split()[2] for n in here.json("analyze")["notes"]] == ["www.example.com"]

@@ -55,6 +55,26 @@ def test_every_command_has_help():
     assert cli("help", "keys", "rotate") == cli("keys", "rotate", "--help")
 
 
+def leaves(*words):
+    """Yields the name and the help of each command that can be run."""
+    out = cli(*words, "--help")[0]
+    if " COMMAND " not in out.splitlines()[0]:
+        yield " ".join(words), out
+        return
+    for name in re.findall(r"^  (\w[\w-]*) ", out.partition("COMMAND --help")[0], re.M):
+        yield from leaves(*words, name)
+
+
+def test_every_command_has_an_example_that_it_accepts():
+    unlisted = "version", "deregister", "undrain", "invites", "budgets reset", "authz suggest", "demo serve"
+    for name, out in [*leaves(), *(leaf for name in unlisted for leaf in leaves(*name.split()))]:
+        examples = re.search(r"^Examples?:\n((?:    .*\n)+)", out, re.M)
+        assert examples and f"gossamer {name}" in examples[1], name
+        for line in examples[1].splitlines():
+            words = shlex.split(re.sub(r" (>|--) .*", "", line.partition("gossamer ")[2]), comments=True)
+            cli(*words, "--help")  # the options are parsed in their order, and nothing runs
+
+
 def test_short_names_work():
     for group, name in ("keys", "ban"), ("node", "leave"), ("node", "forget"):
         assert cli(name, "--help") == cli(group, name, "--help")
@@ -121,7 +141,7 @@ def test_a_command_without_its_node_exits_with_3(tmp_path):
 def test_version():
     doc = json.loads(cli("version", "-o", "json")[0])
     assert re.fullmatch(r"\d+\.\d+\.\d+", doc["version"]) and doc["commit"]
-    assert doc["version"] in cli("version")[0]
+    assert cli("--version")[0].startswith(f"gossamer {doc['version']}\n")
 
 
 def test_output_that_cannot_be_written_is_an_error():
@@ -130,10 +150,11 @@ def test_output_that_cannot_be_written_is_an_error():
     assert p.returncode == 1
 
 
-def test_colour_is_for_terminals():
-    assert "\x1b" not in cli("version")[0]
-    assert "\x1b" in cli("version", env=environment(CLICOLOR_FORCE="1"))[0]
-    assert "\x1b" not in cli("version", env=environment(CLICOLOR_FORCE="1", NO_COLOR="1"))[0]
+def test_colour_is_for_terminals(mesh):
+    node = mesh.node()
+    assert "\x1b" not in node.cli("members")[0]
+    assert "\x1b" in node.cli("members", env=environment(CLICOLOR_FORCE="1"))[0]
+    assert "\x1b" not in node.cli("members", env=environment(CLICOLOR_FORCE="1", NO_COLOR="1"))[0]
 
 
 def test_keys_generate():

@@ -184,6 +184,14 @@ def test_what_was_spent_on_all_nodes(mesh):
         "300",
         "0.13",
     ]
+    for args, cost in (
+        (["llm"], 0.13),
+        (["llm.default"], 0.13),
+        (["-n", "default"], 0.13),
+        (["-n", "a"], 0),
+        (["web"], 0),
+    ):
+        assert first.json("cost", "--since", "25h", *args)["total"]["cost"] == cost
     assert "a month such as 2026-01" in first.cli("cost", "--since", "2026-02-30", code=1)[1]
 
 

@@ -130,7 +130,7 @@ wait"""
     assert p.returncode == 0 and not re.search(r"(?i)error|warn", p.stderr), p.stdout + p.stderr
     assert re.findall(r'"port": (\d+), "answer": "Bearer real"', p.stdout) == ["9001", "9002"], p.stdout
     assert "Follow it with: gossamer rollout status triage" in p.stdout
-    assert re.search(r"^default/triage +1 +7 ", p.stdout, re.M), p.stdout  # its calls and input tokens
+    assert re.search(r"^triage +1 +7 ", p.stdout, re.M), p.stdout  # its calls and input tokens
 
 
 def test_the_canary_example(copy, tmp_path):
@@ -294,9 +294,9 @@ def test_the_least_privilege_example(copy):
     results = [
         r"tested against 2 calls .* none would be denied",
         r'sa/reports"\s+to:\s+- operation:\s+ports: \["80"\]\s+methods: \[GET\]',
-        r"would_deny +1 +default/audit",
+        r"would_deny +1 +audit",
         r"GS0240: this change would have denied 1 call of default/audit to default/billing:80",
-        r"denied: no rule of AuthorizationPolicy default/allow-billing allows it; caller \S+/sa/audit ",
+        r"denied: no rule of AuthorizationPolicy default/allow-billing, default/default-deny allows it; caller \S+/sa/audit ",
     ]
     assert re.search("(?s:.*)".join(results), p.stdout), p.stdout
 

@@ -265,6 +265,20 @@ def principal(app):
     return app.requests[-1].get("x-forwarded-client-cert").rpartition("cluster.local/")[2]
 
 
+def test_exec_says_when_its_program_is_ready(mesh):
+    n = mesh.node()
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = str(free.getsockname()[1])
+    server = sys.executable, "-m", "http.server", "--bind", "127.0.0.1", "--directory", n.state.parent, port
+    argv = [BIN, "exec", "--socket", n.socket, "--as", "web", "--port", port, *server]
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, env=environment()) as p:
+        try:
+            assert any(f"web is ready on port {port}" in line for line in p.stderr)
+            assert n.ask(host="web").status == 200
+        finally:
+            p.terminate()
+
+
 def test_exec_gives_an_identity_while_the_command_runs(mesh):
     tools = mesh.app("tools")
     n = mesh.node([service("tools", v1=tools), {**service("billing"), "identity": {"service_account": "money"}}])

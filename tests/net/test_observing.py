@@ -53,7 +53,7 @@ def test_stat_edges_top_and_tap_cover_the_mesh(mesh):
     assert [(r["requests"], r["failed"], r["p50_ms"] > 0) for r in rows] == [(3, 2, True)] * 2
     assert {r["node"] for r in bare.json("stat")["stat"]} == {"n1", "n2", "n3"}
     assert {r["node"] for r in bare.json("stat", "--local")["stat"]} == {"n3"}
-    assert "default/agent" in bare.cli("edges", "--watch")[0]
+    assert "agent " in bare.cli("edges", "--watch")[0]
 
 
 def test_a_quiet_service_stays_in_the_tables(mesh):
@@ -146,7 +146,7 @@ def test_history_survives_a_reload_and_a_restart(mesh):
     assert peer.json("why", "--until", "1h")["why"] == []
     rows = peer.api("GET", "history?since=1h&step=1m&total=true")["history"]
     assert [sum(r[name] for r in rows) for name in ("first_attempts", "first_failed")] == [3, 1]
-    assert "such as 20m" in peer.cli("stat", "--since", "yesterday", code=1)[1]
+    assert "such as 20m" in peer.cli("stat", "--since", "tomorrow", code=1)[1]
 
 
 @contextlib.contextmanager

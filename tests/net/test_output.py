@@ -1,5 +1,6 @@
 """What an operator reads. A stub gives the commands fixed responses, so each test names its input."""
 
+import contextlib
 import http.server
 import json
 import re
@@ -10,7 +11,7 @@ import time
 import pytest
 
 from lib.gossamer import cli, on_terminal, routes, service, subsets
-from lib.wait import wait_for
+from lib.wait import environment, wait_for
 
 
 @pytest.fixture
@@ -70,7 +71,7 @@ def test_stat_has_one_row_for_a_service_and_no_figure_without_data(stub):
     out, err = cli("stat", *stub({"stat": rows, "since": 60, "until": 120}))
     assert [(r["SERVICE"], r["REQUESTS"], r["SUCCESS"], r["P50"]) for r in table(out)] == [
         ("db", "0", "-", "-"),
-        ("edge", "7", "100.00%", "0.1 ms"),
+        ("edge", "7", "100.00%", "0.1ms"),
         ("web", "100000", "99.99%", "-"),
     ]
     assert re.search(r"From .*:00 to .*:00\.", err) and "since=1m" in stub.paths[0]
@@ -390,3 +391,43 @@ def test_check_names_a_problem_of_the_policy(mesh):
     assert n.cli("check")[0].startswith("ok: ")
     n.cli("split", "tools", "v1=1", "v2=1", "--force")
     assert 'subset "v2" matches none of the 1 instances' in n.cli("check", code=1)[0]
+
+
+def test_tables_name_a_service_as_commands_take_it(stub):
+    rows = [
+        traffic("db", "outbound", 1, caller="default/web", namespace="shop", p99_ms=200000),
+        traffic("db", "outbound", 1, caller="shop/web", p99_ms=1500, rps=0.05),
+        traffic("db", "outbound", 1, caller="node/a1", p99_ms=2),
+    ]
+    found = {(r["CALLER"], r["SERVICE"], r["RATE"], r["P99"]) for r in table(cli("edges", *stub({"edges": rows}))[0])}
+    assert found == {
+        ("web", "db.shop", "1.0/s", "3m20s"),
+        ("web.shop", "db", "3/min", "1.5s"),
+        ("node/a1", "db", "1.0/s", "2.0ms"),
+    }
+
+
+@pytest.mark.parametrize("command", ["stat", "edges", "services"])
+def test_long_names_are_broken_to_fit_the_terminal(stub, command):
+    name, ns = "customer-support-triage-agent-for-the-european-region", "machine-learning-platform-production"
+    row = traffic(name, "outbound", 123456, namespace=ns, caller=f"{ns}/{'x' * 63}", p99_ms=123.4, failed=3)
+    lines = on_terminal(command, *stub({command: [row]})).split("\n\n")[0].splitlines()
+    assert max(map(len, lines)) <= 100
+    start = lines[0].index("SERVICE")
+    assert "".join(line[start:].split(" ")[0] for line in lines[1:]).startswith(f"{name}.{ns}")
+    assert f"{name}.{ns}" in cli(command, *stub({command: [row]}))[0]  # a script gets whole names
+
+
+@pytest.mark.parametrize("command", ["stat", "edges", "why", "compare web", "events"])
+def test_a_period_may_be_a_day(stub, command):
+    with contextlib.suppress(AssertionError):  # the stub's response does not suit each command
+        cli(*command.split(), "--since", "2026-01", "--until", "2026-01-31", *stub(), env=environment(TZ="UTC"))
+    assert any("since=1767225600&until=1769904000" in path for path in stub.paths), stub.paths
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["services", "endpoints", "stat", "edges", "tap", "why", "cost", "budgets", "authz", "rollout status", "get"],
+)
+def test_all_namespaces_and_one_exclude_each_other(command):
+    assert "cannot be combined" in cli(*command.split(), "-A", "-n", "shop", code=2)[1]

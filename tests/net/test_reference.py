@@ -180,6 +180,7 @@ def examples(mesh):
         "split?wait=60s",
         {"service": "web", "weights": [{"subset": "v1", "weight": 90}, {"subset": "v2", "weight": 10}]},
     )
+    yield from get(a, "split?service=web")
     yield post("limits/reset?service=llm&limit=each-agent")
     yield post("preview", note("plan", "The database moves on Friday."))
     yield post("apply?wait=60s", note("plan", "The database moves on Friday."))

@@ -276,3 +276,52 @@ def test_compare_reads_scores_from_headers_and_trailers(mesh):
     assert [(v["version"], v["score"]) for v in doc["versions"]] == [("2.0", 0.75), ("v1", 0.25)]
     assert doc["versions"][1]["differences"]["score"]["verdict"] == "worse" and not doc["notes"]
     assert "worse" in other.cli("compare", "tools")[0]
+
+
+def shares(node, name="tools"):
+    return {row[0]: row[2] for row in map(str.split, node.cli("split", name)[0].splitlines()[1:]) if row[1] != "0"}
+
+
+def test_rollback_of_a_service_undoes_the_last_change_of_weights(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"), v2=mesh.app("b"))])
+    assert "no weights" in n.cli("split", "tools")[0] and "no service" in n.cli("rollback", "tolos", code=1)[1]
+    n.cli("split", "tools", "v1=3", "v2=97")
+    n.cli("rollback", "tools")
+    assert not shares(n) and {o["kind"] for o in n.api("GET", "objects")["objects"]} == {"Note"}
+
+    def route(v1, **more):
+        to = [{"destination": {"host": "tools", "subset": s}, "weight": w} for s, w in (("v1", v1), ("v2", 100 - v1))]
+        return routes("tools", {"route": to, **more})
+
+    mesh.apply(n, subsets("tools", "v1", "v2"), route(90))
+    assert "no earlier weights" in n.cli("rollback", "tools", code=1)[1]
+    mesh.apply(n, route(50))
+    mesh.apply(n, route(50, timeout="7s"))
+    assert "goes back to v1=90 v2=10" in n.cli("rollback", "default/tools")[0]
+    assert (
+        shares(n, "tools.default") == {"v1": "90.00%", "v2": "10.00%"} and "7s" in n.cli("get", "vs", "-o", "yaml")[0]
+    )
+
+    # The weights of a route in a set are in a WeightOverride, which comes and goes.
+    n.cli("apply", "--applyset", "git", "--force", "-f", "-", stdin=json.dumps(route(80)))
+    n.cli("split", "tools", "v2=100")
+    for wanted in {"v1": "80.00%", "v2": "20.00%"}, {"v2": "100.00%"}:
+        n.cli("rollback", "tools")
+        assert shares(n) == wanted
+
+
+def test_rollback_of_a_service_treats_a_rollout_as_one_change(mesh):
+    n = mesh.node([service("tools", v1=mesh.app("a"), v2=mesh.app("b"))])
+
+    def start():
+        n.cli("rollout", "start", "tools", "--to", "v2", "--no-wait")
+        wait_for("the first step", lambda: shares(n) == {"v1": "95.00%", "v2": "5.00%"})
+
+    n.cli("split", "tools", "v1=100")
+    start()
+    assert "aborted" in n.cli("rollback", "tools")[0] and shares(n) == {"v1": "100.00%"}
+    assert "nothing changed" in n.cli("rollback", "tools")[0] and shares(n) == {"v1": "100.00%"}
+    start()
+    n.cli("rollout", "promote", "tools")
+    n.cli("rollback", "tools")
+    assert shares(n) == {"v1": "100.00%"}

@@ -256,9 +256,10 @@ def test_lists(routed):
 
 
 def test_limits(node):
-    """256 objects in one change, 64 KiB an object."""
-    assert "256" in json.dumps(node.api("POST", "apply", documents(*[note(f"n{i}", "x") for i in range(257)]), 422))
-    node.api("POST", "apply", documents(*[note(f"n{i}", "x") for i in range(256)]))
+    """16,384 objects in one change, 64 KiB an object."""
+    too_many = documents(*[note(f"n{i}", "x") for i in range(16385)])
+    assert "16384" in json.dumps(node.api("POST", "apply", too_many, 422))
+    node.api("POST", "apply", documents(*[note(f"n{i}", "x") for i in range(257)]))
     fat = subsets("tools", *[f"v{i}" for i in range(100)])
     for s in fat["spec"]["subsets"]:
         s["labels"] = {f"l{k}": "x" * 60 for k in range(20)}

@@ -18,7 +18,7 @@ from lib.wait import DEADLINE_S, ROOT, wait_for
 ROUTES = re.findall(r'^X\("(\w+)", "(.*?)", \w+, (\w+)\)', (ROOT / "mesh/api/routes.def").read_text(), re.M)
 # If you add a route to this list, make sure that it changes nothing and reveals no key.
 FOR_VIEWERS = """version members events services endpoints unhealthy load stat edges history objects objects/ preview
-    rollouts limits cost run analyze explain why authz authz/suggest check refused problems""".split()
+    rollouts limits cost run analyze explain why authz authz/suggest check refused problems split""".split()
 PROVIDER_KEY = "sk-not-for-viewers"
 
 

@@ -11,7 +11,7 @@ static const char *only_ns;
 static struct list_period period;
 
 static const struct cli_option options[] = {
-    { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "only the services of this namespace" },
+    CLI_NAMESPACE_OPTIONS(only_ns, "only the services of this namespace"),
     { 0, "since", CLI_TEXT, &period.since, "TIME",
       "only the calls from this time on, such as 2h (default: a day)" },
 };
@@ -81,8 +81,11 @@ const struct command cmd_suggest = {
             "policies are dry runs, so applying them denies nothing. Comments name the period,\n"
             "the services that stay open, what each rule allows beyond the calls, and the callers\n"
             "that could not be identified or that have started before the period.\n\n"
-            "Calls that were refused are not allowed, and neither is anything that a present\n"
-            "ALLOW policy keeps closed.",
+            "Each namespace ends with a default deny, unless one of its services stays open. No\n"
+            "rule names a single machine or address. "
+            "Calls that were refused are not allowed, and\n"
+            "neither is anything that a present ALLOW policy keeps closed.",
+    .example = "gossamer authz suggest -n shop > policy.yaml",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = suggest,

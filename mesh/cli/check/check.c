@@ -779,6 +779,7 @@ const struct command cmd_check = {
             "once three checks in a row have not found it.\n\n"
             "Exit status: 0 if there is no error, 1 if there is one, 3 if the only error is that\n"
             "the node cannot be reached, 4 if errors remain after --wait. Warnings exit with 0.",
+    .example = "gossamer check --wait 30s",
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,
     .run = run,

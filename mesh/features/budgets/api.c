@@ -575,18 +575,21 @@ on_pause(struct gs_timer *timer)
 }
 
 /* Returns true if a reset for this limit and caller applies to the row. The namespace of `caller`
- * is optional, so "triage" also matches "default/triage". `caller` can also be the value of a
- * header, such as the id of a user. */
+ * is optional, so "triage" and "triage.shop" also match "shop/triage". `caller` can also be the
+ * value of a header, such as the id of a user. */
 static bool
 is_meant(const struct listed *l, struct gs_slice limit, struct gs_slice caller)
 {
-    struct gs_slice name = caller_of(l), ns;
+    struct gs_slice name = caller_of(l), ns, first;
 
     if (!gs_slice_eq(l->budget->name, limit))
         return false;
     if (caller.len == 0 || gs_slice_eq(name, caller) || has_value(&l->row, caller))
         return true;
-    return gs_slice_cut(&name, '/', &ns) && gs_slice_eq(name, caller);
+    if (!gs_slice_cut(&name, '/', &ns))
+        return false;
+    return gs_slice_eq(name, caller) || (gs_slice_cut(&caller, '.', &first) &&
+                                         gs_slice_eq(first, name) && gs_slice_eq(caller, ns));
 }
 
 /* Returns the first row that the reset applies to. If there is none, or the names are ambiguous, it

@@ -6,7 +6,7 @@
 static const char *only_ns, *only_value;
 
 static const struct cli_option options[] = {
-    { 'n', "namespace", CLI_TEXT, &only_ns, "NS", "namespace of the service" },
+    CLI_NAMESPACE_OPTIONS(only_ns, "only this namespace"),
     { 0, "value", CLI_TEXT, &only_value, "VALUE",
       "show this user or run instead of the largest ones" },
 };
@@ -15,11 +15,10 @@ static int
 show(struct invocation *in)
 {
     static const struct list_column columns[] = {
-        { "SERVICE", "service" },
-        { "NAMESPACE", "namespace", LIST_TEXT, LIST_IF_NOT_DEFAULT },
+        { "SERVICE", "service", LIST_SERVICE },
         { "POLICY", "policy", LIST_TEXT, LIST_WIDE },
         { "LIMIT", "limit" },
-        { "CALLER", "caller" },
+        { "CALLER", "caller", LIST_SERVICE },
         { "VALUE", "value", LIST_TEXT, LIST_IF_PRESENT },
         { "USED", "used", LIST_AMOUNT },
         { "ALLOWED", "allowed", LIST_AMOUNT },
@@ -99,6 +98,7 @@ static const struct command reset_command = {
             "name of the budget. Its window still ends at the same time.\n\n"
             "For a budget per user, CALLER may be that user. Otherwise this clears the largest\n"
             "users, and all who have used half of their allowance.",
+    .example = "gossamer budgets reset llm each-agent triage",
     .operands = { "SERVICE[.NS] LIMIT [CALLER]", 2, 3 },
     .options = options,
     .option_count = 1,
@@ -115,6 +115,7 @@ const struct command cmd_budgets = {
             "its largest ones.\n\n"
             "gossamer budgets reset SERVICE LIMIT [CALLER] clears the usage.\n"
             "gossamer limits is another name for this command.",
+    .example = "gossamer budgets llm",
     .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .run = show,

@@ -43,6 +43,7 @@ static const struct command run_command = {
             "the names of the node's services to /etc/hosts, leads their virtual addresses\n"
             "to the node, and sets up the guard. SIGTERM or Ctrl-C removes all of that. With\n"
             "systemd, use systemctl enable --now gossamer-capture instead.",
+    .example = "sudo gossamer capture run",
     .shared = CLI_ONLY_SOCKET,
     .run = run,
 };
@@ -59,6 +60,7 @@ static const struct command clean_command = {
     .name = "capture clean",
     .summary = "remove what a killed capture process has left",
     .help = "Remove the names and the route that a killed capture process has left.",
+    .example = "sudo gossamer capture clean",
     .shared = CLI_NEITHER,
     .run = clean,
 };
@@ -76,8 +78,7 @@ static int
 print_capture(const struct ask *a)
 {
     static const struct list_column columns[] = {
-        { "NAMESPACE", "namespace", LIST_TEXT, LIST_WIDE },
-        { "SERVICE", "service", LIST_TEXT },
+        { "SERVICE", "service", LIST_SERVICE },
         { "ADDRESS", "address", LIST_TEXT },
         { "PORTS", "ports", LIST_TEXT },
         { "NAMES", "names", LIST_ITEMS },
@@ -128,6 +129,7 @@ static const struct command show_command = {
     .name = "capture show",
     .summary = "list names, addresses and rules",
     .help = "List the names and virtual addresses of the services, and the rules in the kernel.",
+    .example = "gossamer capture show",
     .run = show,
 };
 

@@ -10,6 +10,7 @@
  *     POST /api/v1/cost-report                          see mesh/features/budgets/keepers.h */
 #include <stdio.h>
 
+#include <gossamer/base/clock.h>
 #include <gossamer/prices.h>
 #include <gossamer/spending.h>
 #include <gossamer/limits/spending.h>
@@ -22,6 +23,7 @@
 #include "mesh/features/cost/ledger.h"
 #include "mesh/features/cost/runs.h"
 #include "mesh/model/records/codec.h"
+#include "mesh/history/period.h"
 #include "mesh/node/node.h"
 #include "mesh/peers/survey.h"
 
@@ -53,6 +55,9 @@ read_bound(struct admin_call *c, const struct admin_request *r, const char *name
         first = last = today;
     } else if (gs_slice_eq_nocase(text, GS_SLICE("yesterday"))) {
         first = last = today - 1;
+    } else if (!gs_slice_ends(text, GS_SLICE("d")) &&
+               period_read_time(text, gs_clock_wall_ms(), &first)) {
+        first = last = first / DAY_MS;
     } else if (!block_read_days(text, &first, &last)) {
         admin_error(c, 400, "GS0400",
                     "write a day such as 2026-01-31 or yesterday, a month such as 2026-01, or "

@@ -13,13 +13,14 @@ static struct {
     /* The format may also be any value of enum cli_format. */
     enum { TABLE, CSV = CLI_YAML + 1 } format;
 } given;
+static const char *only_ns;
 
 static const struct cli_option options[] = {
     { 0, "by", CLI_TEXT, &given.by, "NAMES",
       "run, or some of caller, service, provider, model, user, day, month" },
-    { 0, "since", CLI_TEXT, &given.since, "DAY",
-      "the first day: 2026-01-31, yesterday, 2026-01, or 7d for a week" },
-    { 0, "until", CLI_TEXT, &given.until, "DAY", "the last day or month" },
+    { 0, "since", CLI_TEXT, &given.since, "TIME",
+      "from the day of this time on: 7d, yesterday, 2026-01 or 2026-01-31" },
+    { 0, "until", CLI_TEXT, &given.until, "TIME", "up to the end of this day or month" },
     { 0, "caller", CLI_TEXT, &given.caller, "NAME", "only this caller" },
     { 0, "service", CLI_TEXT, &given.service, "NAME", "only calls to this service" },
     { 0, "provider", CLI_TEXT, &given.provider, "NAME", "only calls to this target" },
@@ -27,6 +28,7 @@ static const struct cli_option options[] = {
     { 0, "user", CLI_TEXT, &given.user, "ID", "only this user" },
     { 0, "with-banned", CLI_TEXT, &given.with_banned, "NAMES",
       "also count these banned invites, or '*' for all" },
+    CLI_NAMESPACE_OPTIONS(only_ns, "only calls to the services of this namespace"),
     { 'o', "output", CLI_VALUE, &given.format, "FORMAT", "table, wide, json, yaml or csv",
       CLI_WORDS("table|wide|json|yaml|csv") },
 };
@@ -36,8 +38,8 @@ static const struct list_column columns[] = {
     { "STARTED", "started", LIST_TEXT, LIST_IF_PRESENT },
     { "DAY", "day", LIST_TEXT, LIST_IF_PRESENT },
     { "MONTH", "month", LIST_TEXT, LIST_IF_PRESENT },
-    { "CALLER", "caller", LIST_TEXT, LIST_IF_PRESENT },
-    { "SERVICE", "service", LIST_TEXT, LIST_IF_PRESENT },
+    { "CALLER", "caller", LIST_SERVICE, LIST_IF_PRESENT },
+    { "SERVICE", "service", LIST_SERVICE, LIST_IF_PRESENT },
     { "PROVIDER", "provider", LIST_TEXT, LIST_IF_PRESENT },
     { "MODEL", "model", LIST_TEXT, LIST_IF_PRESENT },
     { "USER", "user", LIST_TEXT, LIST_IF_PRESENT },
@@ -103,6 +105,23 @@ print_table(struct ask *a, const struct tree *rows)
     list_print(columns, GS_COUNT(columns), all, rows->count + 1, a->format);
 }
 
+/* Sets given.service to the node's filter: "NAME", "NS/NAME", or "NS/" for a whole namespace. */
+static int
+choose_service(struct ask *a, const char *operand)
+{
+    int code = CLI_GO_ON;
+
+    if (operand && given.service)
+        return cli_refuse_both("cost", "--service", "a service as an argument");
+    if (operand) {
+        given.service = operand;
+        code = ask_service_name(a, &given.service, &only_ns);
+    }
+    if (only_ns && !strchr(given.service ?: "", '/'))
+        given.service = gs_arena_printf(&a->arena, "%s/%s", only_ns, given.service ?: "");
+    return code;
+}
+
 static int
 show(struct invocation *in)
 {
@@ -112,8 +131,13 @@ show(struct invocation *in)
     int code;
 
     a->format = given.format == CSV ? CLI_TABLE : (enum cli_format)given.format;
+    if ((code = choose_service(a, in->operands[0])) != CLI_GO_ON)
+        return code;
+    given.caller = ask_caller(a, given.caller);
+    given.since = list_time_for_node(a, given.since);
+    given.until = list_time_for_node(a, given.until);
     for (const struct cli_option *o = options; o < options + GS_COUNT(options); o++) {
-        if (o->kind == CLI_TEXT)
+        if (o->kind == CLI_TEXT && o->out != &only_ns)
             path = ask_param(a, path, o->name, *(const char **)o->out);
     }
     if ((code = ask_node(a, "GET", path, GS_SLICE_NONE, 6 * ASK_MS)) != CLI_GO_ON ||
@@ -129,11 +153,13 @@ show(struct invocation *in)
                       "traceparent, or comes from gossamer exec\n",
                       tree_text(a->root, "since"), tree_text(a->root, "until"));
     else if (rows->count + banned->count + unknown->count == 0)
-        (void)fprintf(stderr, "there are no %s from %s to %s; --since takes an earlier day\n",
+        (void)fprintf(stderr, "there are no %s from %s to %s; %s\n",
                       given.caller || given.service || given.provider || given.model || given.user
                           ? "calls with these names"
                           : "calls to models",
-                      tree_text(a->root, "since"), tree_text(a->root, "until"));
+                      tree_text(a->root, "since"), tree_text(a->root, "until"),
+                      in->count > 0 ? "for the calls that a service has made, use --caller"
+                                    : "--since takes an earlier day");
     else if (given.format == CSV)
         print_csv(rows);
     else if (rows->count > 0)
@@ -178,9 +204,11 @@ const struct command cmd_cost = {
         "this month, and the last 13 months are kept. Days are in UTC.\n\n"
         "The prices are those of the Pricing objects at the time of each call. ~ marks an\n"
         "estimate; -o csv has the estimated part by itself. INPUT includes CACHED. The\n"
-        "default of --by is caller.\n\n"
+        "default of --by is caller. SERVICE is the one that was called, as for --service.\n\n"
         "--by run lists the dearest runs of the last 35 days, and `gossamer why RUN` shows one.\n"
         "Before those days, each node has only its 100 largest users, and the rest are (others).",
+    .example = "gossamer cost llm --by model --since 7d",
+    .operands = { "[SERVICE]", 0, 1 },
     CLI_OPTIONS(options),
     .shared = CLI_ONLY_SOCKET,
     .run = show,

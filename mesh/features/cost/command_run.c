@@ -139,8 +139,7 @@ command_run_print(struct ask *a, const struct tree *run)
                 line->pairs[k].value->text = GS_SLICE("");
         }
         add_text(arena, line, "call", call_text(arena, line));
-        add_text(arena, line, "at",
-                 gs_arena_printf(arena, "%.1f s", tree_number(line, "start_ms") / 1000));
+        add_text(arena, line, "at", list_ms_text(arena, tree_number(line, "start_ms")));
         add_text(arena, line, "failure", failure_text(arena, line));
         add_text(arena, line, "returned", returned_text(arena, line));
     }

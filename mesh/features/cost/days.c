@@ -291,6 +291,8 @@ days_is_asked(const struct days_question *q, const struct totals_row *row)
 
         if (i <= BY_SERVICE && gs_slice_find(q->only[i], '/') < 0)
             name = gs_slice_from(name, (size_t)(gs_slice_find(name, '/') + 1));
+        if (i <= BY_SERVICE && gs_slice_ends(q->only[i], GS_SLICE("/"))) /* a whole namespace */
+            name = gs_slice_head(name, (size_t)(gs_slice_find(name, '/') + 1));
         if (i == BY_MODEL && totals_is_tier(row))
             name = gs_slice_from(name, (size_t)(gs_slice_rfind(name, ' ') + 1));
         if (q->only[i].len > 0 && !is_same(name, q->only[i]))

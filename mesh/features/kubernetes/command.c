@@ -92,6 +92,7 @@ static const struct command run_command = {
             "It writes the rules in each pod, installs the CNI plugin, and runs the node as a\n"
             "user without privileges. If another pod serves this node, it takes over. While\n"
             "none runs, the connections of meshed pods wait or are refused.",
+    .example = "gossamer pods run -c /etc/gossamer/gossamer.yaml",
     CLI_OPTIONS(run_options),
     .shared = CLI_NEITHER,
     .run = run,
@@ -113,6 +114,7 @@ static const struct command ready_command = {
     .summary = "test whether this container is ready",
     .help = "Exit with 0 if this container serves the pods of its node, or has handed them\n"
             "over. Use it as the probe: during an update, the old pod responds to /ready.",
+    .example = "gossamer pods ready",
     .shared = CLI_ONLY_SOCKET,
     .run = ready,
 };
@@ -209,6 +211,7 @@ static const struct command uninstall_command = {
             "entry. Run this before you delete the DaemonSet. Open connections continue. The\n"
             "routes that they need are removed with the last one, or with this pod. A new\n"
             "DaemonSet pod installs everything again. If none runs, this removes its remains.",
+    .example = "gossamer pods uninstall --all",
     CLI_OPTIONS(uninstall_options),
     .shared = CLI_ONLY_SOCKET,
     .run = uninstall,

@@ -340,6 +340,7 @@ const struct command pods_check_command = {
             "the ports to the Nodes at these addresses. It changes nothing. Each Node, also\n"
             "this one, must run the command with --respond meanwhile. The chart's script\n"
             "`preflight` does all that for a whole cluster.",
+    .example = "gossamer pods check 10.0.0.2",
     .operands = { "[ADDRESS...]", 0, PEERS_MAX },
     CLI_OPTIONS(options),
     .shared = CLI_NEITHER,

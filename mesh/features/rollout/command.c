@@ -173,9 +173,15 @@ print_status(struct ask *a, const struct tree *r)
     const struct tree *steps = tree_list(r, "steps");
     const char *estimate = estimate_of(a, r);
 
-    (void)printf("service   %s.%s\nversions  %s%s%s\nstate     %s\nsteps    ",
-                 tree_text_or(r, "service", "?"), tree_text_or(r, "namespace", "?"), stable,
-                 stable[0] ? " to " : "", canary, tree_text_or(r, "state", "?"));
+    (void)printf(
+        "service   %s\nversions  %s%s%s\nstate     %s\n",
+        list_service_text(&a->arena, tree_text_or(r, "service", "?"), tree_text(r, "namespace")),
+        stable, stable[0] ? " to " : "", canary, tree_text_or(r, "state", "?"));
+    if (tree_text(r, "waiting"))
+        cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
+    if (estimate)
+        cli_print_wrapped("estimate  ", estimate);
+    (void)printf("steps    ");
     for (size_t i = 0; i < steps->count; i++)
         (void)printf((double)i + 1 == tree_number(r, "step") && tree_text(r, "decider") ? " [%s %%]"
                                                                                         : " %s %%",
@@ -186,11 +192,11 @@ print_status(struct ask *a, const struct tree *r)
         (void)printf("latency   at most %s ms, for 95 %% of requests\n",
                      tree_text(r, "max_latency_ms"));
     if (tree_text(r, "canary_requests"))
-        (void)printf("failed    %s: %s of %s first attempts; %s: %s of %s\n", canary,
+        (void)printf("failed    %s: %s of %s requests, before retries; %s: %s of %s\n", canary,
                      tree_text_or(r, "canary_failed", "?"), tree_text(r, "canary_requests"), stable,
                      tree_text_or(r, "stable_failed", "?"),
                      tree_text_or(r, "stable_requests", "?"));
-    if (tree_number(r, "canary_requests") > 0)
+    if (tree_number(r, "canary_requests") > 0 && a->format == CLI_WIDE)
         (void)printf(
             "margin    a failure rate up to %.2f points above that of %s could go unnoticed\n",
             tree_number(r, "unnoticed_percent"), stable);
@@ -206,11 +212,7 @@ print_status(struct ask *a, const struct tree *r)
                           "from outside the mesh, or a node's search for the instance that has a "
                           "task. The rollout neither steers nor judges them, so they can reach "
                           "the new version even after a rollback");
-    if (tree_text(r, "waiting"))
-        cli_print_wrapped("waiting   ", tree_text(r, "waiting"));
-    if (estimate)
-        cli_print_wrapped("estimate  ", estimate);
-    if (tree_text(r, "decider"))
+    if (tree_text(r, "decider") && a->format == CLI_WIDE)
         (void)printf("decider   node %s gathers the counts\n", tree_text(r, "decider"));
     if (tree_list(r, "decisions")->count > 0)
         (void)printf("\n");
@@ -221,8 +223,11 @@ static void
 print_table(struct ask *a, const struct tree *list)
 {
     static const struct list_column columns[] = {
-        { "NAMESPACE", "namespace" }, { "SERVICE", "service" }, { "FROM", "stable" },
-        { "TO", "canary" },           { "STATE", "state" },     { "PERCENT", "percent" },
+        { "SERVICE", "service", LIST_SERVICE },
+        { "FROM", "stable" },
+        { "TO", "canary" },
+        { "STATE", "state" },
+        { "SHARE", "percent", LIST_PERCENT },
         { "REASON", "reason" },
     };
 
@@ -547,6 +552,7 @@ static const struct command start_command = {
         "Versions are subsets, or values of the label `version`.\n\n"
         "Each step needs 100 calls to the new version, so the default steps need 2,600 calls.\n"
         "If calls are rare, the command estimates how long that will take, also with --dry-run.",
+    .example = "gossamer rollout start web --to v2 --steps 10,50",
     .operands = { "SERVICE[.NS] --to VERSION", 1, 1 },
     CLI_OPTIONS(start_options),
     .run = start_rollout,
@@ -559,7 +565,7 @@ static bool waits;
 
 static const struct cli_option status_options[] = {
     { 'w', "wait", CLI_SWITCH, &waits, NULL, "wait for the end, and exit as `start` does" },
-    { 'n', "namespace", CLI_TEXT, &change.ns, "NS", "namespace" },
+    CLI_NAMESPACE_OPTIONS(change.ns, "only this namespace"),
 };
 
 static int
@@ -569,6 +575,7 @@ show_status(struct invocation *in)
     struct watch w = { a, in->operands[0], change.ns };
     int code;
 
+    ask_split_service(a, &w.service, &w.ns);
     if (waits && !w.service)
         return cli_fail(CLI_USAGE, NULL, "rollout status: --wait needs a service");
     if (waits)
@@ -590,6 +597,7 @@ static const struct command status_command = {
     .name = "rollout status",
     .summary = "show its progress, and the reason for each decision",
     .help = "Show a rollout, with the reason for each decision. Without a service, list all.",
+    .example = "gossamer rollout status web",
     .operands = { "[SERVICE[.NS]]", 0, 1 },
     CLI_OPTIONS(status_options),
     .run = show_status,
@@ -602,16 +610,17 @@ static const struct cli_option order_options[] = { CHANGE_OPTIONS(change) };
 static int
 send_order(struct invocation *in)
 {
-    const char *order = strchr(in->command->name, ' ') + 1;
+    const char *order = strchr(in->command->name, ' ') + 1, *service = in->operands[0];
     struct gs_arena *arena = &in->ask.arena;
     GS_BUF_LOCAL(body, ADMIN_BODY_MAX);
 
     change.ask = &in->ask;
     change.decision =
         gs_arena_printf(arena, "%s%s", order, strcmp(order, "abort") == 0 ? "ed" : "d");
+    ask_split_service(&in->ask, &service, &change.ns);
     struct json_out j = { &body };
     json_obj(&j);
-    json_kstr(&j, "service", in->operands[0]);
+    json_kstr(&j, "service", service);
     json_kstr_optional(&j, "namespace", change.ns);
     json_obj_end(&j);
     return change_request(&change, "POST", gs_arena_printf(arena, "/api/v1/rollouts/%s", order),
@@ -622,6 +631,7 @@ send_order(struct invocation *in)
     (&(const struct command){ .name = "rollout " word,                                             \
                               .summary = text,                                                     \
                               .help = "For the rollout of a service: " text ".",                   \
+                              .example = "gossamer rollout " word " web",                          \
                               .operands = { "SERVICE[.NS]", 1, 1 },                                \
                               CLI_OPTIONS(order_options),                                          \
                               .run = send_order })

@@ -20,10 +20,10 @@ static const struct {
     double scale; /* multiplies the value in the table, but not in JSON */
     int decimals;
 } metrics[METRICS] = {
-    { "success_rate", "success", " %", 100, 2 },
-    { "p50_ms", "latency p50", " ms", 1, 1 },
-    { "p95_ms", "latency p95", " ms", 1, 1 },
-    { "first_token_p50_ms", "first token p50", " ms", 1, 1 },
+    { "success_rate", "success", " points", 100, 2 },
+    { "p50_ms", "latency p50", "ms", 1, 1 },
+    { "p95_ms", "latency p95", "ms", 1, 1 },
+    { "first_token_p50_ms", "first token p50", "ms", 1, 1 },
     { "input_tokens", "input tokens per request", "", 1, 1 },
     { "output_tokens", "output tokens per request", "", 1, 1 },
     { "cost", "cost per 1,000 requests", "", 1000, 3 },
@@ -334,6 +334,10 @@ value_text(struct gs_arena *a, const struct comparison *c, size_t version, enum 
     mark = compare_is_estimate(c, version, m) ? "~" : "";
     if (m == METRIC_COST)
         return gs_arena_printf(a, "%s%s", mark, list_money_text(a, value * metrics[m].scale));
+    if (m == METRIC_SUCCESS)
+        return list_share_text(a, value);
+    if (strcmp(metrics[m].unit, "ms") == 0)
+        return list_ms_text(a, value);
     return gs_arena_printf(a, "%s%.*f%s", mark, metrics[m].decimals, value * metrics[m].scale,
                            metrics[m].unit);
 }
@@ -344,8 +348,7 @@ interval_text(struct gs_arena *a, struct interval i, enum metric m)
     if (!i.is_known)
         return NULL;
     return gs_arena_printf(a, "%+.*f to %+.*f%s", metrics[m].decimals, i.low * metrics[m].scale,
-                           metrics[m].decimals, i.high * metrics[m].scale,
-                           m == METRIC_SUCCESS ? " points" : metrics[m].unit);
+                           metrics[m].decimals, i.high * metrics[m].scale, metrics[m].unit);
 }
 
 /* For a model, the latency is the time until its last token. The table then also has the time to
@@ -416,7 +419,7 @@ static struct asking given = { .period.since = "1h" };
 
 static const struct cli_option options[] = {
     LIST_PERIOD_OPTIONS(given.period),
-    { 'n', "namespace", CLI_TEXT, &given.ns, "NS", "namespace" },
+    CLI_NAMESPACE_OPTIONS(given.ns, "only this namespace"),
 };
 
 static int
@@ -449,6 +452,7 @@ const struct command cmd_compare = {
             "from the baseline has a 95 % interval and a verdict. Calls to models count for the\n"
             "version that made them. The score is the mean of the response header or trailer\n"
             "x-gossamer-score. With several services, each one is a version.",
+    .example = "gossamer compare triage --since 1h",
     .operands = { "SERVICE[.NS]...", 1, SERVICES_COMPARED_MAX },
     CLI_OPTIONS(options),
     .run = run,

@@ -36,6 +36,10 @@
  * answers. A false alarm costs little: the step waits until the next scores arrive. */
 #define SCORES_EXPECTED_MIN 3
 
+#define IN_DOUBT                                                                                   \
+    "that may be chance, so it needs more data; to decide now, use gossamer rollout promote or "   \
+    "abort"
+
 enum span { WHOLE, STEP, RECENT, BRAKED, SPANS };
 static const struct {
     double alpha; /* multiplies the test's alpha */
@@ -346,7 +350,7 @@ are_scores_in_doubt(const struct judge_input *in, struct verdict *v)
     if (score_evidence(in, WHOLE) < SCORES_DOUBT)
         return false;
     describe_scores(in, WHOLE, v);
-    add_reason(v, "that needs more data, or an operator's decision", GS_SLICE(""));
+    add_reason(v, IN_DOUBT, GS_SLICE(""));
     return true;
 }
 
@@ -431,7 +435,7 @@ is_cost_in_doubt(const struct judge_input *in, struct verdict *v)
         (void)snprintf(v->reason, sizeof(v->reason), "%s", reasons[verdict]);
     } else if (verdict > COSTS_WITHIN) {
         describe_cost(in, v);
-        add_reason(v, "that needs more data, or an operator's decision", GS_SLICE(""));
+        add_reason(v, IN_DOUBT, GS_SLICE(""));
     }
     return verdict != COSTS_WITHIN;
 }
@@ -474,7 +478,7 @@ is_in_doubt(const struct judge_input *in, enum judge_count which, const char *wh
     if (interval_of_shares(stable, rate_of(in, STEP, ROLLOUT_CANARY, which)).low < DOUBT_MIN)
         return false;
     describe(in, STEP, which, what, v);
-    add_reason(v, "that needs more data, or an operator's decision", GS_SLICE(""));
+    add_reason(v, IN_DOUBT, GS_SLICE(""));
     return true;
 }
 
@@ -510,7 +514,8 @@ must_wait(const struct judge_input *in, struct verdict *v)
     char time[32];
 
     if (in->is_paused)
-        (void)snprintf(v->reason, sizeof(v->reason), "it is paused, but can still be rolled back");
+        (void)snprintf(v->reason, sizeof(v->reason),
+                       "it is paused until gossamer rollout resume, but can still be rolled back");
     else if (is_canary || (in->health[ROLLOUT_STABLE] != VERSION_HEALTHY))
         (void)snprintf(v->reason, sizeof(v->reason), "%.*s has no healthy instance",
                        GS_SLICE_FMT(in->versions[is_canary]));
@@ -520,9 +525,10 @@ must_wait(const struct judge_input *in, struct verdict *v)
                        "ready; if several templates are intended, use gossamer rollout promote",
                        GS_SLICE_FMT(in->versions[ROLLOUT_CANARY]));
     else if (2 * in->answers <= in->members)
-        (void)snprintf(v->reason, sizeof(v->reason),
-                       "only %u of %u nodes have sent their counts, and a step needs most of them",
-                       in->answers, in->members);
+        (void)snprintf(
+            v->reason, sizeof(v->reason),
+            "only %u of %u nodes respond, and the next step needs more than half of them",
+            in->answers, in->members);
     else if (finished < JUDGE_REQUESTS_MIN && is_still_braked(in))
         describe_brake(in, v);
     else if (finished < JUDGE_REQUESTS_MIN || stable == 0)
@@ -533,7 +539,8 @@ must_wait(const struct judge_input *in, struct verdict *v)
                        finished < JUDGE_REQUESTS_MIN ? finished : stable,
                        finished < JUDGE_REQUESTS_MIN ? JUDGE_REQUESTS_MIN : 1);
     else if (in->age_ms < in->step_ms)
-        (void)snprintf(v->reason, sizeof(v->reason), "this step lasts for another %s",
+        (void)snprintf(v->reason, sizeof(v->reason),
+                       "this step lasts for another %s, to give problems time to show",
                        scalar_duration_text((in->step_ms - in->age_ms + 999) / 1000 * 1000, time));
     else if (is_in_doubt(in, JUDGE_FAILED, "failed", v) ||
              is_in_doubt(in, JUDGE_OPEN, "are still open", v) || lacks_scores(in, v) ||

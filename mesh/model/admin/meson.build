@@ -32,6 +32,7 @@ model_admin_lib = static_library('model_admin', files(
     'split.c',
     'split_applied.c',
     'split_rules.c',
+    'split_weights.c',
     'versions.c',
 ),
     implicit_include_directories: false,

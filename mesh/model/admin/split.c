@@ -901,3 +901,28 @@ model_split_change(const struct model *m, struct gs_slice host, struct gs_slice 
         split_rules_warn(&plan, problems);
     return e;
 }
+
+bool
+split_find_route(const struct model *m, struct gs_slice service, struct gs_slice ns,
+                 struct gs_arena *arena, struct split_route *out)
+{
+    struct splitting s = { .m = m, .arena = arena };
+    const struct analyze_object *owner;
+    const struct policy_object *route;
+    struct model_object stored;
+
+    s.host = gs_arena_copy(arena, host_canonical(service, ns, s.host_text));
+    *out = (struct split_route){ s.host };
+    analyze_init(&s.stored, m);
+    analyze_add_stored(&s.stored);
+    route = analyze_find_http_route(&s.stored, s.host);
+    if (!route && (owner = find_owner(&s, FOR_REQUESTS) ?: find_owner(&s, FOR_CONNECTIONS)))
+        route = owner->o;
+    if (route && model_find_object(m, route->kind, route->ns, route->name, &stored)) {
+        out->own = own_version(m, route);
+        out->override = stored.overridden ? stored.overridden_by : GS_SLICE_NONE;
+        out->weights = split_weights_of(m, out, stored.active ?: route, NULL, arena);
+    }
+    analyze_fini(&s.stored);
+    return out->own || catalog_host(&m->catalog, s.host, GS_SLICE_NONE).count > 0;
+}

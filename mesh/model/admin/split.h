@@ -35,6 +35,36 @@ gs_err split_plan(const struct model *m, struct gs_slice host, struct gs_slice n
 /* Returns why the route cannot have a WeightOverride, or NULL if it can. */
 const char *split_why_no_override(const struct policy_object *route);
 
+struct split_weights {
+    struct split_share {
+        struct gs_slice name; /* of a subset or a backend, as `split` takes it */
+        bool is_host;         /* the name is only a host, to which `split` cannot give a weight */
+        uint32_t weight;
+    } * items;
+    size_t count;
+};
+
+struct split_route { /* borrows from the model */
+    struct gs_slice host;
+    const struct policy_object *own; /* without its override; NULL if the service has no route */
+    struct gs_slice override;        /* the name of the WeightOverride that applies, or empty */
+    struct split_weights weights;    /* those in effect */
+};
+
+/* Finds the route that a split of the service would change. Returns false if there is neither a
+ * route nor such a service. */
+bool split_find_route(const struct model *m, struct gs_slice service, struct gs_slice ns,
+                      struct gs_arena *arena, struct split_route *out);
+
+/* ---- split_weights.c ---- */
+
+/* Returns the weights that a version of the route r has with an override. Both may be NULL. */
+struct split_weights split_weights_of(const struct model *m, const struct split_route *r,
+                                      const struct policy_object *route,
+                                      const struct policy_object *override, struct gs_arena *a);
+/* Does each version get the same share of the requests? */
+bool split_weights_are_alike(struct split_weights x, struct split_weights y);
+
 /* ---- split_applied.c ---- */
 
 /* Returns the value of SPLIT_APPLIED_RULES for a route that `split` turns from `applied` into
