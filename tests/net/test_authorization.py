@@ -167,6 +167,21 @@ def test_a_suggestion_and_its_preview(mesh):
     b.cli("authz", "suggest", "tolos", code=1)
 
 
+def test_a_suggestion_names_no_machine_and_closes_new_services(mesh):
+    def unnamed(name):
+        return {**service(name, v1=mesh.app(name)), "identity": {"uid": os.getuid() + 1}}
+
+    a = mesh.node([unnamed("tools")], **MESH)
+    assert a.ask().status == 200
+    policy = a.cli("authz", "suggest")[0]
+    rules = re.sub(r"#.*", "", policy)
+    assert '"example.org/node/*"' in rules and f"node/{a.name}" not in rules and policy.endswith("spec: {}\n")
+    a.cli("apply", "-f", "-", stdin=policy.replace('dry-run: "true"', 'dry-run: "false"'))
+    b = mesh.node([unnamed("new")], **MESH)
+    mesh.wait_endpoints("tools", a.states("tools"))
+    assert (b.ask().status, b.ask(host="new").status) == (200, 403)
+
+
 def test_a_suggestion_names_the_commands_that_have_run_for_longer(mesh):
     """The node is restarted without its history, so only `old` has started before the records begin."""
 

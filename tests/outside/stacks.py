@@ -259,6 +259,7 @@ def allow_least_privilege(site):
             for principal in source["source"]["principals"]
         }
         for policy in yaml.safe_load_all(suggestion)
+        if policy["spec"]  # not the default deny
     }
     report(
         "authz suggest allows exactly the callers of each service",

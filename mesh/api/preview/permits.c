@@ -19,7 +19,6 @@ static const char *const excesses[] = {
 
 struct rule {             /* for one caller */
     struct gs_slice text; /* the YAML of `to` and `when` */
-    bool is_address;
     struct gs_slice caller;
     enum shape shape;
 };
@@ -43,7 +42,7 @@ static int
 compare_rules(const void *x, const void *y)
 {
     const struct rule *a = x, *b = y;
-    int order = gs_slice_cmp(a->text, b->text) ?: GS_CMP(a->is_address, b->is_address);
+    int order = gs_slice_cmp(a->text, b->text);
 
     return order ?: gs_slice_cmp(a->caller, b->caller);
 }
@@ -125,8 +124,8 @@ permits_put_rules(struct permits *permits, struct gs_buf *yaml)
             continue;
         gs_buf_clear(&text);
         put_conditions(&text, &all[i], end - i);
-        *GS_VEC_PUSH(&rules) = (struct rule){ gs_arena_copy(&a, gs_buf_slice(&text)),
-                                              all[i].is_address, all[i].caller, all[i].shape };
+        *GS_VEC_PUSH(&rules) =
+            (struct rule){ gs_arena_copy(&a, gs_buf_slice(&text)), all[i].caller, all[i].shape };
     }
     GS_VEC_SORT(&rules, compare_rules);
     (void)gs_buf_put_str(yaml, rules.count > 0 ? "  rules:\n" : "");
@@ -134,11 +133,10 @@ permits_put_rules(struct permits *permits, struct gs_buf *yaml)
         bool is_first = r == rules.items || !gs_slice_eq(r->text, r[-1].text);
 
         if (is_first)
-            (void)gs_buf_printf(yaml, "  # More than was seen: %s.\n  - from:\n",
-                                excesses[r->shape]);
-        if (is_first || r->is_address != r[-1].is_address)
-            (void)gs_buf_printf(yaml, "    - source:\n        %s:\n",
-                                r->is_address ? "ipBlocks" : "principals");
+            (void)gs_buf_printf(
+                yaml,
+                "  # More than was seen: %s.\n  - from:\n    - source:\n        principals:\n",
+                excesses[r->shape]);
         (void)gs_buf_printf(yaml, "        - \"%.*s\"\n", GS_SLICE_FMT(r->caller));
         if (r + 1 == rules.items + rules.count || !gs_slice_eq(r->text, r[1].text))
             (void)gs_buf_put_slice(yaml, r->text);

@@ -18,8 +18,7 @@ enum shape {                /* of a rule */
 
 struct permit {
     uint16_t port;
-    bool is_address; /* `caller` is one, and not a principal */
-    struct gs_slice caller;
+    struct gs_slice caller; /* a principal */
     enum shape shape;
     struct gs_slice value;
 };

@@ -1,5 +1,6 @@
 /* suggest.c - writes the least policy that allows the calls that were seen: one AuthorizationPolicy
- * for each service, as a dry run. Start reading at on_gathered().
+ * for each service and a default deny for each namespace, as dry runs. Start reading at
+ * on_gathered().
  *
  *     GET /api/v1/authz/suggest[?service=&namespace=&since=]
  *         {"suggestion": YAML, "notes": [TEXT], "objects": N, "since", "missing"}
@@ -67,6 +68,7 @@ struct suggestion {
     uint64_t steps;                      /* for the current service */
     struct names closed;                 /* the services that get a policy without a call */
     struct names unfinished;             /* the services that have missed a deadline */
+    struct gs_map open_namespaces;       /* those with a service that is left open */
     struct gs_map callers;               /* those in the next two lists, by their names */
     struct names old_callers, undated_callers;
     struct gs_map listeners; /* those in the next list, by their names */
@@ -196,16 +198,32 @@ is_admitted_everywhere(struct suggestion *s, struct seen_call c, enum predict_pa
     return true;
 }
 
+/* Returns the length of "spiffe://DOMAIN/node/" if the caller is an unnamed process, or else 0. */
+static size_t
+node_prefix(const struct seen_call *c)
+{
+    struct gs_slice caller = c->texts[SEEN_CALLER];
+    struct gs_slice prefix = gs_slice_head(caller, (size_t)(gs_slice_rfind(caller, '/') + 1));
+
+    return gs_slice_ends(prefix, GS_SLICE("/node/")) && !gs_slice_contains(caller, "/sa/")
+               ? prefix.len
+               : 0;
+}
+
 /* ALLOW policies add up, so a new rule could open what the present ones keep closed, such as other
  * paths. So this adds the permit only if those policies admit every call that it stands for. */
 static bool
 add_permit(struct suggestion *s, const struct seen_call *c, enum shape shape, struct gs_slice value)
 {
-    bool is_address = !seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED);
     enum predict_path path = shape == SHAPE_START ? PREDICT_START_PATH : PREDICT_ANY_PATH;
     struct seen_call widest = *c;
     struct endpoints_key service;
 
+    /* Machines get replaced, so a rule names all nodes. No node has the name "*", so the present
+     * policies admit this caller only if they admit all. */
+    if (node_prefix(c) > 0)
+        widest.texts[SEEN_CALLER] = GS_ARENA_SLICE(&s->predictor.arena, "%.*s*",
+                                                   (int)node_prefix(c), c->texts[SEEN_CALLER].ptr);
     if (shape == SHAPE_ALL || shape == SHAPE_METHODS || shape == SHAPE_START)
         widest.texts[SEEN_BODY] = GS_SLICE(SEEN_MCP_UNREAD);
     if (shape == SHAPE_SESSION)
@@ -220,8 +238,10 @@ add_permit(struct suggestion *s, const struct seen_call *c, enum shape shape, st
         return false;
     }
     *GS_VEC_PUSH(&s->permits) =
-        (struct permit){ service.port, is_address,
-                         is_address ? c->texts[SEEN_CALLER] : seen_principal(c), shape, value };
+        (struct permit){ service.port,
+                         node_prefix(c) > 0 ? gs_arena_copy(&s->arena, seen_principal(&widest))
+                                            : seen_principal(c),
+                         shape, value };
     return true;
 }
 
@@ -325,7 +345,6 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
     struct gs_slice caller = c->texts[SEEN_CALLER];
     bool is_plaintext = seen_is(c, SEEN_SOURCE, SEEN_FROM_PLAINTEXT);
     size_t permits = s->permits.count;
-    struct gs_addr ip;
     GS_ARENA_LOCAL(a, 512);
 
     s->is_restricted_elsewhere = false;
@@ -335,10 +354,11 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
         note_call(s, "Past the mesh, where no policy applies: the connections of", c, "");
     else if (predict_is_denied(&s->predictor, c, PREDICT_ANY_PATH))
         return;
-    else if (is_plaintext ? !gs_addr_parse_ip(&ip, caller)
-                          : !seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED) ||
-                                !gs_slice_starts(caller, GS_SLICE("spiffe://")) ||
-                                !is_literal(seen_principal(c)))
+    else if (is_plaintext)
+        note_call(s, "Not allowed, because only an address could name the caller: the calls of", c,
+                  ". Bring it into the mesh, or add a rule with ipBlocks for its network");
+    else if (!seen_is(c, SEEN_SOURCE, SEEN_FROM_VERIFIED) ||
+             !gs_slice_starts(caller, GS_SLICE("spiffe://")) || !is_literal(seen_principal(c)))
         note_call(s, "Not allowed, because no rule could name the caller: the calls of", c, "");
     else if (!add_permits(s, to, c))
         note_call(s,
@@ -347,10 +367,11 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
                         "with a selector: the calls of"
                       : "Left to the present ALLOW policies, which are narrower: some calls of",
                   c, "");
-    else if (is_plaintext)
-        note_call(s, "Allowed by its address, because it has no principal: the calls of", c, "");
-    else if (gs_slice_contains(caller, "/node/") && !gs_slice_contains(caller, "/sa/"))
-        note_call(s, "Allowed for every unnamed process on that node: the calls of", c, "");
+    else if (node_prefix(c) > 0)
+        note_call(
+            s,
+            "Allowed for every unnamed process on every node, also on invited ones: the calls of",
+            c, ". To narrow that, run the caller with gossamer exec --as NAME");
     if (s->permits.count == permits)
         return;
     caller = gs_slice_str(seen_calls_caller(s->seen, c, &a));
@@ -363,14 +384,13 @@ add_call(struct suggestion *s, const struct callee *to, const struct seen_call *
 /* If the dry run replaced an enforced policy, such as an earlier suggestion, the service would be
  * open to all again. So it gets another name. */
 static const char *
-choose_name(struct suggestion *s, const struct callee *to)
+choose_name(struct suggestion *s, struct gs_slice ns, const char *first)
 {
-    const char *first = gs_arena_printf(&s->arena, "allow-%.*s", GS_SLICE_FMT(to->name));
     const char *name = first;
     struct model_object o;
 
     for (unsigned i = 2;
-         model_find_object(s->node->model, POLICY_AUTHORIZATION, to->ns, gs_slice_str(name), &o) &&
+         model_find_object(s->node->model, POLICY_AUTHORIZATION, ns, gs_slice_str(name), &o) &&
          !effect_is_dry_run(&o);
          i++)
         name = gs_arena_printf(&s->arena, "%s.%u", first, i);
@@ -378,7 +398,7 @@ choose_name(struct suggestion *s, const struct callee *to)
         note(s,
              "%.*s/%s is enforced, so its successor is called %s. Delete the old one after you "
              "have enforced that.",
-             GS_SLICE_FMT(to->ns), first, name);
+             GS_SLICE_FMT(ns), first, name);
     return name;
 }
 
@@ -425,6 +445,44 @@ find_permits(struct suggestion *s, const struct callee *to)
 }
 
 static void
+put_head(struct suggestion *s, const char *comment, struct gs_slice ns, const char *name)
+{
+    (void)gs_buf_printf(&s->yaml,
+                        "---\n%sapiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n"
+                        "metadata:\n  name: \"%s\"\n  namespace: \"%.*s\"\n"
+                        "  annotations:\n    istio.io/dry-run: \"true\"\n",
+                        comment, choose_name(s, ns, name), GS_SLICE_FMT(ns));
+    s->objects++;
+}
+
+/* A default deny closes all that has no policy yet, such as tomorrow's new service. It would also
+ * close the services that are left open, so their namespaces get none. Neither does the root
+ * namespace if it would close others. */
+static void
+put_default_denies(struct suggestion *s)
+{
+    struct gs_slice root_ns = gs_slice_str(s->node->config->root_namespace);
+    bool is_complete = s->seen->missing.count + s->seen->left_out + s->seen->unlisted == 0;
+
+    for (size_t i = 0; i < s->callees.count && s->seen->query.service.len == 0; i++) {
+        struct gs_slice ns = s->callees.items[i]->ns;
+
+        if (i > 0 && gs_slice_eq(ns, s->callees.items[i - 1]->ns))
+            continue;
+        if (!is_complete || gs_map_find(&s->open_namespaces, ns) || gs_slice_eq(ns, root_ns)) {
+            note(s, "No default deny for the namespace %.*s, because it would close %s.",
+                 GS_SLICE_FMT(ns),
+                 gs_slice_eq(ns, root_ns) ? "all namespaces" : "what is left open, or missing");
+            continue;
+        }
+        put_head(s,
+                 "# The default deny: it closes all else in this namespace, also new services.\n",
+                 ns, "default-deny");
+        (void)gs_buf_put_str(&s->yaml, "spec: {}\n");
+    }
+}
+
+static void
 suggest_for(struct suggestion *s, const struct callee *to)
 {
     bool is_pods = gs_slice_eq(to->name, GS_SLICE(POD_SERVICE)) && to->calls.count > 0 &&
@@ -438,22 +496,20 @@ suggest_for(struct suggestion *s, const struct callee *to)
                        "their labels."
                      : "Left open: %.*s/%.*s, whose name cannot be the target of a policy.",
              GS_SLICE_FMT(to->ns), GS_SLICE_FMT(to->name));
+        (void)gs_map_put(&s->open_namespaces, to->ns, s);
         return;
     }
     if (gs_clock_ns() > s->until_ns || !find_permits(s, to)) {
         *GS_VEC_PUSH(&s->unfinished) = service_text(s, to->ns, to->name);
+        (void)gs_map_put(&s->open_namespaces, to->ns, s);
         return;
     }
+    put_head(s, s->permits.count == 0 ? "# This policy has no rules, so it allows no call.\n" : "",
+             to->ns, gs_arena_printf(&s->arena, "allow-%.*s", GS_SLICE_FMT(to->name)));
     (void)gs_buf_printf(
-        &s->yaml,
-        "---\n%sapiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n"
-        "metadata:\n  name: \"%s\"\n  namespace: \"%.*s\"\n"
-        "  annotations:\n    istio.io/dry-run: \"true\"\n"
-        "spec:\n  targetRefs:\n  - { group: \"\", kind: Service, name: \"%.*s\" }\n",
-        s->permits.count == 0 ? "# This policy has no rules, so it allows no call.\n" : "",
-        choose_name(s, to), GS_SLICE_FMT(to->ns), GS_SLICE_FMT(to->name));
+        &s->yaml, "spec:\n  targetRefs:\n  - { group: \"\", kind: Service, name: \"%.*s\" }\n",
+        GS_SLICE_FMT(to->name));
     permits_put_rules(&s->permits, &s->yaml);
-    s->objects++;
 }
 
 /* The result has its own copy of the name, because the snapshot may change between two turns. */
@@ -485,6 +541,8 @@ add_uncalled(struct suggestion *s, struct gs_slice ns, struct gs_slice name, str
     *GS_VEC_PUSH(list) = service_text(s, ns, name);
     if (list == &s->closed)
         *GS_VEC_PUSH(&s->callees) = to;
+    else
+        (void)gs_map_put(&s->open_namespaces, to->ns, s);
 }
 
 static bool
@@ -682,6 +740,7 @@ finish(struct suggestion *s)
 {
     struct json_out *j;
 
+    put_default_denies(s);
     GS_VEC_EACH_POINTER(const struct seen_account, a, &s->seen->accounts)
         check_age(s, a->name);
     note_names(s, "Left open, because their calls and policies took too long to test",
@@ -712,6 +771,7 @@ finish(struct suggestion *s)
     seen_calls_free(s->seen);
     gs_free(s->callees.items);
     gs_map_fini(&s->by_name);
+    gs_map_fini(&s->open_namespaces);
     gs_map_fini(&s->callers);
     gs_map_fini(&s->listeners);
     gs_free(s->permits.items);
@@ -779,6 +839,7 @@ api_authz_suggest(struct node *n, struct admin_call *c, const struct admin_reque
     s->node = n;
     s->call = c;
     gs_map_init(&s->by_name, gs_rng_next(&n->loop->rng));
+    gs_map_init(&s->open_namespaces, gs_rng_next(&n->loop->rng));
     gs_map_init(&s->callers, gs_rng_next(&n->loop->rng));
     gs_map_init(&s->listeners, gs_rng_next(&n->loop->rng));
     gs_buf_init(&s->yaml, YAML_BYTES_MAX);

@@ -468,7 +468,7 @@ strict_names_plaintext_clients(struct mesh *m)
     expect(m, get_as(m, ANN) == 200);
     expect(m, preview_says(m, STRICT, "1 call of a client at 10.0.0.2 without mutual TLS"));
     (void)operator_get(&m->nodes[0], "/api/v1/authz/suggest");
-    expect(m, says("Allowed by its address") && says("ipBlocks"));
+    expect(m, says("only an address could name the caller") && !says("ipBlocks:"));
 }
 
 /* ---- suggestions ---- */
