@@ -29,7 +29,7 @@ services:
     build: { context: ../.., dockerfile: Containerfile }
     command: run -c /etc/gossamer/gossamer.yaml
     volumes:
-    - ./gossamer.yaml:/etc/gossamer/gossamer.yaml:ro
+    - .:/etc/gossamer:ro    # the folder, because an editor replaces a file, and its mount would keep the old one
     - state:/var/lib/gossamer
     - socket:/run/gossamer
     sysctls: { net.ipv4.ip_unprivileged_port_start: 0 }    # for port 80; Docker sets this by itself
@@ -45,11 +45,16 @@ services:
       shipping: { aliases: [llm] }
       tools:
       model:
+      # Compose recreates a container whose networks change, which cuts its calls. So new services take these.
+      spare-1: { aliases: [llm] }
+      spare-2: { aliases: [llm] }
+      spare-3: { aliases: [llm] }
+      spare-4: { aliases: [llm] }
 
   policy:    # applies policy.yaml, and exits
     <<: *gossamer
-    command: apply -f /policy.yaml
-    volumes: [./policy.yaml:/policy.yaml:ro, socket:/run/gossamer]
+    command: apply -f /etc/gossamer/policy.yaml
+    volumes: [".:/etc/gossamer:ro", socket:/run/gossamer]
     network_mode: none
     restart: on-failure:5
     depends_on:
@@ -83,6 +88,10 @@ networks:
   shipping: { internal: true }
   tools: { internal: true }
   model: { internal: true }
+  spare-1: { internal: true }
+  spare-2: { internal: true }
+  spare-3: { internal: true }
+  spare-4: { internal: true }
 
 volumes:
   state:

@@ -11,7 +11,8 @@ services:
 - name: triage
   instances: [{ address: triage:8080, health: { http: /healthz, interval: 1s, fall: 2 } }]
 - name: billing
-  instances: [{ address: billing:8080, health: { http: /healthz, interval: 1s, fall: 2 } }]
+  instances:
+  - { address: billing:8080, labels: { version: v1 }, health: { http: /healthz, interval: 1s, fall: 2 } }
 - name: shipping
   instances: [{ address: shipping:8080, health: { http: /healthz, interval: 1s, fall: 2 } }]
 - name: tools

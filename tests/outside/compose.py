@@ -25,6 +25,8 @@ from lib.wait import BIN, ROOT, wait_for
 
 COMPOSE = "docker-compose=5.5.1"
 EXAMPLE, WORK = ROOT / "examples/compose", counterparts.FOLDER / "compose"
+PROJECT = WORK / "project"  # a copy of the example, which the checks edit
+PAGE = ROOT / "docs/install/docker.md"
 ENGINE = counterparts.HERE / "engine"
 PODMAN = [
     "podman",
@@ -141,7 +143,7 @@ class Project:
         self.compose("--profile", "customer", "down", "--volumes", "--timeout", "0")
 
     def compose(self, *args, **kw):
-        return run(*self.program, *args, cwd=EXAMPLE, stdin=subprocess.DEVNULL, **kw)
+        return run(*self.program, *args, cwd=PROJECT, stdin=subprocess.DEVNULL, **kw)
 
     def gossamer(self, *args):
         return self.compose("exec", "-T", "gossamer", "gossamer", *args)
@@ -274,18 +276,11 @@ def only_triage_calls_the_specialists(p):
     ok("the alias llm works without http_proxy, and only agents can call it")
 
 
-def scaling_fails_no_request(p):
-    p.compose(
-        "run",
-        "--detach",
-        "--use-aliases",
-        "--name",
-        "shop-load",
-        "customer",
-        "Explain the invoice of order 7.",
-        "--times",
-        "9999",
-    )
+@contextlib.contextmanager
+def under_load(p):
+    """Yields a function that waits for further answers, and returns all so far. None may be a failure."""
+    question = ["Explain the invoice of order 7.", "--times", "9999"]
+    p.compose("run", "--detach", "--use-aliases", "--name", "shop-load", "customer", *question)
 
     def answers():
         return run(*p.engine, "logs", "shop-load").splitlines()
@@ -293,20 +288,89 @@ def scaling_fails_no_request(p):
     def wait_more(count):
         wanted = len(answers()) + count
         wait_for("more answers", lambda: len(answers()) >= wanted, pause_s=1)
+        return answers()
 
     wait_more(3)
-    p.scale(3)
-    wait_more(20)
-    p.scale(1)
-    wait_more(10)
+    yield wait_more
+    said = wait_more(3)
     assert run(*p.engine, "inspect", "--format={{.State.Running}}", "shop-load").strip() == "true"
-    said = answers()
     run(*p.engine, "kill", "shop-load")
+    run(*p.engine, "rm", "shop-load")
     assert not (failed := [line for line in said if not line.startswith("completed: ")]), failed
+
+
+def scaling_fails_no_request(p):
+    with under_load(p) as wait_more:
+        p.scale(3)
+        wait_more(20)
+        p.scale(1)
+        said = wait_more(10)
     assert p.compose("logs", "gossamer").count("/healthz: status 503") >= 2
     ok(
         f"billing was scaled from 1 to 3 and back: 0 of {len(said)} questions failed, and the two that ended failed their health check first"
     )
+
+
+def edit(name, old, new):
+    """Replaces the file, as editors and git do."""
+    text = (PROJECT / name).read_text()
+    assert text.count(old) == 1, old
+    (PROJECT / "edited").write_text(text.replace(old, new))
+    (PROJECT / "edited").replace(PROJECT / name)
+
+
+def from_page(beginning):
+    (line,) = [line.strip() for line in PAGE.read_text().splitlines() if line.strip().startswith(beginning)]
+    return line
+
+
+def add_container(p, name):
+    edit("compose.yaml", "\n  customer:    #", f"  {from_page(name + ': ')}\n\n  customer:    #")
+    p.up()
+
+
+def a_service_a_canary_and_a_key_are_added_under_load(p):
+    def started():
+        return run(*p.engine, "inspect", "--format={{.State.StartedAt}}", "shop-gossamer-1")
+
+    before = started()
+    with under_load(p) as wait_more:
+        edit(
+            "gossamer.yaml",
+            "- name: tools",
+            "- { name: returns, instances: [{ address: returns:8080 }] }\n- name: tools",
+        )
+        p.gossamer("reload")
+        add_container(p, "returns")
+        p.wait_healthy("returns", 1)
+        assert p.get("triage", "http://returns/healthz") == p.get("returns", "http://triage/healthz") == "200"
+        assert p.get("returns", "http://llm/models") == "403"
+        edit("policy.yaml", '"*/sa/shipping"', '"*/sa/shipping", "*/sa/returns"')
+        p.compose("run", "--rm", "-T", "policy")
+        assert p.get("returns", "http://llm/models") == "501"
+
+        p.gossamer("split", "billing", "v1=100")
+        edit("gossamer.yaml", "- name: shipping", f"  {from_page('- { address: billing-v2')}\n- name: shipping")
+        p.gossamer("reload")
+        add_container(p, "billing-v2")
+        p.wait_healthy("billing", 2)
+        p.gossamer("split", "billing", "v1=50", "v2=50")
+        wait_more(10)
+        assert re.search(r"\bv2\b", p.gossamer("compare", "billing"))
+
+        # The scripted model stands in for the provider.
+        command = from_page('echo "Authorization').replace("sudo ", "")
+        run("sh", "-c", command, cwd=PROJECT, env={**os.environ, "OPENAI_API_KEY": "sk-test"})
+        target = from_page("- { name: llm").replace("https://api.openai.com", "http://model:8080")
+        edit("gossamer.yaml", "- { name: llm, targets: [http://model:8080/v1] }", target)
+        p.gossamer("reload")
+        assert "keys=external" in p.compose("logs", "gossamer")
+        said = wait_more(3)
+    assert started() == before
+    ok(f"a service, a policy, a canary and a key were added as on the page: 0 of {len(said)} questions failed")
+    p.gossamer("split", "billing", "v1=100")
+    p.compose("rm", "--stop", "--force", "returns", "billing-v2")
+    shutil.copy(EXAMPLE / "compose.yaml", PROJECT)
 
 
 def it_survives_restarts(p):
@@ -415,6 +479,8 @@ def another_machine_joins(p):
 
 def test(kind):
     with contextlib.ExitStack() as stack:
+        shutil.rmtree(PROJECT, ignore_errors=True)
+        shutil.copytree(EXAMPLE, PROJECT)
         p = kind(stack)
         stack.callback(p.down)
         import_gossamer(p.engine)
@@ -423,6 +489,7 @@ def test(kind):
                 it_starts,
                 only_triage_calls_the_specialists,
                 scaling_fails_no_request,
+                a_service_a_canary_and_a_key_are_added_under_load,
                 it_survives_restarts,
                 a_budget_stops_one_container,
                 another_machine_joins,
