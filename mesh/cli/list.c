@@ -56,7 +56,8 @@ list_service_text(struct gs_arena *arena, const char *name, const char *ns)
     }
     if (!name || !ns || !ns[0] || strcmp(ns, "default") == 0)
         return name;
-    return gs_arena_printf(arena, "%s.%s", name, ns);
+    return strchr(name, '.') ? gs_arena_printf(arena, "%s/%s", ns, name)
+                             : gs_arena_printf(arena, "%s.%s", name, ns);
 }
 
 /* rate() in the dashboard's format.js has the same rule. */

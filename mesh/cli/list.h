@@ -76,8 +76,8 @@ void list_print(const struct list_column *columns, size_t count, struct tree *co
 const char *list_money_text(struct gs_arena *arena, double amount);
 void list_use_currency(const struct tree *root);
 /* Formats a service as commands take it: "web" in the namespace "default", and otherwise
- * "web.shop". If ns is NULL, the name may be "shop/web". Other names, such as "node/a1", stay as
- * they are. */
+ * "web.shop". A domain becomes "shop/api.example.com". If ns is NULL, the name may be "shop/web".
+ * Other names, such as "node/a1", stay as they are. */
 const char *list_service_text(struct gs_arena *arena, const char *name, const char *ns);
 /* 0.998 is "99.80%". Only exactly 0 and 1 are shown as "0.00%" and "100.00%". */
 const char *list_share_text(struct gs_arena *arena, double share);

@@ -160,7 +160,7 @@ def test_each_run_has_a_budget_and_calls_without_one_pass(mesh):
 
     assert [r.status for r in (ask("a"), ask("b"), *(ask() for _ in range(6)))] == [200] * 8
     assert "100 tokens a week, per run " + "a" * 32 in ask("a").body.decode()
-    wait_for("the share", lambda: re.search(r"\(none\) +720 .* 75%", n.cli("budgets")[0]))
+    wait_for("the share", lambda: re.search(r"\(none\) +720 .* 75\.00%", n.cli("budgets")[0]))
     findings = json.dumps(n.api("GET", "check"))
     assert "do not limit it: each of llm for (all) (75 %)" in findings and "used up" not in findings
     assert not n.logged("budget.used_up", value="")

@@ -397,13 +397,13 @@ def test_tables_name_a_service_as_commands_take_it(stub):
     rows = [
         traffic("db", "outbound", 1, caller="default/web", namespace="shop", p99_ms=200000),
         traffic("db", "outbound", 1, caller="shop/web", p99_ms=1500, rps=0.05),
-        traffic("db", "outbound", 1, caller="node/a1", p99_ms=2),
+        traffic("a.example", "outbound", 1, caller="node/a1", namespace="shop", p99_ms=2),
     ]
     found = {(r["CALLER"], r["SERVICE"], r["RATE"], r["P99"]) for r in table(cli("edges", *stub({"edges": rows}))[0])}
     assert found == {
         ("web", "db.shop", "1.0/s", "3m20s"),
         ("web.shop", "db", "3/min", "1.5s"),
-        ("node/a1", "db", "1.0/s", "2.0ms"),
+        ("node/a1", "shop/a.example", "1.0/s", "2.0ms"),
     }
 
 

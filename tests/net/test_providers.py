@@ -382,7 +382,7 @@ def test_stat_shows_tokens_and_marks_estimates(mesh):
     header, row = (re.split("  +", line) for line in n.cli("stat")[0].split("\n\n")[1].splitlines())
     cells = dict(zip(header, row))
     assert (cells["INPUT TOKENS"], cells["OUTPUT TOKENS"]) == ("~356", "~23")
-    assert cells["FIRST TOKEN P50"].endswith(" ms")
+    assert cells["FIRST TOKEN P50"].endswith("ms")
 
 
 class Canned(App):

@@ -264,6 +264,18 @@ def test_compare_marks_estimated_tokens(mesh):
     }
 
 
+def test_compare_explains_calls_that_came_before_their_price(mesh):
+    caller, other, new = two_versions(mesh)
+    mesh.apps[0].raw = new.raw = response(USAGE)
+    caller.cli("split", "tools", "v1=100")
+    caller.ask("POST", "/raw/v1/embeddings", body=b"a")
+    mesh.apply(caller, pricing({"names": ["*"], "input": 1, "output": 1}))
+    caller.cli("split", "tools", "2.0=100")
+    caller.ask("POST", "/raw/v1/embeddings", body=b"a")
+    notes = " ".join(other.json("compare", "tools")["notes"])
+    assert "no price when they were made" in notes and "gossamer check" not in notes
+
+
 def test_compare_reads_scores_from_headers_and_trailers(mesh):
     caller, other, new = two_versions(mesh)
     mesh.apps[0].raw = http1.head("HTTP/1.1 200 S", [("Content-Length", 0), ("X-Gossamer-Score", "0.25")])

@@ -250,7 +250,7 @@ def it_starts(p):
     for service in "triage", "billing", "shipping", "tools":
         p.wait_healthy(service, 1)
     assert "completed: The parcel of order 7 is in Oslo." in (said := p.ask("Where is the parcel of order 7?")), said
-    edges = set(re.findall(r"^default/(\w+) +(\w+) ", p.gossamer("edges"), re.M))
+    edges = set(re.findall(r"^(\w+) +(\w+) ", p.gossamer("edges"), re.M))
     assert edges >= {("customer", "triage"), ("triage", "shipping"), ("shipping", "tools"), ("shipping", "llm")}, edges
     ok("a question is answered, and the graph names each container's service")
     url, token = re.search(r"(http://127.0.0.1:4192/)#token=(\w+)", p.compose("logs", "dashboard")).groups()

@@ -618,5 +618,5 @@ def egress():
         expect(
             "the server sees the pod's address", lambda: caller.count(f"http://{OUTSIDE}/", "peer"), {caller.ip: 1}, 0
         )
-    expect("edges shows the Host", lambda: lab.gossamer("edges"), r"default.* files\.example")
-    expect("edges shows the SNI", lambda: lab.gossamer("edges"), r"default.* secure\.files\.example")
+    expect("edges shows the Host", lambda: lab.gossamer("edges"), r"default.*[ /]files\.example")
+    expect("edges shows the SNI", lambda: lab.gossamer("edges"), r"default.*[ /]secure\.files\.example")

@@ -179,7 +179,9 @@ def failover():
         expect("the east answers", lambda: sites_of(caller), ["east"], 0)
         expect("it sees the address of the caller's node", lambda: caller.count(WEB, "peer"), {"10.89.255.11": 1}, 0)
         expect("the VM follows", lambda: from_vm(ns), '"pod": "far"')
-        expect("edges shows the sites", lambda: gossamer("edges", "-n", ns), r"default +default +web +failover +east ")
+        expect(
+            "edges shows the sites", lambda: gossamer("edges", "-n", ns), r"default\S* +default +web\.failover +east "
+        )
         kubectl("-n", ns, "scale", "deployment/web", "--replicas=1")
         expect("the west takes over again", lambda: sites_of(caller), ["west"], 60)
         judge("the pod comes back")

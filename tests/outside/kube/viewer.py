@@ -56,7 +56,7 @@ class Developer:
 def check_commands(developer, ns):
     policy = lab.HOME / "deny.yaml"
     policy.write_text(json.dumps(lab.policy("AuthorizationPolicy", "deny", action="DENY", rules=[{}])))
-    expect("stat shows the context's namespace", lambda: developer.gossamer("stat"), rf"^web +{ns} .* 10 ")
+    expect("stat shows the context's namespace", lambda: developer.gossamer("stat"), rf"^web\.{ns} .* 10 ")
     expect("-n chooses another", lambda: "web" in developer.gossamer("-n", "default", "services"), False, 0)
     expect("explain finds a short name", lambda: developer.gossamer("explain", "GET", "http://web/"), ns, 0)
     expect("endpoints names its Node", lambda: developer.gossamer("endpoints"), r"view of the Node n\d", 0)
