@@ -79,7 +79,7 @@ def test_the_recipe_for_an_agent_without_any_key(mesh):
     guest.start()
     wait_for("the holder", lambda: call("/v1/chat/completions") == 200)
     assert call("/v1/embeddings") == call("/v1/chat/completions", "GET") == chat(guest).status == 403
-    assert "ai/coder" in holder.cli("budgets", "llm")[0]
+    assert "coder.ai" in holder.cli("budgets", "llm")[0]
 
 
 def test_an_invited_node_cannot_be_a_holder(mesh):
