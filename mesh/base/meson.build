@@ -1,5 +1,14 @@
 # Depends on no other folder.
-base_sources = files(
+json_sources = files(
+    'json/json_blocks.c',
+    'json/json_blocks_avx2.c',
+    'json/json_blocks_avx512.c',
+    'json/json_check.c',
+    'json/json_lexer.c',
+    'json/json_part.c',
+)
+
+base_sources = json_sources + files(
     'addr.c',
     'alloc.c',
     'arena.c',
@@ -16,9 +25,6 @@ base_sources = files(
     'fsm.c',
     'grant.c',
     'hist.c',
-    'json/json_check.c',
-    'json/json_lexer.c',
-    'json/json_part.c',
     'json_out.c',
     'label.c',
     'log_file.c',
@@ -65,7 +71,7 @@ base_sources = files(
 )
 
 cni_base_sources = files('alloc.c', 'buf.c', 'check.c', 'err.c', 'fsm.c', 'json_out.c', 'slice.c',
-    'json/json_check.c', 'json/json_lexer.c', 'json/json_part.c', 'os/file_posix.c')
+    'os/file_posix.c') + json_sources
 
 # Uses the operating system. The simulator replaces these files (tests/sim/path).
 base_os_sources = files(

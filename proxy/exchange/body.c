@@ -53,6 +53,46 @@ exchange_charge(struct exchange *x)
         gs_block_pool_charge(&x->worker->loop->blocks, &x->body.charged, bytes);
 }
 
+static struct json_outline *
+draft_of(struct exchange *x)
+{
+    struct json_outline *o = x->body.draft;
+
+    if (!o) {
+        o = x->body.draft = gs_arena_zalloc(&x->arena, sizeof(*o));
+        o->sought = prompt_read_sought;
+        for (size_t i = 0; i < OUTLINE_LEVELS; i++)
+            o->spans[i] = body_new_buffer(x, x->body.kept.max);
+    }
+    o->text = gs_buf_slice(&x->body.kept);
+    return o;
+}
+
+void
+body_read_ahead(struct exchange *x)
+{
+    if (x->body.state != BODY_KEPT || x->body.kept.len <= OVERLOAD_SMALL_BYTES)
+        return;
+    if (x->request_ended)
+        x->body.outline = draft_of(x);
+    json_outline_read_ahead(draft_of(x), 2 * LOOP_SCRATCH_BYTES);
+    exchange_charge(x);
+}
+
+/* Does nothing for a body of up to bytes_min. */
+static bool
+advance_outline(struct exchange *x, size_t bytes_min)
+{
+    bool is_done;
+
+    if (!x->request_ended || x->body.state != BODY_KEPT || x->body.kept.len <= bytes_min)
+        return true;
+    x->body.outline = draft_of(x);
+    is_done = json_outline_advance(x->body.outline, TURN_HELD_BYTES);
+    exchange_charge(x);
+    return is_done;
+}
+
 const struct prompt_facts *
 body_facts(struct exchange *x)
 {
@@ -60,6 +100,8 @@ body_facts(struct exchange *x)
 
     GS_ASSERT(x->request_ended && x->body.state == BODY_KEPT);
     if (!x->body.facts) {
+        while (!advance_outline(x, OVERLOAD_SMALL_BYTES))
+            continue;
         facts = prompt_read(gs_buf_slice(&x->body.kept), x->body.outline);
         facts.user = prompt_read_user(&facts, &x->arena);
         x->body.facts = memcpy(gs_arena_alloc(&x->arena, sizeof(facts)), &facts, sizeof(facts));
@@ -71,28 +113,15 @@ body_facts(struct exchange *x)
 bool
 body_outline(struct exchange *x)
 {
-    struct json_outline *o = x->body.outline;
-    bool is_done;
-
-    if (!x->request_ended || x->body.state != BODY_KEPT || x->body.kept.len <= TURN_HELD_BYTES)
-        return true;
-    if (!o) {
-        o = x->body.outline = gs_arena_zalloc(&x->arena, sizeof(*o));
-        o->text = gs_buf_slice(&x->body.kept);
-        for (size_t i = 0; i < OUTLINE_LEVELS; i++)
-            o->spans[i] = body_new_buffer(x, o->text.len);
-    }
-    is_done = json_outline_advance(o, TURN_HELD_BYTES);
-    exchange_charge(x);
-    return is_done;
+    return advance_outline(x, TURN_HELD_BYTES);
 }
 
 void
 body_drop(struct exchange *x, enum request_body why)
 {
-    for (size_t i = 0; x->body.outline && i < OUTLINE_LEVELS; i++)
-        gs_buf_fini(x->body.outline->spans[i]);
-    x->body.outline = NULL;
+    for (size_t i = 0; x->body.draft && i < OUTLINE_LEVELS; i++)
+        gs_buf_fini(x->body.draft->spans[i]);
+    x->body.outline = x->body.draft = NULL;
     gs_block_pool_recycle(&x->worker->loop->blocks, &x->body.kept);
     x->body.state = why;
     x->body.unsent = 0;

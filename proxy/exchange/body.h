@@ -34,8 +34,11 @@ bool body_waits_for_caller(const struct exchange *x);
  * that, so it is read only once. The result is valid as long as the body is kept. */
 const struct prompt_facts *body_facts(struct exchange *x);
 /* If the kept body is complete, and too large to be read in one turn, this makes a further part of
- * x->body.outline (json_part.h). Returns false while more such steps are needed. */
+ * x->body.outline (json_check.h). Returns false while more such steps are needed. */
 bool body_outline(struct exchange *x);
+/* Call it when a part of a body has arrived that will be read whole, or its end. It outlines those
+ * bytes while they are still in the processor's cache. */
+void body_read_ahead(struct exchange *x);
 /* Frees the kept body, so the request cannot be sent again. */
 void body_drop(struct exchange *x, enum request_body why);
 /* Gives up keeping a body for a retry, because other traffic needs its memory. */

@@ -123,6 +123,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     const struct prompt_facts *seen;
     const struct prompt_rates *rates; /* NULL unless a budget of money has needed them */
     struct json_outline *outline;     /* see body_outline(); NULL for a small body */
+    struct json_outline *draft;       /* the outline while it is made; or NULL */
     struct estimate prompt;           /* an estimate of its tokens, if the body may be a prompt */
     /* In X_SENT, the number of bytes at the end of `kept` that wait for room in the connection. In
      * X_RESPONDING, a value above 0 means that the instance has refused the request before it got

@@ -5,6 +5,7 @@
 #include <gossamer/limits/agents.h>
 
 #include "proxy/agents/agents.h"
+#include "proxy/exchange/body.h"
 #include "proxy/exchange/pace.h"
 
 #define FIELD_HELD "gossamer-held"
@@ -343,6 +344,8 @@ hold_on_request(struct exchange *x)
 
     if (h->body_bytes == 0)
         return;
+    if (h->body_bytes > REPLAY_BYTES_MAX) /* a step that waits for less reads only the beginning */
+        body_read_ahead(x);
     /* Report the hold to the calling node, because this node may drop a large body when memory is
      * short. A small body is never dropped, so it needs no report. */
     if (x->body.kept.len > REPLAY_BYTES_MAX && !x->continue_sent)

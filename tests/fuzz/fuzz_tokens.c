@@ -1,5 +1,5 @@
 /* fuzz_tokens.c - responses of language models. The model is always a valid label, and the result
- * does not depend on the pieces, nor on the cached prefix, which single bytes never use. */
+ * does not depend on the pieces, nor on the cache, which single bytes never use. */
 #include <gossamer/base/check.h>
 
 #include "proxy/agents/read/form_read.h"
@@ -9,13 +9,13 @@
 static size_t
 feed(struct tokens *t, const uint8_t *data, size_t size, size_t step)
 {
-    struct tokens_prefix prefix = { .len = 0 };
+    struct tokens_cache cache = { .has_effect = false };
     size_t events = 0;
 
-    t->prefix = &prefix;
+    t->cache = &cache;
     for (size_t i = 0; i < size; i += step)
         events += tokens_feed(t, gs_slice(data + i, size - i < step ? size - i : step));
-    t->prefix = NULL;
+    t->cache = NULL;
     /* These depend on where the pieces end. */
     memset(t->text, 0, sizeof(t->text));
     t->doc.lexer.in_word = false;

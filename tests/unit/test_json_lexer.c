@@ -55,7 +55,7 @@ put_string(struct gs_buf *out, size_t number)
     const char *own[] = { PICK(parts), PICK(parts), PICK(parts) };
 
     (void)gs_buf_put_str(out, "\"");
-    for (uint64_t n = gs_rng_below(&rng, gs_rng_below(&rng, 4) ? 5 : 90); n > 0; n--)
+    for (uint64_t n = gs_rng_below(&rng, gs_rng_below(&rng, 4) ? 5 : 150); n > 0; n--)
         (void)gs_buf_put_str(out, PICK(own));
     if (number > 0)
         (void)gs_buf_printf(out, "#%zu", number);

@@ -6,6 +6,8 @@
 
 #include <cmocka.h>
 
+#include <gossamer/base/buf.h>
+#include <gossamer/base/rng.h>
 #include <gossamer/base/check.h>
 
 #include "proxy/agents/read/estimate.h"
@@ -165,8 +167,8 @@ a_cached_beginning_hides_no_tier(void **state)
 {
     static const char *const events[] = { "data: {\"service_tier\":\"flex\",\"delta\":\"a\"}\n\n",
                                           "data: {\"service_tier\":\"default\"}\n\n" };
-    struct tokens_prefix prefix = { .len = 0 };
-    struct tokens t = { .events = true, .prefix = &prefix };
+    struct tokens_cache cache = { .has_effect = false };
+    struct tokens t = { .events = true, .cache = &cache };
 
     (void)state;
     for (size_t i = 0; i < 3; i++) {
@@ -386,10 +388,55 @@ text_begins_with_its_first_byte(void **state)
     assert_true(tokens_has_text(&t));
 }
 
+/* Random streams of events that share their beginnings and ends give the same with the cache. */
+static void
+the_cache_changes_nothing(void **state)
+{
+    static const char *const befores[] = {
+        "{\"model\":\"m\",\"service_tier\":\"flex\",\"choices\":[{\"delta\":{\"content\":",
+        "{\"model\":\"m\",\"service_tier\":\"default\",\"choices\":[{\"delta\":{\"content\": ",
+        "{\"usage\":{\"completion_tokens\":3},\"choices\":[{\"delta\":{\"content\":",
+    };
+    static const char *const texts[] = { "\"a\"", "\"\"", "\"\\\"}\"", "null",
+                                         "\"content\":\"b\"" };
+    static const char *const afters[] = {
+        "},\"finish_reason\":null}]}",
+        "},\"finish_reason\":\"stop\"}]}",
+        "}}],\"usage\":{\"completion_tokens\":7}}",
+        "}}],\"service_tier\":\"priority\"}",
+        "}}],\"error\":\"cut",
+    };
+    struct gs_rng rng;
+
+    (void)state;
+    gs_rng_init(&rng, 1);
+    for (int stream = 0; stream < 500; stream++) {
+        struct tokens_cache cache = { .has_effect = false };
+        struct tokens plain = { .events = true }, cached = { .events = true, .cache = &cache };
+
+        for (int i = 0; i < 12; i++) {
+            GS_BUF_LOCAL(event, 300);
+
+            (void)gs_buf_printf(&event, "data: %s%s%s\n\n",
+                                befores[gs_rng_below(&rng, 1 + stream % GS_COUNT(befores))],
+                                texts[gs_rng_below(&rng, GS_COUNT(texts))],
+                                afters[gs_rng_below(&rng, 1 + stream % GS_COUNT(afters))]);
+            assert_int_equal(tokens_feed(&cached, gs_buf_slice(&event)),
+                             tokens_feed(&plain, gs_buf_slice(&event)));
+            assert_int_equal(tokens_count(&cached, TOKENS_OUTPUT),
+                             tokens_count(&plain, TOKENS_OUTPUT));
+            assert_int_equal(tokens_has_ended(&cached), tokens_has_ended(&plain));
+            assert_int_equal(cached.messages, plain.messages);
+            assert_string_equal(cached.tier.text, plain.tier.text);
+        }
+    }
+}
+
 int
 main(void)
 {
     const struct CMUnitTest tests[] = { cmocka_unit_test(test_rows),
+                                        cmocka_unit_test(the_cache_changes_nothing),
                                         cmocka_unit_test(each_part_of_a_compaction_has_its_price),
                                         cmocka_unit_test(errors_are_found),
                                         cmocka_unit_test(surcharges_are_found),

@@ -1,6 +1,7 @@
 /* json_check.h - validates one JSON value (RFC 8259) while it passes, in pieces of any size. */
 #pragma once
 
+#include <gossamer/base/buf.h>
 #include <gossamer/base/json_lexer.h>
 #include <gossamer/limits/agents.h>
 
@@ -20,8 +21,30 @@ struct json_check {
 };
 
 void json_check_init(struct json_check *c, uint32_t depth_max); /* at most MCP_DEPTH_MAX */
-/* Like json_lexer_next(). It also returns false once there is a verdict, so no token is invalid as
- * far as it has come. A number that is the whole value is complete only when a byte follows it. */
-bool json_check_next(struct json_check *c, struct gs_slice *bytes, struct json_token *out);
-/* Consumes *bytes until they run out or there is a verdict. */
+/* Consumes *bytes until they run out or there is a verdict. A number that is the whole value is
+ * complete only when a byte follows it. */
 enum json_verdict json_check_feed(struct json_check *c, struct gs_slice *bytes);
+
+/* Validating a large body takes too long for one turn of the loop, and several readers look at it.
+ * So it is validated in steps beforehand, and its *outline* records where its large values end. A
+ * reader that gets the outline skips those, and finds the same as without it. An outline may always
+ * be NULL. */
+#define OUTLINE_LEVELS 2 /* the readers look at the members of the body, and at their members */
+struct json_outline {    /* to start, set the members up to `sought`, and leave the rest 0 */
+    struct gs_slice text;
+    struct gs_buf *spans[OUTLINE_LEVELS]; /* the large values of each level, in their order */
+    /* Optional: beginnings of strings, up to an empty one. has_sought is false if the document has
+     * no string that begins so, which saves a reader a pass of its own. */
+    const struct gs_slice *sought;
+    bool has_sought;
+    uint32_t starts[OUTLINE_LEVELS]; /* the offsets of the values that are open, or 0 */
+    uint32_t at;
+    struct json_check check;
+};
+/* Validates so many further bytes. Returns true once the outline is complete. */
+bool json_outline_advance(struct json_outline *o, size_t bytes);
+/* The same while `text` is only the beginning of the document. It may move as it grows. */
+void json_outline_read_ahead(struct json_outline *o, size_t bytes);
+/* Returns the verdict on the value that begins at `start`, and sets *len if it is JSON_COMPLETE.
+ * JSON_INCOMPLETE means that the outline does not have that value. */
+enum json_verdict json_outline_find(const struct json_outline *o, const char *start, size_t *len);

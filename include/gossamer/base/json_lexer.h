@@ -47,6 +47,9 @@ json_lexer_skip(struct json_lexer *l)
 /* Passes over words and commas, such as the numbers of an embedding. It may stop early, also inside
  * a word. Call it only after the last piece of a token. */
 void json_lexer_skip_words(struct gs_slice *bytes);
+/* For JSON in server-sent events: returns how many of these bytes come before a CR or an LF. For a
+ * long line it returns fewer, but never 0. */
+size_t json_lexer_line_bytes(struct gs_slice bytes);
 /* Adds a piece of a string or a word to `room`, which has *len bytes so far. What does not fit is
  * dropped. Returns the text so far. */
 struct gs_slice json_lexer_collect(const struct json_token *t, char *room, size_t size,
@@ -76,10 +79,10 @@ json_lexer_pass_string(struct json_lexer *l, const char *p, const char *end)
 {
     if (end - p >= GS_VECTOR_BYTES) {
         gs_vector v = gs_vector_load(p);
-        unsigned stops = gs_vector_bits((v == '"') | (v == '\\') | (v < ' '));
+        uint64_t stops = gs_vector_bits((v == '"') | (v == '\\') | (v < ' '));
 
-        if (stops != 0 && p[__builtin_ctz(stops)] == '"')
-            return p + __builtin_ctz(stops);
+        if (stops != 0 && p[__builtin_ctzll(stops)] == '"')
+            return p + __builtin_ctzll(stops);
     }
     return json_lexer_pass_text(l, p, end);
 }

@@ -2,7 +2,7 @@
  * SSE2 on x86-64 and NEON on arm64, which every such processor has.
  *
  *     gs_vector v = gs_vector_load(p);
- *     unsigned quotes = gs_vector_bits(v == '"');       bit i is set if p[i] is a quote
+ *     uint64_t quotes = gs_vector_bits(v == '"');       bit i is set if p[i] is a quote
  *
  * The bytes are signed, so those from 0x80 on are less than 0. */
 #pragma once
@@ -10,13 +10,17 @@
 #include <stdint.h>
 #include <string.h>
 
-#if defined(__SSE2__)
+#ifndef GS_VECTOR_BYTES /* a file that is compiled for AVX2 or AVX-512 defines it */
+#define GS_VECTOR_BYTES 16
+#endif
+
+#if GS_VECTOR_BYTES > 16
+#include <immintrin.h>
+#elif defined(__SSE2__)
 #include <emmintrin.h>
 #elif defined(__aarch64__)
 #include <arm_neon.h>
 #endif
-
-#define GS_VECTOR_BYTES 16
 
 typedef signed char gs_vector __attribute__((vector_size(GS_VECTOR_BYTES)));
 
@@ -30,10 +34,14 @@ gs_vector_load(const char *p)
 }
 
 /* Returns one bit for each byte of the result of a comparison, the lowest for the first. */
-static inline __attribute__((always_inline)) unsigned
+static inline __attribute__((always_inline)) uint64_t
 gs_vector_bits(gs_vector v)
 {
-#if defined(__SSE2__)
+#if GS_VECTOR_BYTES == 64
+    return _mm512_movepi8_mask((__m512i)v);
+#elif GS_VECTOR_BYTES == 32
+    return (unsigned)_mm256_movemask_epi8((__m256i)v);
+#elif defined(__SSE2__)
     return (unsigned)_mm_movemask_epi8((__m128i)v);
 #elif defined(__aarch64__)
     const uint8x16_t weights = { 1, 2, 4, 8, 16, 32, 64, 128, 1, 2, 4, 8, 16, 32, 64, 128 };
@@ -47,22 +55,4 @@ gs_vector_bits(gs_vector v)
         bits |= (unsigned)(v[i] & 1) << i;
     return bits;
 #endif
-}
-
-/* Returns the offset of the first CR or LF, or else len. */
-static inline size_t
-gs_vector_find_line_end(const char *p, size_t len)
-{
-    size_t at = 0;
-
-    for (; at + GS_VECTOR_BYTES <= len; at += GS_VECTOR_BYTES) {
-        gs_vector v = gs_vector_load(p + at);
-        unsigned found = gs_vector_bits((v == '\n') | (v == '\r'));
-
-        if (found != 0)
-            return at + (unsigned)__builtin_ctz(found);
-    }
-    while (at < len && p[at] != '\n' && p[at] != '\r')
-        at++;
-    return at;
 }

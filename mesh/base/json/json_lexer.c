@@ -1,236 +1,66 @@
-/* json_lexer.c - passes over the text of strings, and over containers that nobody wants. Nearly all
- * bytes of a large body are in those, so this file decides what it costs to read one.
- *
- * It takes a block of 64 bytes at a time, and turns each question about them into a mask with one
- * bit for each byte, the lowest for the first. So no branch depends on a single escape or
- * character. The idea is that of Langdale and Lemire, "Parsing Gigabytes of JSON per Second", 2019.
- * The last bytes of a piece are copied into a full block, and take the same way. */
+/* json_lexer.c - the parts of the lexer that are not inline. */
 #include <gossamer/base/json_lexer.h>
 
 #include <stdlib.h>
 
 #include <gossamer/base/check.h>
-#include <gossamer/base/json_out.h>
 
-#define BLOCK 64
-#define EVEN_BITS UINT64_C(0x5555555555555555)
-#define ALWAYS_INLINE static inline __attribute__((always_inline))
+#include "mesh/base/json/json_blocks.h"
 
-/* The mask of the bytes of a block for which `test` holds. The test calls them `v`. */
-#define WHERE(block, test)                                                                         \
-    __extension__({                                                                                \
-        uint64_t mask = 0;                                                                         \
-                                                                                                   \
-        _Pragma("GCC unroll 4") for (unsigned at = 0; at < BLOCK; at += GS_VECTOR_BYTES)           \
-        {                                                                                          \
-            gs_vector v = gs_vector_load((block) + at);                                            \
-                                                                                                   \
-            mask |= (uint64_t)gs_vector_bits(test) << at;                                          \
-        }                                                                                          \
-        mask;                                                                                      \
-    })
-#define BYTE(value) ((signed char)(value))
-#define IS_BRACKET(v) ((((v) | 0x20) == '{') | (((v) | 0x20) == '}'))
+/* Wider vectors gain little on a short piece. So the tests also run all kinds on one machine. */
+#define AVX2_BYTES_MIN 160
+#define AVX512_BYTES_MIN 640
+#define LINE_WINDOW_BYTES 16384
 
 const uint8_t json_lexer_kinds[UINT8_MAX + 1] = {
     [0 ... ' '] = LEX_BLANK, ['"'] = LEX_STRING, ['{'] = LEX_OPEN,  ['['] = LEX_OPEN,
     ['}'] = LEX_CLOSE,       [']'] = LEX_CLOSE,  [':'] = LEX_COLON, [','] = LEX_COMMA,
 };
 
-/* ---- masks; `len` is the number of bytes in the block, and blanks follow them ---- */
-
-ALWAYS_INLINE uint64_t
-first_bits(unsigned len)
+static const struct json_blocks *
+blocks_for(ptrdiff_t bytes GS_UNUSED)
 {
-    return len < BLOCK ? (UINT64_C(1) << len) - 1 : UINT64_MAX;
-}
-
-/* Returns the places that are `distance` behind those of `mask`. It adds those that lie beyond the
- * block to *due, which is a mask for the next block. */
-ALWAYS_INLINE uint64_t
-behind(uint64_t mask, unsigned distance, unsigned len, uint8_t *due)
-{
-    *due |= (uint8_t)(len >= distance ? mask >> (len - distance) : mask << (distance - len));
-    return mask << distance;
-}
-
-/* Returns the places that earlier blocks have left due, and keeps those beyond this block. */
-ALWAYS_INLINE uint64_t
-take_due(uint8_t *due, unsigned len)
-{
-    uint64_t mask = *due;
-
-    *due = len < 8 ? (uint8_t)(mask >> len) : 0;
-    return mask;
-}
-
-/* Returns the bytes that follow the backslash of an escape. In a run of backslashes, every second
- * one begins an escape, counted from the run's first. Adding a run's first bit to the run clears
- * it, which tells the runs that begin at an even place from the others. */
-ALWAYS_INLINE uint64_t
-find_escaped(uint64_t backslashes, unsigned len, struct json_dues *d)
-{
-    uint64_t first = take_due(&d->escaped, len), runs = backslashes & ~first;
-    uint64_t even_runs = runs & ~(runs + (runs & ~(runs << 1) & EVEN_BITS));
-
-    return first | behind(runs & ~(even_runs ^ EVEN_BITS), 1, len, &d->escaped);
-}
-
-/* ---- validation; these return the bytes that are wrong ---- */
-
-/* `unusual` has the escaped bytes that are neither a quote, a backslash nor an n. */
-ALWAYS_INLINE uint64_t
-check_escapes(const char *block, unsigned len, uint64_t unusual, struct json_dues *d)
-{
-    uint64_t units = unusual & WHERE(block, v == 'u'), others = unusual & ~units;
-    uint64_t digits = take_due(&d->hex, len);
-
-    for (unsigned distance = 1; distance <= 4; distance++)
-        digits |= behind(units, distance, len, &d->hex);
-    if (others != 0)
-        others &= ~WHERE(block, (v == '/') | (v == 'b') | (v == 'f') | (v == 'r') | (v == 't'));
-    if (digits != 0)
-        digits &=
-            ~WHERE(block, ((v >= '0') & (v <= '9')) | (((v | 0x20) >= 'a') & ((v | 0x20) <= 'f')));
-    return others | digits;
-}
-
-static bool
-may_follow(uint8_t lead, char next)
-{
-    return json_utf8_len((const unsigned char[]){ lead, (uint8_t)next, 0x80, 0x80 }, 4) > 0;
-}
-
-/* Each character of UTF-8 must have as many further bytes as its first one announces. A few first
- * bytes also limit the second, or are not allowed at all (Unicode 15, table 3-7). */
-ALWAYS_INLINE uint64_t
-check_utf8(const char *block, unsigned len, uint64_t high, struct json_dues *d)
-{
-    uint64_t tails = WHERE(block, v < BYTE(0xc0)), leads = high & ~tails;
-    uint64_t long_leads = high & WHERE(block, v >= BYTE(0xe0));
-    uint64_t rare = high & WHERE(block, (v >= BYTE(0xf0)) | (v == BYTE(0xe0)) | (v == BYTE(0xed)) |
-                                            ((v | 1) == BYTE(0xc1)));
-    uint64_t due = take_due(&d->tail, len), wrong = d->lead != 0 && !may_follow(d->lead, block[0]);
-
-    due |= behind(leads, 1, len, &d->tail) | behind(long_leads, 2, len, &d->tail);
-    for (d->lead = 0; rare != 0; rare &= rare - 1) {
-        unsigned at = (unsigned)__builtin_ctzll(rare);
-
-        if ((uint8_t)block[at] >= 0xf0)
-            due |= behind(UINT64_C(1) << at, 3, len, &d->tail);
-        if (at + 1 == len)
-            d->lead = (uint8_t)block[at];
-        else if (!may_follow((uint8_t)block[at], block[at + 1]))
-            wrong |= UINT64_C(1) << at;
-    }
-    return wrong | (due ^ tails);
-}
-
-ALWAYS_INLINE uint64_t
-check_text(const char *block, unsigned len, uint64_t escaped, struct json_dues *d)
-{
-    uint64_t odd = WHERE(block, v < ' '), wrong = 0; /* control characters, and all from 0x80 on */
-
-    if (escaped != 0)
-        escaped &= ~WHERE(block, v == 'n');
-    if ((escaped | d->hex) != 0)
-        wrong = check_escapes(block, len, escaped, d);
-    if ((odd | d->tail) != 0) {
-        uint64_t high = WHERE(block, v < 0);
-
-        wrong |= (odd & ~high) | check_utf8(block, len, high, d);
-    }
-    return wrong;
-}
-
-/* ---- blocks; these return where the string or the container ends, or else len ---- */
-
-ALWAYS_INLINE unsigned
-read_text(struct json_lexer *l, const char *block, unsigned len)
-{
-    uint64_t quotes = WHERE(block, v == '"'), backslashes = WHERE(block, v == '\\');
-    uint64_t escaped = find_escaped(backslashes, len, &l->dues), ends = quotes & ~escaped;
-    uint64_t own = (ends ^ (ends - 1)) & first_bits(len); /* up to and including the first end */
-
-    if (l->is_strict &&
-        (check_text(block, len, escaped & own & ~(quotes | backslashes), &l->dues) & own) != 0)
-        l->is_invalid = true;
-    if (ends == 0)
-        return len;
-    l->dues = (struct json_dues){ 0 };
-    return (unsigned)__builtin_ctzll(ends);
-}
-
-ALWAYS_INLINE unsigned
-read_skipped(struct json_lexer *l, const char *block, unsigned len)
-{
-    uint64_t escaped = find_escaped(WHERE(block, v == '\\'), len, &l->dues);
-    uint64_t inside = WHERE(block, v == '"') & ~escaped;
-
-    /* A byte is inside a string if an odd number of quotes comes before it. */
-#pragma GCC unroll 6
-    for (unsigned distance = 1; distance < BLOCK; distance *= 2)
-        inside ^= inside << distance;
-    inside ^= l->in_string ? UINT64_MAX : 0;
-    l->in_string = inside >> (BLOCK - 1);
-    for (uint64_t all = WHERE(block, IS_BRACKET(v)) & ~inside; all != 0; all &= all - 1) {
-        unsigned at = (unsigned)__builtin_ctzll(all);
-
-        l->skipped += json_lexer_kinds[(uint8_t)block[at]] == LEX_OPEN ? 1 : UINT32_MAX;
-        if (l->skipped == 0) {
-            l->in_string = false;
-            l->dues.escaped = 0;
-            return at;
-        }
-    }
-    return len;
-}
-
-/* The state is copied, so that the compiler can keep it in registers. */
-ALWAYS_INLINE const char *
-read_blocks(struct json_lexer *lexer, const char *p, const char *end,
-            unsigned (*read)(struct json_lexer *l, const char *block, unsigned len))
-{
-    struct json_lexer l = *lexer;
-    unsigned used = BLOCK;
-
-    while (end - p >= BLOCK && (used = read(&l, p, BLOCK)) == BLOCK)
-        p += BLOCK;
-    if (used < BLOCK) {
-        p += used;
-    } else if (p != end) {
-        char last[BLOCK] GS_UNINITIALIZED;
-
-        memcpy(memset(last, ' ', BLOCK), p, (size_t)(end - p));
-        p += read(&l, last, (unsigned)(end - p));
-    }
-    *lexer = l;
-    return p;
+#ifdef __x86_64__
+    /* Processors before VBMI2 lower their clock for AVX-512. */
+    if (bytes >= AVX512_BYTES_MIN && __builtin_cpu_supports("avx512bw") &&
+        __builtin_cpu_supports("avx512vbmi2") && __builtin_cpu_supports("bmi"))
+        return &json_blocks_avx512;
+    if (bytes >= AVX2_BYTES_MIN && __builtin_cpu_supports("avx2") && __builtin_cpu_supports("bmi"))
+        return &json_blocks_avx2;
+#endif
+    return &json_blocks;
 }
 
 const char *
 json_lexer_pass_text(struct json_lexer *l, const char *p, const char *end)
 {
-    return read_blocks(l, p, end, read_text);
+    return blocks_for(end - p)->pass_text(l, p, end);
 }
 
 const char *
 json_lexer_pass_skipped(struct json_lexer *l, const char *p, const char *end)
 {
-    return read_blocks(l, p, end, read_skipped);
+    return blocks_for(end - p)->pass_skipped(l, p, end);
 }
 
-/* A letter also ends the skipping, which saves a comparison. Numbers seldom have an exponent. */
 void
 json_lexer_skip_words(struct gs_slice *bytes)
 {
-    const char *p = bytes->ptr, *end = p + bytes->len;
-    uint64_t stops = 0;
+    const char *p =
+        blocks_for((ptrdiff_t)bytes->len)->pass_words(bytes->ptr, bytes->ptr + bytes->len);
 
-    while (end - p >= BLOCK && (stops = WHERE(p, (v > '9') | (v == '"'))) == 0)
-        p += BLOCK;
-    p += stops != 0 ? __builtin_ctzll(stops) : 0;
-    *bytes = gs_slice(p, (size_t)(end - p));
+    *bytes = gs_slice_from(*bytes, (size_t)(p - bytes->ptr));
+}
+
+/* Without the window, many lines that end with CR alone would take quadratic time. */
+size_t
+json_lexer_line_bytes(struct gs_slice bytes)
+{
+    size_t len = GS_MIN(bytes.len, (size_t)LINE_WINDOW_BYTES);
+    const char *end = memchr(bytes.ptr, '\n', len) ?: bytes.ptr + len;
+
+    end = memchr(bytes.ptr, '\r', (size_t)(end - bytes.ptr)) ?: end;
+    return (size_t)(end - bytes.ptr);
 }
 
 /* ---- the text of tokens ---- */

@@ -23,7 +23,7 @@
 #include "proxy/exchange/request.h"
 
 #define ERROR_BYTES 2048
-/* A stream gets a cache for the common beginning of its events (struct tokens_prefix) only if the
+/* A stream gets a cache for the common parts of its events (struct tokens_cache) only if the
  * events are less than this time apart, because the cache saves time but costs memory. */
 #define BUSY_GAP_NS 1000000000
 
@@ -489,7 +489,7 @@ llm_prefetch(const struct exchange *x)
     __builtin_prefetch(&x->result.sent);
     __builtin_prefetch(&x->affinity.announcement);
     gs_cache_prefetch(x->llm, sizeof(*x->llm));
-    gs_cache_prefetch(x->llm->tokens.prefix, sizeof(*x->llm->tokens.prefix));
+    gs_cache_prefetch(x->llm->tokens.cache, sizeof(*x->llm->tokens.cache));
 }
 
 static void
@@ -508,7 +508,7 @@ keep_piece(struct exchange *x, struct gs_slice bytes)
 static void
 keep_incomplete(struct exchange *x, struct gs_slice bytes)
 {
-    const char *newline = memrchr(bytes.ptr, '\n', bytes.len);
+    const char *newline = x->llm->tokens.events ? memrchr(bytes.ptr, '\n', bytes.len) : NULL;
     struct gs_slice line = gs_slice_from(bytes, newline ? (size_t)(newline + 1 - bytes.ptr) : 0);
     bool is_new = newline && gs_slice_starts(line, GS_SLICE("data:"));
 
@@ -569,9 +569,9 @@ on_read(struct exchange *x, struct gs_slice bytes, size_t events)
             l->model = stats_of(x, l->tokens.model);
             gs_hist_add(&l->model->times[TIME_FIRST_TOKEN], (now_ns - x->time.started_ns) / 1000);
         }
-        if (!l->tokens.prefix && l->text_events > 0 && now_ns - l->token_ns < BUSY_GAP_NS &&
+        if (!l->tokens.cache && l->text_events > 0 && now_ns - l->token_ns < BUSY_GAP_NS &&
             (l->model || exchange_is_to_holder(x)))
-            l->tokens.prefix = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.prefix));
+            l->tokens.cache = gs_arena_zalloc(&x->arena, sizeof(*l->tokens.cache));
         l->token_ns = now_ns;
         l->text_events++;
     }

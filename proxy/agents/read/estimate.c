@@ -3,6 +3,9 @@
  * test, so a large prompt takes little time. */
 #include "proxy/agents/read/estimate.h"
 
+#include <gossamer/base/check.h>
+#include <gossamer/base/vector.h>
+
 #define BYTES_PER_TOKEN 4
 #define BLOCK_BYTES 256
 #define SAMPLE_BYTES 64
@@ -11,28 +14,23 @@
  * like base64, but it has ten backslashes in a sample. */
 #define ESCAPES_MAX 6
 
-static const bool is_base64[UINT8_MAX + 1] = {
-    ['+'] = true,         ['-'] = true, ['/' ... '9'] = true,
-    ['A' ... 'Z'] = true, ['_'] = true, ['a' ... 'z'] = true,
-};
-
 /* Adds the backslashes in the sample to `escapes`. Any other character outside base64 proves that
  * the block is text, so it raises the count above the limit at once. */
 static unsigned
-count_escapes(unsigned escapes, struct gs_slice sample)
+count_escapes(unsigned escapes, const char sample[static SAMPLE_BYTES])
 {
-    const uint8_t *c = (const uint8_t *)sample.ptr;
-    size_t i = 0;
+    for (size_t at = 0; at < SAMPLE_BYTES && escapes <= ESCAPES_MAX; at += GS_VECTOR_BYTES) {
+        gs_vector v = gs_vector_load(sample + at), lower = v | 0x20;
+        gs_vector is_base64 = ((lower >= 'a') & (lower <= 'z')) | ((v >= '/') & (v <= '9')) |
+                              (v == '+') | (v == '-') | (v == '_');
+        uint64_t others = gs_vector_bits(~is_base64);
 
-    /* An image has megabytes of base64, so take four characters with one branch. */
-    while (i + 4 <= sample.len &&
-           (is_base64[c[i]] & is_base64[c[i + 1]] & is_base64[c[i + 2]] & is_base64[c[i + 3]]))
-        i += 4;
-    for (; i < sample.len && escapes <= ESCAPES_MAX; i++) {
-        if (!is_base64[c[i]])
-            escapes = c[i] == '\\' ? escapes + 1 : ESCAPES_MAX + 1;
+        if (others != 0 && others != gs_vector_bits(v == '\\'))
+            return ESCAPES_MAX + 1;
+        for (; others != 0; others &= others - 1)
+            escapes++;
     }
-    return escapes;
+    return GS_MIN(escapes, ESCAPES_MAX + 1U);
 }
 
 void
@@ -43,9 +41,12 @@ estimate_feed(struct estimate *e, uint64_t offset, struct gs_slice bytes)
     for (size_t at = 0; at < bytes.len; at += BLOCK_BYTES - in_block, in_block = 0) {
         size_t wanted = in_block < SAMPLE_BYTES ? SAMPLE_BYTES - in_block : 0;
         size_t len = wanted < bytes.len - at ? wanted : bytes.len - at;
+        const char *sample = bytes.ptr + at;
+        char padded[SAMPLE_BYTES] GS_UNINITIALIZED;
 
-        e->escapes =
-            (uint8_t)count_escapes(in_block > 0 ? e->escapes : 0, gs_slice(bytes.ptr + at, len));
+        if (len < SAMPLE_BYTES)
+            sample = memcpy(memset(padded, 'A', sizeof(padded)), sample, len);
+        e->escapes = (uint8_t)count_escapes(in_block > 0 ? e->escapes : 0, sample);
         e->data_blocks += len > 0 && len == wanted && e->escapes <= ESCAPES_MAX;
     }
 }

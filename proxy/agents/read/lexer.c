@@ -273,7 +273,7 @@ lexer_next(struct lexer *l, struct gs_slice *bytes, struct lexer_token *out)
         size_t used = 1;
 
         if (l->column == IN_DATA && l->data_bytes == 0)
-            l->data_bytes = gs_vector_find_line_end(bytes->ptr, bytes->len);
+            l->data_bytes = json_lexer_line_bytes(*bytes);
         if (l->data_bytes > 0) {
             struct gs_slice data = gs_slice_head(*bytes, GS_MIN(l->data_bytes, bytes->len));
 

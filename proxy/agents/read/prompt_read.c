@@ -159,8 +159,12 @@ is_true(struct gs_slice value)
 static bool
 may_have(struct gs_slice json, const char *word)
 {
-    return gs_slice_contains(json, word) || gs_slice_contains(json, "\\u005") ||
-           gs_slice_contains(json, "\\u006") || gs_slice_contains(json, "\\u007");
+    bool has_escape =
+        json.len > 0 && memchr(json.ptr, '\\', json.len) && gs_slice_contains(json, "\\u00");
+
+    return gs_slice_contains(json, word) ||
+           (has_escape && (gs_slice_contains(json, "\\u005") || gs_slice_contains(json, "\\u006") ||
+                           gs_slice_contains(json, "\\u007")));
 }
 
 /* The members that prompt_read() looks for. The six from FALLBACKS on belong to OpenRouter,
@@ -330,6 +334,8 @@ leads_to_parts(struct gs_slice key, size_t depth)
            (depth <= 2 && (is_alike(key, "input") || is_alike(key, "response")));
 }
 
+const struct gs_slice prompt_read_sought[] = { { "audio/", 6 }, { "input_audio", 11 }, { "", 0 } };
+
 /* OpenAI marks a part by its "type", and Google by its "mimeType". */
 static bool
 marks_audio(struct gs_slice key, struct gs_slice value)
@@ -368,8 +374,7 @@ prompt_read_rates(struct gs_slice body, const struct json_outline *outline)
 
     while (json_part_next(&p) && !p.is_broken)
         read_rates_of(&p, &r);
-    if ((gs_slice_contains(body, "\"input_audio\"") || gs_slice_contains(body, "\"audio/")) &&
-        has_audio_part(body))
+    if ((!outline || outline->has_sought) && has_audio_part(body))
         r.extras |= 1U << EXTRA_AUDIO_INPUT;
     return r;
 }

@@ -28,13 +28,14 @@ struct prompt_facts {
     size_t at;
     struct gs_slice unasked, asked;
 };
-/* It has no side effects. `outline` is that of the body (json_part.h), or NULL. */
+/* It has no side effects. `outline` is that of the body (json_check.h), or NULL. */
 struct prompt_facts prompt_read(struct gs_slice body, const struct json_outline *outline);
 
 struct prompt_rates { /* what a request asks for that has a rate of its own */
     struct tier_name tier;
     unsigned extras; /* a bit for each enum price_extra */
 };
+extern const struct gs_slice prompt_read_sought[]; /* for json_outline.sought */
 /* Reads those from a body that prompt_read() has found readable. */
 struct prompt_rates prompt_read_rates(struct gs_slice body, const struct json_outline *outline);
 

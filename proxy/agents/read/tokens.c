@@ -120,6 +120,14 @@ is_in_usage(const struct tokens_document *d)
            (d->depth >= 3 && d->scopes[3] == SCOPE_USAGE);
 }
 
+/* The bytes that are being read would not have the same effect if they were skipped next time. */
+static void
+note_effect(struct tokens *t)
+{
+    if (t->cache)
+        t->cache->has_effect = true;
+}
+
 static void
 note_surcharge(struct tokens *t, enum surcharge which, bool applies)
 {
@@ -223,6 +231,7 @@ leave_iteration(struct tokens *t)
 {
     struct tokens_document *d = &t->doc;
 
+    note_effect(t);
     if (d->is_for_hour)
         t->hour_written = GS_MAX(t->hour_written, d->step[PRICE_INPUT]);
     /* The count of all tokens written to the cache includes those for an hour. */
@@ -368,13 +377,15 @@ read_surcharge(struct tokens *t, struct gs_slice text)
     }
 }
 
-/* The last value of these counts. The cached beginning of an event may have an earlier one, which
- * would be skipped if it came again. */
+/* The last value of these counts. The cached parts of an event may have an earlier one, which would
+ * be skipped if it came again. */
 static void
 set_state(struct tokens *t, bool is_running, struct tier_name tier)
 {
-    if (t->prefix && (is_running != t->is_running || strcmp(tier.text, t->tier.text) != 0))
-        t->prefix->len = 0;
+    if (t->cache && (is_running != t->is_running || strcmp(tier.text, t->tier.text) != 0)) {
+        t->cache->before.len = t->cache->after.len = 0;
+        note_effect(t);
+    }
     t->is_running = is_running;
     t->tier = tier;
 }
@@ -520,6 +531,13 @@ end_number(struct tokens *t)
     d->numbers |= (uint8_t)(1U << field);
 }
 
+static void
+use_name(struct tokens_document *d)
+{
+    d->key = d->name;
+    d->name = KEY_NONE;
+}
+
 /* A number counts up to its first byte that is no digit. */
 static void
 read_word(struct tokens *t, const struct json_token *word)
@@ -534,6 +552,7 @@ read_word(struct tokens *t, const struct json_token *word)
         d->key = KEY_NONE;
         return;
     }
+    note_effect(t);
     if (word->is_first && word->text.ptr[0] == 'f' && d->key == KEY_BACKGROUND && is_at_top(d))
         t->is_foreground = true;
     for (; at < word->text.len && word->text.ptr[at] >= '0' && word->text.ptr[at] <= '9'; at++) {
@@ -548,67 +567,66 @@ read_word(struct tokens *t, const struct json_token *word)
     d->key = KEY_NONE;
 }
 
-/* `rest` follows the piece. Most strings are whole, and are compared in place. */
+/* Most strings are whole, and are compared in place. A colon that follows is consumed from *rest,
+ * which saves a token. */
 static inline void
-read_string(struct tokens *t, const struct json_token *piece, struct gs_slice rest)
+read_string(struct tokens *t, const struct json_token *piece, struct gs_slice *rest)
 {
     struct tokens_document *d = &t->doc;
     struct gs_slice text = gs_slice(piece->text.ptr, GS_MIN(piece->text.len, sizeof(t->text)));
+    char next = rest->len > 0 ? rest->ptr[0] : ' ';
     size_t len = d->len;
 
     if (!piece->is_first || !piece->is_last)
         text = json_lexer_collect(piece, t->text, sizeof(t->text), &len);
-    d->len = (uint8_t)text.len;
+    d->len = piece->is_last ? text.len > 0 : (uint8_t)text.len;
     if (!piece->is_last)
         return;
     if (d->key != KEY_NONE || scope_of(d) >= SCOPE_ERROR)
         end_string(t, text);
-    d->name = rest.len > 0 && (rest.ptr[0] == ',' || rest.ptr[0] == '}') ? KEY_NONE : key_of(text);
+    d->name = next == ',' || next == '}' ? KEY_NONE : key_of(text);
+    if (next == ':') {
+        *rest = gs_slice(rest->ptr + 1, rest->len - 1);
+        use_name(d);
+    }
 }
 
 static inline void
 read_mark(struct tokens *t, const struct json_token *mark)
 {
-    uint8_t key = mark->kind == LEX_COLON ? t->doc.name : KEY_NONE;
-
+    if (mark->kind == LEX_COLON) {
+        use_name(&t->doc);
+        return;
+    }
     if (mark->kind == LEX_OPEN && (mark->text.ptr[0] == '{' || !t->is_list || t->doc.depth > 0))
         enter(t);
     else if (mark->kind == LEX_CLOSE)
         leave(t);
-    t->doc.key = key;
-    t->doc.name = KEY_NONE;
+    t->doc.key = t->doc.name = KEY_NONE;
 }
 
-/* The events of a stream usually have the same bytes before their text. So t->prefix caches those
- * bytes, together with the state after them. */
-static void
-cache_prefix(struct tokens *t, struct gs_slice bytes)
+enum until { UNTIL_END, UNTIL_TEXT, UNTIL_STRING_ENDS };
+
+static bool
+is_before_text(const struct tokens_document *d, struct gs_slice rest)
 {
-    if (bytes.len > sizeof(t->prefix->bytes))
-        return;
-    t->prefix->len = bytes.len;
-    memcpy(t->prefix->bytes, bytes.ptr, bytes.len);
-    memcpy(&t->prefix->doc, &t->doc, sizeof(t->doc));
-    memset(&t->prefix->doc.lexer, 0, sizeof(t->doc.lexer));
+    return d->key == KEY_TEXT && rest.len > 1 && rest.ptr[rest.ptr[0] == ' '] == '"';
 }
 
-/* `event` is where the data of an event begins whose prefix may be cached, or NULL. A prefix never
- * includes a count. */
-static void
-feed_json(struct tokens *t, struct gs_slice bytes, const char *event)
+/* Returns what it has left of the bytes. */
+static struct gs_slice
+feed_json(struct tokens *t, struct gs_slice bytes, enum until until)
 {
     struct tokens_document *d = &t->doc;
     struct json_token token GS_UNINITIALIZED;
 
-    while (json_lexer_next(&d->lexer, &bytes, &token)) {
+    while (!(until == UNTIL_TEXT && is_before_text(d, bytes)) &&
+           json_lexer_next(&d->lexer, &bytes, &token)) {
         if (token.kind == LEX_STRING) {
-            if (event && d->key == KEY_TEXT) {
-                cache_prefix(t, gs_slice(event, (size_t)(token.text.ptr - 1 - event)));
-                event = NULL;
-            }
-            read_string(t, &token, bytes);
+            read_string(t, &token, &bytes);
+            if (until == UNTIL_STRING_ENDS)
+                break;
         } else if (token.kind == LEX_WORD) {
-            event = d->key >= KEY_HOUR_WRITE ? NULL : event;
             d->name = KEY_NONE;
             read_word(t, &token);
             if (!t->events && token.is_last && d->depth > 1)
@@ -617,26 +635,74 @@ feed_json(struct tokens *t, struct gs_slice bytes, const char *event)
             read_mark(t, &token);
         }
     }
+    return bytes;
 }
 
-/* Reads the rest of a "data:" line, and returns its length. If it begins with the cached prefix,
- * those bytes are skipped. */
+/* ---- the cache; see struct tokens_cache ---- */
+
+/* If *bytes begins with the part, consumes that, and takes the state after it. */
+static bool
+recall(struct tokens *t, const struct tokens_part *part, struct gs_slice *bytes)
+{
+    if (part->len == 0 || part->len > bytes->len || memcmp(bytes->ptr, part->bytes, part->len) != 0)
+        return false;
+    memcpy(&t->doc, &part->doc, sizeof(t->doc));
+    *bytes = gs_slice(bytes->ptr + part->len, bytes->len - part->len);
+    return true;
+}
+
+/* Like feed_json(), but it also stores what it has read as the part, if that can be skipped. */
+static struct gs_slice
+learn(struct tokens *t, struct tokens_part *part, struct gs_slice bytes, enum until until)
+{
+    struct gs_slice rest;
+
+    t->cache->has_effect = false;
+    rest = feed_json(t, bytes, until);
+    part->len = bytes.len - rest.len;
+    if (t->cache->has_effect || t->doc.lexer.in_string || part->len > sizeof(part->bytes))
+        part->len = 0;
+    memcpy(part->bytes, bytes.ptr, part->len);
+    memcpy(&part->doc, &t->doc, sizeof(t->doc));
+    return rest;
+}
+
+/* Reads the first line of an event, which has no line end. */
+static void
+feed_with_cache(struct tokens *t, struct gs_slice line)
+{
+    const struct tokens_document *d = &t->doc;
+    struct tokens_cache *c = t->cache;
+
+    if (!recall(t, &c->before, &line)) {
+        line = learn(t, &c->before, line, UNTIL_TEXT);
+        c->after.len = 0;
+    }
+    if (c->before.len > 0 && !d->lexer.in_word && is_before_text(d, line)) {
+        line = feed_json(t, line, UNTIL_STRING_ENDS);
+        /* The state is then the same, whatever the text was. */
+        if (line.len > 0 && d->len > 0 && d->key == KEY_TEXT && d->name == KEY_NONE &&
+            line.ptr[-1] == '"' && !recall(t, &c->after, &line))
+            line = learn(t, &c->after, line, UNTIL_END);
+    }
+    if (line.len > 0)
+        (void)feed_json(t, line, UNTIL_END);
+}
+
+/* Reads on in a "data:" line, and returns how many bytes it has read. */
 static size_t
-feed_data(struct tokens *t, struct gs_slice bytes, bool begins_event)
+feed_data(struct tokens *t, struct gs_slice bytes, bool begins_line)
 {
     static const struct tokens_document empty;
-    const struct tokens_prefix *last =
-        begins_event && memcmp(&t->doc, &empty, sizeof(empty)) == 0 ? t->prefix : NULL;
-    size_t known = last && last->len <= bytes.len ? last->len : 0, len;
+    bool uses_cache = begins_line && t->cache && memcmp(&t->doc, &empty, sizeof(empty)) == 0;
 
-    if (known > 0 && memcmp(bytes.ptr, last->bytes, known) == 0)
-        memcpy(&t->doc, &last->doc, sizeof(t->doc));
+    bytes.len = json_lexer_line_bytes(bytes);
+    t->doc.has_data = true;
+    if (uses_cache)
+        feed_with_cache(t, bytes);
     else
-        known = 0;
-    len = gs_vector_find_line_end(bytes.ptr + known, bytes.len - known);
-    t->doc.has_data |= len > 0;
-    feed_json(t, gs_slice(bytes.ptr + known, len), last && known == 0 ? bytes.ptr : NULL);
-    return known + len;
+        (void)feed_json(t, bytes, UNTIL_END);
+    return bytes.len;
 }
 
 /* ---- events ---- */
@@ -706,7 +772,7 @@ feed_event(struct tokens *t, char c)
     } else if (t->is_bare || (t->column == 0 && c == '{' && !t->doc.has_data)) {
         t->is_bare = true;
         t->column = LINE_OTHER;
-        feed_json(t, gs_slice(&c, 1), NULL);
+        (void)feed_json(t, gs_slice(&c, 1), UNTIL_END);
     } else if (t->column >= LINE_EVENT || (t->column == 0 && c == EVENT_ERROR[0])) {
         feed_event_name(t, c);
     } else if (t->column < LINE_DATA && (t->column > 0 || !is_order_mark(c))) {
@@ -721,7 +787,7 @@ tokens_feed_step(struct tokens *t, struct gs_slice bytes)
     struct tokens_step s = { .used = bytes.len };
 
     if (!t->events)
-        feed_json(t, bytes, NULL);
+        (void)feed_json(t, bytes, UNTIL_END);
     for (size_t i = 0; t->events && i < bytes.len; i++) {
         bool begins_data = t->column == 0 && !t->is_bare && bytes.len - i > LINE_DATA &&
                            memcmp(bytes.ptr + i, "data:", LINE_DATA) == 0;
@@ -732,8 +798,11 @@ tokens_feed_step(struct tokens *t, struct gs_slice bytes)
             t->after_cr = false;
             i += LINE_DATA;
         }
-        if (t->column == LINE_DATA &&
-            (i += feed_data(t, gs_slice_from(bytes, i), begins_data)) == bytes.len)
+        for (; t->column == LINE_DATA && i < bytes.len && bytes.ptr[i] != '\n' &&
+               bytes.ptr[i] != '\r';
+             begins_data = false)
+            i += feed_data(t, gs_slice_from(bytes, i), begins_data);
+        if (i == bytes.len)
             break;
         e = feed_event(t, bytes.ptr[i]);
         if (e == ENDS_NOTHING)

@@ -63,9 +63,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     bool is_foreground;           /* the response states that it does not run in the background */
     /* How many events or items of a list have ended, apart from pings and blank ones. */
     uint32_t messages;
-    /* Optional zeroed memory, in which the reader caches the beginning that most events of a stream
-     * share. May be NULL. */
-    struct tokens_prefix *prefix;
+    struct tokens_cache *cache; /* zeroed at first; may be NULL */
     /* Private to tokens.c. */
     uint32_t usage[USAGE_FIELDS];
     uint32_t hour_written;        /* the part of USAGE_CACHE_WRITE that stays cached for an hour */
@@ -103,7 +101,7 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
         struct json_lexer lexer;
         /* The key of the current value, and the one that the last string is if a colon follows. */
         uint8_t key, name;
-        uint8_t len;     /* of the last string, up to STAT_MODEL_BYTES */
+        uint8_t len;     /* of `text`; after a string, only whether it was empty */
         uint8_t numbers; /* a bit for each field of `usage` that the document has */
         bool has_data, has_text, has_details;
         bool is_ping;
@@ -119,10 +117,15 @@ struct tokens {  /* initially all zero, except `events` or `is_list` */
     char text[STAT_MODEL_BYTES]; /* the beginning of a string that comes in pieces */
 };
 
-struct tokens_prefix { /* the beginning of an earlier event, and the state after it */
-    struct tokens_document doc;
-    size_t len;
-    char bytes[304];
+/* The events of a stream usually differ only in their text. So the reader keeps what is around the
+ * text of an earlier event, each with the state after them, and skips them if they come again. */
+struct tokens_cache {
+    struct tokens_part {
+        struct tokens_document doc;
+        size_t len;
+        char bytes[304];
+    } before, after;
+    bool has_effect; /* the part that is being read has a count, or has changed the tier */
 };
 
 /* Returns how many events with generated text have ended in these bytes. In a stream that names no

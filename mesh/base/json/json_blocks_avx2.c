@@ -1,0 +1,21 @@
+/* json_blocks_avx2.c - compiles json_blocks.c once more, with vectors of twice the size. */
+#ifdef __x86_64__
+
+#include <immintrin.h>
+
+#define GS_VECTOR_BYTES 32
+#define JSON_BLOCKS json_blocks_avx2
+
+#ifdef __clang__
+#pragma clang attribute push(__attribute__((target("avx2,bmi,popcnt"))), apply_to = function)
+#else
+#pragma GCC target("avx2,bmi,popcnt")
+#endif
+
+#include "mesh/base/json/json_blocks.c"
+
+#ifdef __clang__
+#pragma clang attribute pop
+#endif
+
+#endif
