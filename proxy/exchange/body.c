@@ -4,6 +4,7 @@
 #include "proxy/exchange/body.h"
 
 #include <gossamer/limits/agents.h>
+#include <gossamer/limits/io.h>
 
 #include "proxy/agents/agents.h"
 #include "proxy/agents/read/mcp_read.h"
@@ -272,6 +273,10 @@ body_send(struct exchange *x, bool all)
 
         if (room == 0)
             return;
+        /* The head waits in the queue, and need not make the first piece smaller than the rest. */
+        if (n == x->body.kept.len && room > STREAM_HIGH_BYTES / 2 &&
+            !x->worker->loop->blocks.frugal)
+            room = GS_MAX(room, (size_t)LOOP_SCRATCH_BYTES);
         send_piece(x, n < room ? n : room);
     }
     if (x->body.trailers)

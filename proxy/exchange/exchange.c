@@ -476,13 +476,15 @@ room_to_wait(const struct exchange *x)
 {
     size_t kept = x->body.kept.len;
     bool reads_ahead = x->hold && x->hold->ahead_bytes > 0 && kept <= x->hold->ahead_bytes;
-    bool may_have_to_wait =
-        x->worker->loop->blocks.frugal && !exchange_upload_is(x, INTAKE_ADMITTED);
+    bool has_turn = exchange_upload_is(x, INTAKE_ADMITTED);
+    bool is_frugal = x->worker->loop->blocks.frugal;
 
     if (exchange_upload_is(x, INTAKE_WAITING))
         return 0;
-    if (reads_ahead && (x->hold->body_bytes > 0 || !x->worker->loop->blocks.frugal))
-        return exchange_is_tight(x) || may_have_to_wait ? STREAM_TIGHT_BYTES : STREAM_HIGH_BYTES;
+    if (reads_ahead && !is_frugal && !exchange_is_tight(x))
+        return has_turn ? LOOP_SCRATCH_BYTES : STREAM_HIGH_BYTES;
+    if (reads_ahead && (x->hold->body_bytes > 0 || !is_frugal))
+        return has_turn && !exchange_is_tight(x) ? STREAM_HIGH_BYTES : STREAM_TIGHT_BYTES;
     x->worker->exchanges.has_paused_uploads |= reads_ahead; /* wait_on_wake() resumes it */
     return kept < REPLAY_BYTES_MAX && !exchange_is_tight(x) ? REPLAY_BYTES_MAX - kept : 0;
 }
