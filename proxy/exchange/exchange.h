@@ -551,6 +551,9 @@ void retries_end(struct exchange *x); /* stops counting the exchange as a retry 
 bool retries_have_endpoint(const struct exchange *x);
 /* Is there an untried endpoint that the balancer does not avoid? */
 bool retries_have_usable(const struct exchange *x);
+/* Would the retry of a timeout go to such an endpoint, which is also not drained, and as healthy as
+ * the present one? That of a session's call would not. */
+bool retries_have_alternative(const struct exchange *x);
 /* Moves the exchange to its subset in the newest snapshot, if that has changed. */
 void retries_use_newest(struct exchange *x);
 /* May the request move to service `s`? Only if all that was decided about its present service also

@@ -145,7 +145,7 @@ retries_take_back(struct exchange *x)
 }
 
 static bool
-has_untried(const struct exchange *x, bool usable)
+has_untried(const struct exchange *x, bool usable, enum endpoint_tier worst)
 {
     const struct service *service;
     const struct subset *s = retries_newest_subset(x, &service);
@@ -157,7 +157,7 @@ has_untried(const struct exchange *x, bool usable)
     for (size_t i = 0; i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
 
-        if (tried_has(&x->retries.tried, e))
+        if (e->tier > worst || tried_has(&x->retries.tried, e))
             continue;
         if (!usable || !balance_avoids(x->worker, e, &x->retries.tried))
             return true;
@@ -168,13 +168,20 @@ has_untried(const struct exchange *x, bool usable)
 bool
 retries_have_endpoint(const struct exchange *x)
 {
-    return has_untried(x, false);
+    return has_untried(x, false, TIER_PENDING);
 }
 
 bool
 retries_have_usable(const struct exchange *x)
 {
-    return has_untried(x, true);
+    return has_untried(x, true, TIER_PENDING);
+}
+
+bool
+retries_have_alternative(const struct exchange *x)
+{
+    return !affinity_is_at_home(x) && !agents_lack_other_target(x) &&
+           has_untried(x, true, GS_MIN(x->attempt.endpoint->tier, TIER_UNHEALTHY));
 }
 
 /* Returns the time until any endpoint accepts the request again, given that the current one has

@@ -477,14 +477,17 @@ is_long_anywhere(const struct exchange *x)
     return false;
 }
 
+/* Without an alternative, a retry would give the same endpoint the same work again. */
 bool
 trouble_may_cut(struct exchange *x)
 {
-    if (!trouble_is_judged(x) || !judgement_covers(x->attempt.endpoint))
+    if (!trouble_is_judged(x) || !exchange_written_retries(x))
         return true;
+    if (!judgement_covers(x->attempt.endpoint))
+        return retries_have_alternative(x);
     add_time(x, worker_endpoint(x->worker, x->attempt.endpoint)->evidence, true);
-    return !may_only_be_slow(x) && !is_long_anywhere(x) && !has_no_better_place(x) &&
-           take_repeat(x, false);
+    return retries_have_alternative(x) && !may_only_be_slow(x) && !is_long_anywhere(x) &&
+           !has_no_better_place(x) && take_repeat(x, false);
 }
 
 /* If the good instances have no room, even one retry in ten calls can keep their queues from

@@ -251,6 +251,23 @@ a_hanging_target_is_learned_once_by_any_timeout(struct mesh *m)
     shared_end(m);
 }
 
+/* The rule allows four attempts, but no target gets the call twice, be it HTTP or gRPC. */
+static void
+a_call_runs_on_at_the_last_target(struct mesh *m)
+{
+    shared_begin(m, ROUTE("llm", "{ " TO_LLM
+                                 ", retries: { attempts: 3, perTryTimeout: 1s, retryOn: 5xx } }"));
+    shared_set_status(HANGS, HANGS);
+    expect(m, PROMPT(m, CODER)->status == 504 && shared_asked() == 2);
+    expect(m, PROMPT(m, HOLDER_NODE)->status == 504 && shared_asked() == 4);
+    expect(m, node_post(m, 2, "/api/v1/drain", "{\"target\":\"llm/second\"}") == 200);
+    shared_run(m, 5 * SECOND);
+    expect(m, PROMPT(m, LOOPER)->status == 504 && shared_asked() == 5);
+    (void)PROMPT(m, GUEST, .is_grpc = true);
+    expect(m, shared_asked() == 6);
+    shared_end(m);
+}
+
 /* Returns the holder at which the agent has lost a call, and therefore stays. */
 static uint32_t
 lose_a_call(struct mesh *m, enum agent a)
@@ -799,6 +816,7 @@ const struct scenario_of_path holder_scenarios[] = {
     HOLDERS(streams_outlast_planned_changes),
     HOLDERS(a_hanging_target_is_learned_once),
     HOLDERS(a_hanging_target_is_learned_once_by_any_timeout),
+    HOLDERS(a_call_runs_on_at_the_last_target),
     HOLDERS(a_caller_does_not_stay_at_a_broken_holder),
     HOLDERS(a_call_that_a_new_policy_cuts_is_billed),
     HOLDERS(a_call_that_is_cut_for_lack_of_a_token_is_billed),

@@ -7,6 +7,7 @@
 #include <gossamer/limits/requests.h>
 
 #include "proxy/state/local.h"
+#include "tests/sim/node/holders_world.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/sessions.h"
@@ -312,6 +313,64 @@ a_slow_call_runs_on(struct mesh *m)
     expect(m, have_all_succeeded(m) && slow->arrived == 1 && stuck->arrived == 2);
 }
 
+static void
+expect_a_long_call_to_arrive(struct mesh *m, uint32_t times)
+{
+    const struct call *c = ask_start(m, POST(.how = "late:35000", .then = "late:35000"));
+
+    mesh_run(m, 130 * SECOND);
+    expect(m, c->status == 200 && c->arrived == times);
+}
+
+/* Nothing else is in flight, so the instance looks as if it hung. */
+static void
+a_call_to_the_only_instance_runs_on(struct mesh *m)
+{
+    const struct call *c;
+
+    use_retries(m);
+    start_calls(m, 1, 2 * SECOND, POST(.how = "late:1000"));
+    expect_a_long_call_to_arrive(m, 1);
+    c = ask_start(m, POST(.how = "hang"));
+    mesh_run(m, 130 * SECOND);
+    expect(m, c->status == 504 && c->arrived == 1 && (c->over_ns - c->asked_ns) / SECOND == 120);
+}
+
+static void
+a_call_runs_on_at_the_last_untried_instance(struct mesh *m)
+{
+    use_retries(m);
+    expect_a_long_call_to_arrive(m, 2);
+}
+
+static void
+a_call_runs_on_beside_an_ejected_instance(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "ok");
+    ask_until(m, is_ejected(m, 0));
+    use_retries(m);
+    expect(m, is_ejected(m, 0));
+    expect_a_long_call_to_arrive(m, 1);
+}
+
+static void
+a_call_runs_on_beside_a_drained_instance(struct mesh *m)
+{
+    struct call *c;
+
+    use_retries(m);
+    expect(m, node_post(m, 0, "/api/v1/drain", "{\"target\":\"n1\"}") == 200);
+    mesh_run(m, 5 * SECOND);
+    expect_a_long_call_to_arrive(m, 1);
+    c = ask_start(m, POST(.how = "hang", .then = "ok"));
+    mesh_run(m, 40 * SECOND);
+    expect(m, !c->over && c->arrived == 1);
+    expect(m, node_post(m, 0, "/api/v1/undrain", "{\"target\":\"n1\"}") == 200);
+    mesh_run(m, 10 * SECOND);
+    expect(m, c->status == 200 && c->arrived == 2);
+}
+
 /* Among calls of a second, one of 40 s looks stuck. Its retry then shows that it is only long. */
 static void
 a_long_call_is_cut_only_once(struct mesh *m)
@@ -333,7 +392,7 @@ a_long_call_is_cut_only_once_after_an_error(struct mesh *m)
     use_retries(m);
     start_calls(m, 20, SECOND, POST(.how = "late:1000"));
     c = ask_start(m, POST(.how = "503", .then = "late:40000"));
-    start_calls(m, 130, SECOND, POST(.how = "late:1000"));
+    start_calls(m, 520, 250 * MS, POST(.how = "late:1000"));
     expect(m, c->status == 200 && c->arrived == 3);
 }
 
@@ -663,9 +722,13 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_session_gets_no_more_retries_after_hang_ups, ONLY_THERE),
     SCENARIO(a_wait_for_a_connection_is_no_hang_up, ANYWHERE, .instances = 1),
     SCENARIO(a_wait_for_a_slot_is_no_hang_up, ANYWHERE, .instances = 1),
-    SCENARIO(a_slow_call_runs_on, ANYWHERE, .instances = 1),
-    SCENARIO(a_long_call_is_cut_only_once, ANYWHERE),
-    SCENARIO(a_long_call_is_cut_only_once_after_an_error, ONLY_THERE),
+    SCENARIO(a_slow_call_runs_on, ANYWHERE),
+    SCENARIO(a_call_to_the_only_instance_runs_on, ANYWHERE, .instances = 1),
+    SCENARIO(a_call_runs_on_at_the_last_untried_instance, ANYWHERE),
+    SCENARIO(a_call_runs_on_beside_an_ejected_instance, ONLY_THERE),
+    SCENARIO(a_call_runs_on_beside_a_drained_instance, ONLY_EVERYWHERE, .nodes = 2),
+    SCENARIO(a_long_call_is_cut_only_once, ANYWHERE, .instances = 3),
+    SCENARIO(a_long_call_is_cut_only_once_after_an_error, ONLY_THERE, .instances = 4),
     SCENARIO(a_long_answer_protects_the_next_long_call, ONLY_THERE),
     SCENARIO(running_on_keeps_the_total_time, ONLY_THERE, .instances = 1, .workers = 4),
     SCENARIO(all_take_turns_while_the_good_one_is_late, ANYWHERE, .workers = 4),

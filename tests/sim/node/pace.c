@@ -472,7 +472,7 @@ a_timeout_moves_no_session(struct mesh *m)
     set_moods(m, "hang", "hang");
     for (uint32_t i = 1; i <= 2; i++) {
         expect(m, poll_task(m, &t, (struct ask){ .how = NULL })->status == 504);
-        expect(m, t.at->asked == 4 * i && !node_ejects(&m->nodes[0], t.at));
+        expect(m, t.at->asked == i && !node_ejects(&m->nodes[0], t.at));
     }
 }
 

@@ -415,7 +415,7 @@ const struct scenario_of_path rule_scenarios[] = {
     { "rule.retries_wait", retries_wait, .setup = { .retries = &some, NO_EJECTION } },
     { "rule.it_ends_in_a_pause", it_ends_in_a_pause, .setup = { .retries = &some, NO_EJECTION } },
     { "rule.each_attempt_has_its_time", each_attempt_has_its_time,
-      .setup = { .retries = &hurried, NO_EJECTION } },
+      .setup = { .instances = 3, .retries = &hurried, NO_EJECTION } },
     { "rule.all_attempts_have_one_time", all_attempts_have_one_time,
       .setup = { .retries = &hurried, .rule_timeout_ms = 500, NO_EJECTION } },
     { "rule.an_upload_is_no_part_of_the_timeouts", an_upload_is_no_part_of_the_timeouts,
