@@ -378,7 +378,7 @@ def test_a_slow_body_makes_a_slow_request_and_a_long_tunnel_does_not(mesh):
     with n.client() as c:
         with n.client() as tunnel:
             upgrade = [("Connection", "Upgrade"), ("Upgrade", "websocket")]
-            tunnel.send(request(target="/switch", fields=upgrade)).response_head()
+            assert " 101 " in str(tunnel.send(request(target="/switch", fields=upgrade)).line())
             c.send(request(target="/half")).response_head()
             wait_for("both to be old", lambda: sum(r["ms"] > 1000 for r in n.json("why", "--open")["why"]) == 2)
         wait_for("the end of the tunnel", lambda: len(n.json("why", "--open")["why"]) == 1)
