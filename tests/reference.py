@@ -581,7 +581,7 @@ LABEL_SETS = {
         },
     ),
     "Caller labels": (
-        "Beyond 32 callers of a subset, or 512 at a holder, `caller` is `other`.",
+        "Beyond 4,096 callers of a subset, `caller` is `other`.",
         {
             "caller": "The calling service, as `NAMESPACE/NAME`. A process that belongs to no service counts for its node.",
             "caller_version": "The label `version` of the calling instance, if it has one.",

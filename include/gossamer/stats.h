@@ -137,7 +137,6 @@ struct stat_key {
     /* The version, provider and workload that were called, or NULL. A new cell makes its own
      * copy. */
     const struct stat_callee *callee;
-    bool is_shared; /* STAT_SHARED_CALLERS_MAX applies, instead of STAT_CALLERS_MAX */
 };
 
 union stat_outcome { /* how an HTTP request has ended, for Istio's labels */
@@ -265,6 +264,10 @@ void stat_expire(struct stat_cell *c);
 void stat_table_sweep(struct stat_table *t);
 /* Do the two cells count the same caller and callee? They may belong to different workers. */
 bool stat_same_key(const struct stat_cell *a, const struct stat_cell *b);
+/* Calls each() with the cells of these lists that have the same key, for one key after another. */
+void stat_each_key(struct stat_cell *const *first, size_t count,
+                   void (*each)(void *arg, struct stat_cell *const *cells, size_t count),
+                   void *arg);
 /* Removes all counter cells that the table has under `id`. Call it only when no request and no
  * snapshot uses that id any more. Control thread. */
 void stat_table_clear(struct stat_table *t, uint32_t id);

@@ -13,6 +13,7 @@
 #include "mesh/history/seen_history.h"
 
 #define TALLY_BYTES_MAX (1u << 20)
+#define CROWDED_CELLS 16 /* of one service and worker, beyond which idle versions expire */
 #define CROWDED_IDLE_MS (600 * UINT64_C(1000))
 
 struct sampled {
@@ -210,22 +211,27 @@ sampler_requests(const struct proxy *p, uint32_t id, stat_caller_cb each, void *
 
 /* ---- counts of replaced processes ---- */
 
+static int
+compare_callers(const char *both, struct gs_slice name, struct gs_slice version)
+{
+    return gs_slice_cmp(gs_slice_str(both), name)
+               ?: gs_slice_cmp(gs_slice_str(both + name.len + 1), version);
+}
+
 /* Returns a lasting copy of the caller's name and version, in one allocation: the name, a NUL, and
  * then the version. Returns NULL if there are too many callers. */
 static const char *
 caller_of(struct inheritance *names, struct gs_slice name, struct gs_slice version)
 {
+    size_t at =
+        GS_VEC_LOWER_BOUND(&names->callers, known, compare_callers(*known, name, version) < 0);
     char *both;
 
-    for (size_t i = 0; i < names->callers.count; i++) {
-        both = names->callers.items[i];
-        if (gs_slice_eq(gs_slice_str(both), name) &&
-            gs_slice_eq(gs_slice_str(both + name.len + 1), version))
-            return both;
-    }
+    if (at < names->callers.count && compare_callers(names->callers.items[at], name, version) == 0)
+        return names->callers.items[at];
     if (names->callers.count == STAT_LABELS_MAX)
         return NULL;
-    *GS_VEC_PUSH(&names->callers) = both = gs_alloc(name.len + version.len + 2);
+    *GS_VEC_INSERT(&names->callers, at) = both = gs_alloc(name.len + version.len + 2);
     (void)snprintf(both, name.len + version.len + 2, "%.*s%c%.*s", GS_SLICE_FMT(name), '\0',
                    GS_SLICE_FMT(version));
     return both;
@@ -256,8 +262,7 @@ inherited_cell(const struct sampler_source *from, struct inheritance *names,
             caller, caller + strlen(caller) + 1,
             stat_callee_new(&a, &(struct stat_callee){ .version = texts[HISTORY_VERSION],
                                                        .provider = texts[HISTORY_PROVIDER],
-                                                       .site = texts[HISTORY_SITE] }),
-            .is_shared = true /* the former process has applied the service's own limit */ });
+                                                       .site = texts[HISTORY_SITE] }) });
 }
 
 void
@@ -467,27 +472,25 @@ carry_over(const struct proxy *p, uint32_t id, const struct stat_cell *expired)
     }
 }
 
-/* Each worker has its own cell of counters for a key. This expires the cells with the same key as
- * `like` in all workers, but only if all of them are idle. If only some expired, their sum would
- * fall, and Prometheus would take that for a restart. */
-static void
-expire_if_idle(const struct proxy *p, uint32_t id, const struct stat_cell *like, uint64_t now_ms)
-{
-    const struct stat_table *t;
+struct expiring {
+    const struct proxy *proxy;
+    uint32_t id;
+    uint64_t now_ms;
+};
 
-    for (int expire = 0; expire < 2; expire++) {
-        for (uint32_t i = 0; (t = proxy_stat_table(p, i)); i++) {
-            for (struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c)) {
-                if (!stat_same_key(c, like))
-                    continue;
-                if (!expire && !is_idle(c, now_ms))
-                    return;
-                if (!expire)
-                    continue;
-                carry_over(p, id, c);
-                stat_expire(c);
-            }
-        }
+/* Each worker has its own cell of counters for a key. They expire only if all of them are idle. If
+ * only some expired, their sum would fall, and Prometheus would take that for a restart. */
+static void
+expire_if_idle(void *expiring, struct stat_cell *const *cells, size_t count)
+{
+    const struct expiring *e = expiring;
+
+    if ((!cells[0]->version[0] && !cells[0]->caller_version[0]) ||
+        !GS_ALL(i, count, is_idle(cells[i], e->now_ms)))
+        return;
+    for (size_t i = 0; i < count; i++) {
+        carry_over(e->proxy, e->id, cells[i]);
+        stat_expire(cells[i]);
     }
 }
 
@@ -496,10 +499,10 @@ is_crowded(const struct stat_table *t, uint32_t id)
 {
     size_t count = 0;
 
-    for (const struct stat_cell *c = stat_table_peek(t, id); c; c = stat_cell_next(c))
+    for (const struct stat_cell *c = stat_table_peek(t, id); c && count <= CROWDED_CELLS;
+         c = stat_cell_next(c))
         count++;
-    return count > STAT_CALLERS_MAX / 2 ||
-           (count > 1 && stat_table_labels(t) > STAT_LABELS_MAX / 2);
+    return count > CROWDED_CELLS || (count > 1 && stat_table_labels(t) > STAT_LABELS_MAX / 2);
 }
 
 void
@@ -508,15 +511,19 @@ sampler_sweep(const struct sampler_source *from, uint64_t now_ms)
     struct stat_table *t;
 
     stat_names_reap(from->names, now_ms, on_gone, (void *)(uintptr_t)from->proxy);
-    for (uint32_t worker = 0; (t = proxy_stat_table(from->proxy, worker)); worker++) {
+    for (uint32_t worker = 0; (t = proxy_stat_table(from->proxy, worker)); worker++)
         stat_table_sweep(t);
-        for (uint32_t id = 0; id < stat_names_end(from->names); id++) {
-            const struct stat_cell *c = is_crowded(t, id) ? stat_table_peek(t, id) : NULL;
+    for (uint32_t id = 0; id < stat_names_end(from->names); id++) {
+        struct stat_cell *first[WORKERS_MAX];
+        bool has_crowd = false;
+        uint32_t count = 0;
 
-            for (; c; c = stat_cell_next(c)) {
-                if ((c->version[0] || c->caller_version[0]) && is_idle(c, now_ms))
-                    expire_if_idle(from->proxy, id, c, now_ms);
-            }
+        for (; (t = proxy_stat_table(from->proxy, count)); count++) {
+            first[count] = stat_table_peek(t, id);
+            has_crowd |= is_crowded(t, id);
         }
+        if (has_crowd)
+            stat_each_key(first, count, expire_if_idle,
+                          &(struct expiring){ from->proxy, id, now_ms });
     }
 }

@@ -38,7 +38,7 @@ void sampler_requests(const struct proxy *p, uint32_t id,
 /* Owns the names of the callers in proxy_stat_inherited(), the table with the counts of replaced
  * processes. Start with a zeroed struct. */
 struct inheritance {
-    GS_VEC(char *) callers; /* each is a name, a NUL, and the caller's version */
+    GS_VEC(char *) callers; /* sorted; each is a name, a NUL, and the caller's version */
 };
 /* Adds what a replaced process has counted to the counters of /metrics, without its histograms. */
 void sampler_inherit(const struct sampler_source *from, struct inheritance *names,

@@ -438,12 +438,9 @@ count_http(struct stat_cell *c, const struct exchange *x, enum reason r, bool re
 static struct stat_key
 key_of(const struct exchange *x, const struct stat_callee *callee)
 {
-    bool is_shared =
-        exchange_is_at_holder(x) || (x->root && x->route.service && x->route.service->is_shared);
-
     if (x->counts_for_node)
-        return (struct stat_key){ worker_caller(x->worker, 0)->name, NULL, callee, is_shared };
-    return (struct stat_key){ x->caller, x->caller_version, callee, is_shared };
+        return (struct stat_key){ worker_caller(x->worker, 0)->name, NULL, callee };
+    return (struct stat_key){ x->caller, x->caller_version, callee };
 }
 
 void

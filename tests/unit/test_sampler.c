@@ -14,7 +14,7 @@
 #include "proxy/state/local.h"
 
 #define WORKERS 2
-#define RELEASES (3 * STAT_CALLERS_MAX)
+#define RELEASES 100
 
 static void
 ignore(void *arg, const struct sample *s)
@@ -64,6 +64,7 @@ requests_of_expired_cells_still_count(void **state)
         sampler_requests(&proxy, id, add, &total);
         assert_int_equal(total, (release + 1) * WORKERS);
     }
+    assert_in_range(stat_table_labels(workers[0].stats), 1, RELEASES / 4);
     for (size_t i = 0; i < WORKERS; i++)
         stat_table_free(workers[i].stats);
     stat_table_free(proxy.inherited);

@@ -282,8 +282,8 @@ test_expired_versions_make_room(void **state)
     stat_active(busy, 1);
     for (int i = 1; i < STAT_CALLERS_MAX; i++)
         assert_string_equal(cell_of_version(t, "a", i)->caller, "a");
-    assert_string_equal(cell_of_version(t, "a", 99)->caller, "other");
-    assert_string_equal(cell_of_version(t, "a", 99)->version, "v99");
+    assert_string_equal(cell_of_version(t, "a", 9999)->caller, "other");
+    assert_string_equal(cell_of_version(t, "a", 9999)->version, "v9999");
     for (struct stat_cell *c = stat_table_peek(t, 0); c; c = stat_cell_next(c))
         stat_expire(c);
     assert_null(stat_table_peek(t, 0));
@@ -327,16 +327,18 @@ static void
 test_labels_are_capped(void **state)
 {
     struct stat_table *t = stat_table_new();
-    char names[100][16];
+    static char names[STAT_CALLERS_MAX + 100][16];
 
     (void)state;
-    for (int i = 0; i < 100; i++) {
+    for (int i = 0; i < STAT_CALLERS_MAX + 100; i++) {
         (void)snprintf(names[i], sizeof(names[i]), "n%d", i);
         assert_string_equal(cell_of(t, 0, names[i])->caller,
                             i < STAT_CALLERS_MAX ? names[i] : "other");
         assert_string_equal(stat_table_model(t, cell_of(t, 0, names[0]), names[i])->name,
                             i < STAT_MODELS_MAX ? names[i] : "other");
     }
+    for (int i = 0; i < STAT_CALLERS_MAX; i++)
+        assert_ptr_equal(cell_of(t, 0, names[i])->caller, names[i]);
     for (uint32_t i = 0; i < 2 * STAT_LABELS_MAX; i++)
         (void)cell_of(t, 1 + i / 2, names[i % 2]);
     assert_string_equal(cell_of(t, 1, names[2])->caller, "other");

@@ -66,7 +66,7 @@
 /* ---- callers, and labels that come from traffic; further ones are counted as "other" ---- */
 /* Names of callers on other nodes that a worker remembers, in order to label its counters with
  * them. */
-#define CALLER_NAMES_MAX 1024
+#define CALLER_NAMES_MAX 4096
 /* A holder publishes the names of its targets, so that `gossamer drain` accepts them on any node.
  * Those that do not fit into this many bytes need --force there. */
 #define HOLDER_NAMES_BYTES_MAX 2048
@@ -74,11 +74,9 @@
  * meets every limit by labels. */
 #define HOLDER_LABELS_BYTES_MAX 4096
 #define STAT_OUTSIDE_MAX 512 /* outside hosts that pods call, with counters of their own */
-/* Callers that have traffic counters of their own, for each subset, direction (such as inbound) and
- * worker. */
-#define STAT_CALLERS_MAX 32
-/* Like STAT_CALLERS_MAX, for a shared provider at its holder, which counts for all nodes. */
-#define STAT_SHARED_CALLERS_MAX 512
+/* Pairs of a caller and a called version or provider that have traffic counters of their own, for
+ * each subset, direction (such as inbound) and worker. */
+#define STAT_CALLERS_MAX 4096
 /* Models that have counters of their own, for each caller that STAT_CALLERS_MAX allows. */
 #define STAT_MODELS_MAX 32
 /* MCP tools that are counted under their own name, per service. The same limit applies to its gRPC
@@ -92,8 +90,9 @@
 #define STAT_PARTS_MAX 4096
 /* Bytes for the name of a routing rule, and for that of a gRPC method, in the traffic counters. */
 #define STAT_ROUTE_BYTES 128
-/* Counters for callers and for models together, per worker. They take 11 MiB. */
-#define STAT_LABELS_MAX 4096
+/* Counters for callers and for models together, per worker. Each takes up to 2.7 KiB once it is
+ * used. */
+#define STAT_LABELS_MAX 16384
 #define TRAFFIC_ROWS_MAX 16384 /* rows of one `gossamer stat`: about 20 MiB while it runs */
 #define TAP_LEASE_MS 5000      /* a tap that is not read for this long ends */
 /* Bytes of requests that a tap buffers between two reads. Further requests are only counted. */

@@ -13,6 +13,7 @@
 #include <gossamer/base/rng.h>
 #include <gossamer/limits/services.h>
 
+#define UNINDEXED_MAX 8     /* cells of a list that are searched one by one */
 #define STAT_KEY_BYTES 1024 /* three names of at most 253 bytes, and numbers */
 
 struct named {
@@ -281,6 +282,16 @@ stat_names_reap(struct stat_names *n, uint64_t now_ms, stat_gone_cb gone, void *
     }
 }
 
+/* Finds the cells of a long list by their key. Only the table's writer uses it. */
+struct cell_index {
+    uint32_t count, mask;
+    uint64_t expirations;           /* when it was made; it is out of date once they differ */
+    struct stat_cell *_Atomic *end; /* the last link of the list */
+    struct stat_cell *slots[];
+};
+
+static _Atomic uint64_t expirations; /* of cells, in all tables */
+
 struct stat_table {
     /* The number of cells and per-model counters, which STAT_LABELS_MAX limits. The first cell of
      * each list in `numbers` is not counted. */
@@ -291,6 +302,7 @@ struct stat_table {
     struct stat_cell *_Atomic unlinked;
     struct {
         struct stat_cell *_Atomic first;
+        struct cell_index *index; /* NULL while the list is short */
         _Atomic uint32_t users;
     } numbers[STAT_CELLS_MAX];
 };
@@ -360,52 +372,113 @@ unlink_cell(struct stat_table *t, struct stat_cell *_Atomic *link, struct stat_c
         continue;
 }
 
-/* Adds a cell for the key, and unlinks expired cells on the way. The number of cells is limited.
- * Beyond the limit, new callers are counted together under the name "other". They still get one
- * cell for each callee (the version or provider that was called), so that versions can be compared.
- * Beyond twice the limit, new callees share one cell too. */
-static struct stat_cell *
-add_cell(struct stat_table *t, uint32_t id, const struct stat_key *key)
+static uint32_t
+slot_of(const struct cell_index *x, const char *caller, uint64_t callee_hash)
 {
-    static const char overflow[] = STAT_OTHER;
-    struct stat_cell *_Atomic *link = &t->numbers[id].first;
-    struct stat_cell *c;
-    uint32_t count = 0, share, most = key->is_shared ? STAT_SHARED_CALLERS_MAX : STAT_CALLERS_MAX;
-    bool may_share;
+    return (uint32_t)((((uintptr_t)caller ^ callee_hash) * UINT64_C(0x9e3779b97f4a7c15)) >> 32) &
+           x->mask;
+}
 
-    while ((c = *link)) {
+static void
+index_cell(struct cell_index *x, struct stat_cell *c)
+{
+    uint32_t at = slot_of(x, c->caller, c->callee_hash);
+
+    while (x->slots[at])
+        at = (at + 1) & x->mask;
+    x->slots[at] = c;
+    x->count++;
+    x->end = &c->next;
+}
+
+/* Unlinks the expired cells of a list, and indexes it anew if it is long. Returns its last link. */
+static struct stat_cell *_Atomic *
+renew_list(struct stat_table *t, uint32_t id, uint32_t *count)
+{
+    struct stat_cell *_Atomic *link = &t->numbers[id].first;
+    struct cell_index *x = t->numbers[id].index;
+    uint64_t seen = expirations;
+    uint32_t slots = 4 * UNINDEXED_MAX;
+    struct stat_cell *c;
+
+    if (x && x->expirations == seen && 2 * x->count < x->mask) {
+        *count = x->count;
+        return x->end;
+    }
+    for (*count = 0; (c = *link);) {
         if (c->is_expired && !stat_is_in_use(c)) {
             unlink_cell(t, link, c);
             t->labels -= t->numbers[id].first != NULL;
         } else {
             link = &c->next;
-            count++;
+            ++*count;
         }
     }
-    share = key->caller == overflow ? 2 : 1;
-    may_share = count > 0 && (key->caller != overflow || key->callee);
-    if (may_share && (t->labels >= share * STAT_LABELS_MAX || count >= share * most))
+    gs_free(x);
+    t->numbers[id].index = NULL;
+    if (*count < UNINDEXED_MAX)
+        return link;
+    while (slots < 4 * *count)
+        slots *= 2;
+    x = t->numbers[id].index = gs_zalloc(sizeof(*x) + slots * sizeof(*x->slots));
+    x->mask = slots - 1;
+    x->expirations = seen;
+    for (c = t->numbers[id].first; c; c = c->next)
+        index_cell(x, c);
+    return link;
+}
+
+/* Adds a cell for the key. The number of cells is limited. Beyond the limit, new callers are
+ * counted together under the name "other". They still get one cell for each callee (the version or
+ * provider that was called), so that versions can be compared. Beyond twice the limit, new callees
+ * share one cell too. */
+static struct stat_cell *
+add_cell(struct stat_table *t, uint32_t id, const struct stat_key *key)
+{
+    static const char overflow[] = STAT_OTHER;
+    uint32_t count, share = key->caller == overflow ? 2 : 1;
+    struct stat_cell *_Atomic *link = renew_list(t, id, &count);
+    bool may_share = count > 0 && (key->caller != overflow || key->callee);
+    struct stat_cell *c;
+
+    if (may_share && (t->labels >= share * STAT_LABELS_MAX || count >= share * STAT_CALLERS_MAX))
         return stat_table_get(
-            t, id,
-            &(struct stat_key){ overflow, NULL, share == 1 ? key->callee : NULL, key->is_shared });
+            t, id, &(struct stat_key){ overflow, NULL, share == 1 ? key->callee : NULL });
     t->labels += count > 0;
     c = new_cell(key);
     atomic_store_explicit(link, c, memory_order_release);
+    if (t->numbers[id].index)
+        index_cell(t->numbers[id].index, c);
     return c;
+}
+
+static inline bool
+has_key(const struct stat_cell *c, const char *caller, uint64_t callee_hash)
+{
+    return c->caller == caller && c->callee_hash == callee_hash &&
+           !atomic_load_explicit(&c->is_expired, memory_order_relaxed);
 }
 
 struct stat_cell *
 stat_table_get(struct stat_table *t, uint32_t id, const struct stat_key *key)
 {
     uint64_t hash = key->callee ? key->callee->hash : 0;
+    const struct cell_index *x;
     struct stat_cell *c;
 
     if (id >= STAT_CELLS_MAX)
         return NULL;
+    if ((x = t->numbers[id].index)) {
+        for (uint32_t at = slot_of(x, key->caller, hash); (c = x->slots[at]);
+             at = (at + 1) & x->mask) {
+            if (has_key(c, key->caller, hash))
+                return c;
+        }
+        return add_cell(t, id, key);
+    }
     c = atomic_load_explicit(&t->numbers[id].first, memory_order_relaxed);
     for (; c; c = atomic_load_explicit(&c->next, memory_order_relaxed)) {
-        if (c->caller == key->caller && c->callee_hash == hash &&
-            !atomic_load_explicit(&c->is_expired, memory_order_relaxed))
+        if (has_key(c, key->caller, hash))
             return c;
     }
     return add_cell(t, id, key);
@@ -513,6 +586,7 @@ void
 stat_expire(struct stat_cell *c)
 {
     c->is_expired = true;
+    expirations++;
 }
 
 bool
@@ -562,6 +636,8 @@ stat_table_clear(struct stat_table *t, uint32_t id)
     /* The id may be reused for another service or subset. That is safe, because workers see the
      * following store before they switch to a snapshot that uses the id again. */
     t->numbers[id].first = NULL;
+    gs_free(t->numbers[id].index);
+    t->numbers[id].index = NULL;
     for (struct stat_cell *next; c; c = next) {
         next = c->next;
         t->labels -= next != NULL;
@@ -721,46 +797,68 @@ sum_outcomes(struct stat_caller *to, const struct stat_cell *c)
 }
 
 static int
-compare_key(const struct stat_caller *a, const struct stat_cell *c)
+compare_cells(const void *x, const void *y)
 {
-    int order = strcmp(a->name, c->caller);
+    const struct stat_cell *a = *(struct stat_cell *const *)x, *b = *(struct stat_cell *const *)y;
+    int order = strcmp(a->caller, b->caller);
 
-    order = order != 0 ? order : strcmp(a->caller_version, c->caller_version);
-    order = order != 0 ? order : strcmp(a->version, c->version);
-    order = order != 0 ? order : strcmp(a->workload, c->workload);
-    order = order != 0 ? order : strcmp(a->site, c->site);
-    return order != 0 ? order : strcmp(a->provider, c->provider);
+    order = order != 0 ? order : strcmp(a->caller_version, b->caller_version);
+    order = order != 0 ? order : strcmp(a->version, b->version);
+    order = order != 0 ? order : strcmp(a->workload, b->workload);
+    order = order != 0 ? order : strcmp(a->site, b->site);
+    return order != 0 ? order : strcmp(a->provider, b->provider);
+}
+
+void
+stat_each_key(struct stat_cell *const *first, size_t count,
+              void (*each)(void *arg, struct stat_cell *const *cells, size_t count), void *arg)
+{
+    GS_VEC(struct stat_cell *) all = { 0 };
+
+    for (size_t i = 0; i < count; i++) {
+        for (struct stat_cell *c = first[i]; c; c = stat_cell_next(c))
+            *GS_VEC_PUSH(&all) = c;
+    }
+    GS_VEC_SORT(&all, compare_cells);
+    for (size_t at = 0, end = 0; at < all.count; at = end) {
+        while (end < all.count && stat_same_key(all.items[at], all.items[end]))
+            end++;
+        each(arg, all.items + at, end - at);
+    }
+    gs_free(all.items);
+}
+
+struct summing {
+    stat_caller_cb each;
+    void *arg;
+};
+
+static void
+sum_key(void *summing, struct stat_cell *const *cells, size_t count)
+{
+    const struct summing *s = summing;
+    struct stat_caller sum = { .name = cells[0]->caller,
+                               .caller_version = cells[0]->caller_version,
+                               .version = cells[0]->version,
+                               .provider = cells[0]->provider,
+                               .workload = cells[0]->workload,
+                               .site = cells[0]->site };
+
+    for (size_t i = 0; i < count; i++) {
+        stat_sum_add(&sum.sum, cells[i]);
+        sum_outcomes(&sum, cells[i]);
+        for (const struct stat_model *m = cells[i]->models; m; m = m->next)
+            sum_model(&sum, m);
+    }
+    s->each(s->arg, &sum);
+    gs_free(sum.models.items);
+    gs_free(sum.outcomes.items);
 }
 
 void
 stat_each_caller(struct stat_cell *const *first, size_t count, stat_caller_cb each, void *arg)
 {
-    GS_VEC(struct stat_caller) all = { 0 };
-
-    for (size_t i = 0; i < count; i++) {
-        for (const struct stat_cell *c = first[i]; c; c = stat_cell_next(c)) {
-            size_t at = GS_VEC_LOWER_BOUND(&all, s, compare_key(s, c) < 0);
-
-            if (at == all.count || compare_key(&all.items[at], c) != 0)
-                *GS_VEC_INSERT(&all, at) =
-                    (struct stat_caller){ .name = c->caller,
-                                          .caller_version = c->caller_version,
-                                          .version = c->version,
-                                          .provider = c->provider,
-                                          .workload = c->workload,
-                                          .site = c->site };
-            stat_sum_add(&all.items[at].sum, c);
-            sum_outcomes(&all.items[at], c);
-            for (const struct stat_model *m = c->models; m; m = m->next)
-                sum_model(&all.items[at], m);
-        }
-    }
-    for (size_t i = 0; i < all.count; i++) {
-        each(arg, &all.items[i]);
-        gs_free(all.items[i].models.items);
-        gs_free(all.items[i].outcomes.items);
-    }
-    gs_free(all.items);
+    stat_each_key(first, count, sum_key, &(struct summing){ each, arg });
 }
 
 const char *
