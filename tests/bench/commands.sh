@@ -24,6 +24,7 @@ Without a name, it compares CPU and memory with HAProxy and nginx, which takes t
   distance       transfers over a link with delay, against a direct connection
   changes        the cost of one change among thousands of services, and of long churn
   objects        the cost of joining and of one apply, with thousands of VirtualServices
+  wide           the CPU of every command and route, with many services, callers, users or nodes
   crowd          one node among 1,000 scripted ones, whose 50,000 pods come and go
   nodes          a mesh of many processes
   gossip         failure detection and the spread of changes, against serf
@@ -87,7 +88,7 @@ cmd_bench() {
     changes) packages="$packages valgrind" ;;
     neighbours | fanout | burst) ;;
     bodies) packages="$packages valgrind" compared=haproxy ;;
-    objects) ;;
+    objects | wide) ;;
     models) packages="$packages valgrind python3-venv" ;;
     streams | distance) compared=haproxy ;;
     agents) packages="$packages python3-httpx python3-uvicorn" compared=haproxy python=$system_python ;;
