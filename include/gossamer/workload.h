@@ -280,6 +280,7 @@ struct pod_caller {
  * that owner or of root, and not to another process that has taken the port. */
 struct reserved_port {
     struct gs_addr address;
+    uint32_t number; /* in the order of the workloads; the table is sorted by address */
     unsigned device;
     uint32_t uid;          /* GS_UID_NONE: any */
     const char *cgroup;    /* a name as in base/cgroup.h; NULL: any */

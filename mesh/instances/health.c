@@ -64,6 +64,7 @@ struct health {
     health_checked_cb checked; /* may be NULL */
     void *arg;
     struct gs_list probes;
+    size_t unknown;                  /* the probes without a result */
     struct gs_list buckets[BUCKETS]; /* the probes again, hashed by address */
     /* The callback of health_close(). It is NULL until that function is called. */
     void (*closed)(void *arg);
@@ -167,6 +168,13 @@ health_is_silent(const struct health *h, const struct health_check *check)
            h->loop->now_ms >= p->timeouts_since_ms + STREAM_DEAD_MS;
 }
 
+static void
+set_known(struct probe *p, bool known)
+{
+    p->health->unknown += (size_t)p->known - known;
+    p->known = known;
+}
+
 void
 health_restore(struct health *h, const struct health_check *check, enum health_verdict v)
 {
@@ -174,7 +182,7 @@ health_restore(struct health *h, const struct health_check *check, enum health_v
 
     if (!p)
         return;
-    p->known = v != HEALTH_UNKNOWN;
+    set_known(p, v != HEALTH_UNKNOWN);
     p->healthy = v == HEALTH_UP;
     p->was_healthy = v == HEALTH_UP || v == HEALTH_DOWN;
 }
@@ -182,11 +190,7 @@ health_restore(struct health *h, const struct health_check *check, enum health_v
 bool
 health_is_known(const struct health *h)
 {
-    GS_LIST_EACH(n, &h->probes) {
-        if (!GS_LIST_ENTRY(n, struct probe, link)->known)
-            return false;
-    }
-    return true;
+    return h->unknown == 0;
 }
 
 static void
@@ -196,7 +200,7 @@ set_status(struct probe *p, bool healthy, const char *why)
 
     if (p->known && p->healthy == healthy)
         return;
-    p->known = true;
+    set_known(p, true);
     p->healthy = healthy;
     p->was_healthy = p->was_healthy || healthy;
     h->changed(h->arg, &p->check, verdict_of(p), why);
@@ -361,6 +365,7 @@ probe_free(struct probe *p)
     struct health *h = p->health;
 
     gs_loop_disarm(h->loop, &p->timer);
+    h->unknown -= !p->known;
     gs_list_remove(&p->link);
     gs_list_remove(&p->in_bucket);
     check_fini(&p->check);
@@ -542,6 +547,7 @@ add(struct health *h, const struct health_check *check)
     gs_timer_init(&p->timer, on_timer);
     gs_fsm_init(&p->fsm, &probe_fsm, PROBE_WAITING);
     gs_list_push_back(&h->probes, &p->link);
+    h->unknown++;
     gs_list_push_back(&h->buckets[bucket_of(&check->address)], &p->in_bucket);
     probe_start(p);
 }
@@ -622,6 +628,7 @@ health_close(struct health *h, void (*closed)(void *arg))
             continue;
         }
         gs_loop_disarm(h->loop, &p->timer);
+        h->unknown -= !p->known;
         gs_list_remove(&p->link);
         gs_list_remove(&p->in_bucket);
         check_fini(&p->check);

@@ -60,8 +60,13 @@ on_health(void *arg, const struct health_check *check, enum health_verdict verdi
              GS_ADDR_TEXT_OF(&check->address), why);
     if (verdict != HEALTH_UP)
         (void)node_workloads_learn(n->workloads, &check->address, verdict, &(struct gs_owner){ 0 });
-    if (set_health(n, check, verdict) == GS_E_OK)
-        (void)node_records_flush(n->records);
+    /* A flush visits all services, so the first results of many instances share one. */
+    if (set_health(n, check, verdict) == GS_E_OK || !node_records_are_flushed(n->records)) {
+        if (verdict == HEALTH_UP && !health_is_known(n->health))
+            node_records_flush_later(n->records);
+        else
+            (void)node_records_flush(n->records);
+    }
     node_services_accept(n);
     served_poll(n->workloads->served);
 }

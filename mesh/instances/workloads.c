@@ -13,6 +13,7 @@
 
 #include "mesh/config/config.h"
 #include "mesh/node/node.h"
+#include "mesh/instances/health.h"
 #include "mesh/instances/host_names.h"
 #include "mesh/instances/lease.h"
 #include "mesh/instances/served.h"
@@ -359,7 +360,7 @@ with_owner(const struct node_workloads *w, struct workload_port p, const struct 
         p.is_reserved = p.is_learned = true;
         p.reserved_uid = o->first_uid;
     }
-    r = (struct reserved_port){ p.address, o->device, p.reserved_uid, p.reserved_cgroup };
+    r = (struct reserved_port){ p.address, .device = o->device, p.reserved_uid, p.reserved_cgroup };
     if (former && former->cgroup && r.cgroup && strcmp(former->cgroup, r.cgroup) == 0)
         r.known_cgroup = former->known_cgroup; /* reuse the last lookup of this cgroup */
     p.owner = o->uid;
@@ -548,6 +549,7 @@ node_workloads_publish(struct node_workloads *w, const char *in_use)
 
     builder_init(&b);
     w->changes++;
+    w->has_new_owners = false;
     w->operators = w->node->operators;
     for (size_t i = 0; i < w->sources.count; i++) {
         const struct workload_table *t = w->sources.items[i].table;
@@ -588,7 +590,14 @@ node_workloads_learn(struct node_workloads *w, const struct gs_addr *instance,
     if (is.uid != was.uid || is.cgroup != was.cgroup || is.is_current != was.is_current ||
         is.is_stranger != was.is_stranger || is.device != was.device) {
         put_owner(&w->owners, is);
-        node_workloads_publish(w, NULL);
+        /* The instance gets no request before the next flush, so many first owners can wait for
+         * it. */
+        w->has_new_owners =
+            was.uid == GS_UID_NONE && !is.is_stranger && !health_is_known(w->node->health);
+        if (w->has_new_owners)
+            node_records_flush_later(w->node->records);
+        else
+            node_workloads_publish(w, NULL);
     }
     return !is.is_stranger;
 }

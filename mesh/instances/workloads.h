@@ -70,6 +70,7 @@ struct node_workloads {
     /* Set only during node_instances_update(). A draining instance may be withdrawn only then,
      * because only that function also updates the model's services. */
     bool may_withdraw;
+    bool has_new_owners; /* that `table` lacks; the next flush publishes them */
 };
 
 /* Creates the list of sources, with the configuration file as the only one. There is no table

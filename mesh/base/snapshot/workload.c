@@ -543,6 +543,15 @@ derive_pods(struct workload_table *t)
 
 /* ---- reserved ports ---- */
 
+/* Of two entries for one address, that of the earlier workload counts. */
+static int
+compare_reserved(const void *x, const void *y)
+{
+    const struct reserved_port *a = x, *b = y;
+
+    return gs_addr_cmp_port_first(&a->address, &b->address) ?: GS_CMP(a->number, b->number);
+}
+
 static void
 derive_reserved(struct workload_table *t, size_t ports)
 {
@@ -560,16 +569,22 @@ derive_reserved(struct workload_table *t, size_t ports)
                 };
         }
     }
+    for (size_t i = 0; i < t->reserved_count; i++)
+        t->reserved[i].number = (uint32_t)i;
+    if (t->reserved_count > 1)
+        qsort(t->reserved, t->reserved_count, sizeof(*t->reserved), compare_reserved);
 }
 
 const struct reserved_port *
 workload_table_reserved(const struct workload_table *t, const struct gs_addr *address)
 {
-    for (const struct reserved_port *r = t->reserved; r < t->reserved + t->reserved_count; r++) {
-        if (r->address.port == address->port && gs_addr_eq(&r->address, address))
-            return r;
-    }
-    return NULL;
+    const struct {
+        const struct reserved_port *items;
+        size_t count;
+    } all = { t->reserved, t->reserved_count };
+    size_t at = GS_VEC_LOWER_BOUND(&all, r, gs_addr_cmp_port_first(&r->address, address) < 0);
+
+    return at < all.count && gs_addr_eq(&all.items[at].address, address) ? &all.items[at] : NULL;
 }
 
 bool
