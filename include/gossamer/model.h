@@ -360,6 +360,7 @@ struct model_flush_result {
     uint64_t seq;       /* of the published snapshot; 0: nothing was published */
     uint32_t rebuilt;   /* how many blobs (compiled services and hosts) were rebuilt */
     uint32_t activated; /* objects that became active, changed or were removed */
+    uint32_t waiting;   /* objects of transactions that are still pending */
 };
 /* Decides which objects are active and which endpoints are used, and publishes a snapshot. For
  * that, it rebuilds the compiled data (blob) of each service and host that has changed. Cheap if
@@ -565,7 +566,7 @@ struct listed_service {
     /* The rest is for the functions below. */
     const struct model *model;
     const struct catalog_service *service;
-    const struct listed_subsets *subsets;
+    struct listed_subsets *subsets;
     bool has_sites;
 };
 struct listed_endpoint {

@@ -38,6 +38,8 @@
 /* If a flush has rebuilt the table of all names, the next flush is delayed by a further 1 ms for
  * every SERVICES_PER_MS services. */
 #define SERVICES_PER_MS 32
+/* The same while a large change arrives, for the objects that wait for its rest. */
+#define WAITING_PER_MS 16
 /* If the timer of a flush fires late, the node is short of CPU. The next flush then waits four
  * times that lateness longer, but at most this much longer, and so covers more changes. */
 #define FLUSH_EXTRA_MAX_MS 2000
@@ -62,6 +64,7 @@ struct node_records {
     uint64_t next_flush_ms;
     uint64_t extra_ms; /* see FLUSH_EXTRA_MAX_MS; it falls by a quarter with each flush */
     bool unflushed;    /* `flush` or `flush_soon` is armed */
+    bool is_receiving; /* a large change has arrived in part, so a flush would show nothing */
 };
 
 /* ---- flush ---- */
@@ -185,6 +188,8 @@ node_records_flush(struct node_records *r)
     const struct names *names = snapshot_current(n->hub)->names;
     struct model_flush_result f;
 
+    if (n->workloads && n->workloads->has_new_owners)
+        node_workloads_publish(n->workloads, NULL);
     r->unflushed = false;
     gs_loop_disarm(n->loop, &r->flush);
     gs_defer_cancel(&r->flush_soon);
@@ -195,6 +200,9 @@ node_records_flush(struct node_records *r)
     r->extra_ms = r->extra_ms * 3 / 4;
     if (snapshot_current(n->hub)->names != names)
         r->next_flush_ms += snapshot_current(n->hub)->service_count / SERVICES_PER_MS;
+    r->is_receiving = f.waiting > TRANSACTION_OBJECTS_MAX;
+    if (r->is_receiving)
+        r->next_flush_ms += f.waiting / WAITING_PER_MS;
     arm_due(r);
     external_lookups_tick(&r->lookups);
     publish_own(n);
@@ -256,7 +264,7 @@ node_records_flush_later(struct node_records *r)
     r->unflushed = true;
     if (loop->now_ms >= r->next_flush_ms + FLUSH_EXTRA_MAX_MS)
         r->extra_ms = 0; /* the flood of changes has ended */
-    if (loop->now_ms >= r->next_flush_ms || r->node->urgent_confirms > 0)
+    if (loop->now_ms >= r->next_flush_ms || (r->node->urgent_confirms > 0 && !r->is_receiving))
         gs_loop_defer(loop, &r->flush_soon);
     else
         gs_loop_arm(loop, &r->flush, r->next_flush_ms - loop->now_ms);

@@ -22,6 +22,7 @@ analyze_init(struct analyze_set *s, const struct model *m)
     gs_arena_init(&s->arena, NULL, 0, 4096);
     gs_map_init(&s->by_host, 0);
     gs_map_init(&s->by_destination, 0);
+    s->layers = gs_arena_zalloc(&s->arena, 2 * sizeof(*s->layers));
     s->match_budget = gs_arena_alloc(&s->arena, sizeof(*s->match_budget));
     *s->match_budget = ANALYZE_STEPS_MAX;
 }
@@ -34,6 +35,8 @@ analyze_fini(struct analyze_set *s)
     gs_map_fini(&s->by_destination);
     for (size_t i = 0; i < ANALYZE_GROUPS; i++)
         gs_free(s->groups[i].items);
+    for (size_t i = 0; s->layers && i < 2; i++)
+        gs_free(s->layers[i].index.items);
     gs_arena_fini(&s->arena);
     *s = (struct analyze_set){ 0 };
 }

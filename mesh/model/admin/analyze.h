@@ -51,6 +51,11 @@ struct analyze_set {
     struct gs_map by_host;                 /* for analyze_next_of() */
     struct gs_map by_destination;          /* for analyze_next_to() */
     GS_VEC(size_t) groups[ANALYZE_GROUPS]; /* positions in `items` */
+    struct
+        analyze_layer { /* indexes the two groups of AuthorizationPolicies, once that is needed */
+        size_t indexed;
+        struct selection_index index;
+    } * layers;
     const struct model *m; /* has the services and namespaces; NULL: there is no node */
     /* The set is the node's stored policy, with no proposed change applied to it. */
     bool is_stored;

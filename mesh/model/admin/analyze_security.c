@@ -26,13 +26,9 @@ struct selected {                        /* the instances that an object applies
 static void
 find_selected(const struct model *m, const struct policy_object *o, struct selected *out)
 {
-    const struct snapshot *root = snapshot_current(m->o.hub);
-
     if (o->kind != POLICY_PEER_AUTHENTICATION)
         (void)security_targets(&o->authz, &out->targets);
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (!rulesets_select(m, o, s, e))
-            continue;
+    RULESETS_EACH_SELECTED(s, e, m, o) {
         if (e->protocol == WORKLOAD_TCP)
             out->tcp = s;
         out->example = out->targets > 0 ? s->port : e->addr.port;
@@ -465,14 +461,12 @@ requires_token(struct reader *r, const struct policy_object *o)
 static bool
 share_instance(const struct model *m, const struct policy_object *a, const struct policy_object *b)
 {
-    const struct snapshot *root = snapshot_current(m->o.hub);
-
     gs_pulse_beat();
     if (!gs_slice_eq(a->ns, b->ns) && !gs_slice_eq(a->ns, m->o.root_ns) &&
         !gs_slice_eq(b->ns, m->o.root_ns))
         return false;
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (rulesets_select(m, a, s, e) && rulesets_select(m, b, s, e))
+    RULESETS_EACH_SELECTED(s, e, m, a) {
+        if (rulesets_select(m, b, s, e))
             return true;
     }
     return false;
@@ -557,6 +551,58 @@ find_opened_target(const struct model *m, const struct policy_object *outer,
     return NULL;
 }
 
+/* The keys under which a policy with targets meets those without that may select the same. */
+static void
+add_layer_keys(const struct model *m, const struct policy_object *o, struct selection_keys *keys)
+{
+    struct gs_slice root_ns = m ? m->o.root_ns : GS_SLICE("");
+    size_t count;
+    const struct az_target *targets = security_targets(&o->authz, &count);
+    char host[HOST_TEXT];
+
+    if (count == 0) {
+        selection_of_policy(o, root_ns, keys);
+        selection_of_guesses(o, root_ns, keys);
+    }
+    GS_EACH(const struct az_target, t, targets, count) {
+        struct service_range ports = { 0 };
+
+        selection_of_name(o->ns, t->name.text, keys);
+        if (m)
+            ports = catalog_host(&m->catalog, host_canonical(t->name.text, o->ns, host), o->ns);
+        for (size_t i = 0; i < ports.count; i++) {
+            if (ports.items[i]->blob)
+                selection_of_service(&ports.items[i]->blob->service, keys);
+        }
+    }
+}
+
+/* Returns the positions of the policies of the other kind that may select what `o` selects. */
+static struct selection
+find_other_layer(const struct analyze_set *s, const struct policy_object *o, bool is_outer)
+{
+    enum analyze_group group = is_outer ? ANALYZE_NO_TARGETS : ANALYZE_WITH_TARGETS;
+    struct analyze_layer *layer = &s->layers[is_outer];
+    struct selection_keys keys = { 0 };
+    struct selection found = { 0 };
+
+    if (layer->indexed < s->groups[group].count) {
+        for (; layer->indexed < s->groups[group].count; layer->indexed++) {
+            size_t at = s->groups[group].items[layer->indexed];
+
+            add_layer_keys(s->m, s->items[at].o, &keys);
+            selection_add(&layer->index, &keys, (uint32_t)at);
+        }
+        selection_sort(&layer->index);
+    }
+    if (layer->indexed > 0) {
+        add_layer_keys(s->m, o, &keys);
+        found = selection_find(&layer->index, &keys);
+    }
+    gs_free(keys.items);
+    return found;
+}
+
 /* In ambient mode, a waypoint enforces the ALLOW policies with targetRefs, and ztunnel the others,
  * so a call must pass one of each kind. Here any one of them admits the call. An operator may add
  * the two in either order, so `a` may be of either kind. */
@@ -564,9 +610,10 @@ static void
 check_layers(const struct analyze_set *s, struct reader *r, const struct analyze_object *a)
 {
     bool is_outer = count_targets(a->o) > 0;
+    struct selection others GS_CLEANUP(rulesets_selection_fini) =
+        find_other_layer(s, a->o, is_outer);
 
-    GS_VEC_EACH(const size_t, at,
-                &s->groups[is_outer ? ANALYZE_NO_TARGETS : ANALYZE_WITH_TARGETS]) {
+    GS_VEC_EACH(const uint32_t, at, &others) {
         const struct analyze_object *b = &s->items[*at];
         const struct policy_object *outer = is_outer ? a->o : b->o, *inner = is_outer ? b->o : a->o;
         const struct az_target *target;

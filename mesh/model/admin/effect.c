@@ -326,19 +326,26 @@ why_service_entry(const struct subject *j)
 static const char *
 why_security(const struct subject *j)
 {
-    const struct snapshot *root = snapshot_current(j->m->o.hub);
+    struct selection_keys keys = { 0 };
+    struct selection alike GS_CLEANUP(rulesets_selection_fini) = { 0 };
 
-    for (size_t i = 0; j->o->kind == POLICY_PEER_AUTHENTICATION && i < j->m->objects.count; i++) {
-        const struct object *other = j->m->objects.items[i];
+    /* One that takes precedence selects whatever has the labels of this one. */
+    if (j->o->kind == POLICY_PEER_AUTHENTICATION) {
+        selection_of_name(j->o->ns, GS_SLICE(""), &keys);
+        GS_VEC_EACH(const struct policy_pair, l, &j->o->peer.selector.labels)
+            selection_of_labels(j->o->ns, &(struct label){ l->name, l->value }, 1, &keys);
+    }
+    alike = selection_find(&j->m->objects.selecting, &keys);
+    gs_free(keys.items);
+    GS_VEC_EACH(const uint32_t, at, &alike) {
+        const struct object *other = j->m->objects.security.items[*at];
 
         if (other->active && analyze_peer_precedes(other->active->object, other->active->born_hlc,
                                                    j->o, j->stored->active->born_hlc))
             return preceded_by(j, other);
     }
-    SNAPSHOT_EACH_ENDPOINT(s, e, root) {
-        if (rulesets_select(j->m, j->o, s, e))
-            return NULL;
-    }
+    RULESETS_EACH_SELECTED(s, e, j->m, j->o)
+        return NULL;
     return EFFECT_UNSELECTED;
 }
 

@@ -120,7 +120,7 @@ endpoint_connect_failure(const struct trackers *trackers, uint32_t tracker)
 
 struct listed_subsets { /* of one service */
     const struct dr_subset *items[SUBSETS_MAX];
-    size_t count;
+    size_t count; /* SIZE_MAX until they are needed */
 };
 
 /* Writes "subset", the first subset that contains the endpoint, and "subsets", all that do. */
@@ -194,12 +194,15 @@ void
 model_write_endpoint(const struct listed_endpoint *e, struct json_out *j)
 {
     const struct catalog_instance *i = e->instance;
+    struct listed_subsets *subsets = e->service->subsets;
     struct maint_effect w =
         maint_find_effect(&e->service->model->objects.maintenances, e->offer, i);
     char address[GS_ADDR_TEXT];
 
+    if (subsets->count == SIZE_MAX)
+        subsets->count = resolve_subsets(e->service->model, e->service->service, subsets->items);
     write_identity(e->service->service, j);
-    write_membership(e->service->subsets, i, j);
+    write_membership(subsets, i, j);
     json_kstr(j, "address", model_endpoint_address(e, address));
     if (i->external && !gs_slice_eq(i->external->origin.name, i->external->origin.text))
         json_kslice_optional(j, "name", i->external->origin.name);
@@ -262,7 +265,7 @@ model_list(const struct model *m, const struct model_listing *l)
         gs_pulse_beat();
         if (!wanted(s, l->ns, l->name))
             continue;
-        subsets.count = resolve_subsets(m, s, subsets.items);
+        subsets.count = SIZE_MAX;
         l->service(l->arg, &row);
         for (rows.count = 0; (i = catalog_next(s, &at, &offer));) {
             *GS_VEC_PUSH(&rows) = describe_endpoint(&row, offer, i);

@@ -187,10 +187,8 @@ find_seen_loss(const struct pruning *p, const struct service **opened)
     unsigned tried = 0;
     const char *loss;
 
-    SNAPSHOT_EACH_ENDPOINT(s, e, snapshot_current(p->m->o.hub)) {
+    RULESETS_EACH_SELECTED(s, e, p->m, p->deleted) {
         gs_pulse_beat();
-        if (!rulesets_select(p->m, p->deleted, s, e))
-            continue;
         if ((loss = find_loss(p, s, e)))
             *opened = s;
         if (loss || ++tried == ENDPOINTS_TRIED_MAX)

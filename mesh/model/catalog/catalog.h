@@ -13,6 +13,7 @@
 #include "mesh/model/catalog/capacity.h"
 #include "mesh/model/catalog/maint.h"
 #include "mesh/model/catalog/overrides.h"
+#include "mesh/model/catalog/selection.h"
 
 /* ---- services and nodes ----
  *
@@ -590,6 +591,7 @@ struct objects {
         struct gs_arena arena;
         struct gs_map by_id;
     } tallies;
+    uint32_t waiting;    /* objects of transactions that were pending after the last activation */
     uint64_t release_ms; /* the earliest of the objects' release_ms; UINT64_MAX: none waits */
     /* The active objects by host. VirtualServices with http rules are in virtual_services, and
      * those with tls or tcp rules in connection_routes. */
@@ -601,6 +603,7 @@ struct objects {
      * and objects that are quarantined. objects_activate() collects them, so that building the
      * rulesets of many services does not visit all routes for each of them. */
     GS_VEC(struct object *) security;
+    struct selection_index selecting; /* their positions; see objects_index_security() */
     /* The bytes that the versions which fit had at the last capacity_decide(), plus the bytes of
      * all versions that have arrived since. */
     size_t decoded_bytes;
@@ -642,6 +645,9 @@ struct model_record object_version_record(const struct object *o, const struct o
  * may be the same. If that changes the active version, the caller must call objects_index(). */
 void objects_replace_version(struct objects *s, struct object *o, struct object_version *former,
                              struct object_version *next);
+/* Call it after a change of s->security. */
+void objects_index_security(struct objects *s);
+bool object_is_unreadable(const struct object *o); /* its newest version, or its saved one */
 void objects_fini(struct objects *s);
 /* Decides which objects are active. Returns how many changed. */
 uint32_t objects_activate(struct objects *s, uint64_t now_ms);
@@ -840,4 +846,9 @@ struct model {
     /* A ServiceEntry is not used because it has crashed the node. This value is copied to
      * snapshot.lacks_entry. */
     bool lacks_entry;
+    /* The ids of the services of the snapshot `seq`. It is made when it is first needed. */
+    struct selected_services {
+        uint64_t seq;
+        struct selection_index index;
+    } * selected;
 };

@@ -2,6 +2,7 @@
 model_catalog_lib = static_library('model_catalog', files(
     'capacity.c',
     'catalog.c',
+    'selection.c',
     'sites.c',
     'slices.c',
     'subsets.c',

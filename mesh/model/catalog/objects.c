@@ -194,15 +194,21 @@ is_made_from(const struct object_version *v, const struct model_record *r)
     return v && gs_digest_eq(v->overridden ? &v->overridden->hash : &v->hash, &r->hash);
 }
 
+/* Even a rejected version has an effect if the object is security policy, or if a version of it is
+ * quarantined, because requests are then denied: see ../compile/rulesets.c. */
+static bool
+has_effect_unread(const struct object *o)
+{
+    return o->lacks_former || (o->latest && o->latest->quarantined) ||
+           (policy_kind_is_security(o->kind) && object_is_unreadable(o));
+}
+
 static gs_err
 put_version(struct objects *s, struct object *o, const struct model_record *r, struct gs_why *why)
 {
     if (is_made_from(o->latest, r) && gs_version_cmp(&o->latest->version, &r->version) == 0)
         return GS_E_OK;
-    /* Even a rejected version has an effect if the object is security policy, or if an earlier
-     * version of it is quarantined, because requests are then denied: see ../compile/rulesets.c. */
-    if (policy_kind_is_security(o->kind) || o->lacks_former ||
-        (o->latest && o->latest->quarantined))
+    if (has_effect_unread(o))
         s->activity = s->touched_instances = true;
     o->lacks_former = o->lacks_former && !r->deleted;
     object_version_unref(o->latest);
@@ -216,7 +222,7 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
         objects_replace_version(s, o, o->latest, overrides_version(&s->overrides, o, o->latest));
     }
     s->changed = true;
-    if (o->latest->quarantined)
+    if (has_effect_unread(o))
         s->activity = s->touched_instances = true;
     if (o->latest->rejected)
         return gs_refuse(why, GS_E_MALFORMED, "%.*s: %.180s", GS_SLICE_FMT(r->key),
@@ -227,6 +233,8 @@ put_version(struct objects *s, struct object *o, const struct model_record *r, s
     if (s->decoded_bytes > (size_t)POLICY_RULES_MB << 20 && o->latest->cost.bytes > 0 &&
         o->latest != o->active)
         object_version_exclude(o->latest, o->key, "not checked yet");
+    if (has_effect_unread(o))
+        s->activity = s->touched_instances = true;
     return GS_E_OK;
 }
 
@@ -258,6 +266,7 @@ objects_fini(struct objects *s)
     gs_free(s->items);
     gs_free(s->transactions.items);
     gs_free(s->security.items);
+    gs_free(s->selecting.items);
     gs_free(s->virtual_services.items);
     gs_free(s->connection_routes.items);
     gs_free(s->http_routes.items);
@@ -579,6 +588,7 @@ activate_kind(struct objects *s, enum policy_kind kind, uint64_t now_ms)
         if (!is_current(o) && must_wait(s, o, &why)) {
             o->release_ms = o->release_ms ?: now_ms + POLICY_HOLD_MS;
             s->release_ms = o->release_ms < s->release_ms ? o->release_ms : s->release_ms;
+            s->waiting += o->latest->transaction != 0;
             set_pending(o, why.text);
             continue;
         }
@@ -694,6 +704,30 @@ prune_deleted(struct objects *s)
     s->count = kept;
 }
 
+bool
+object_is_unreadable(const struct object *o)
+{
+    return o->latest && (o->latest->rejected || o->lacks_former);
+}
+
+void
+objects_index_security(struct objects *s)
+{
+    struct selection_keys keys = { 0 };
+
+    s->selecting.count = 0;
+    for (uint32_t i = 0; i < s->security.count; i++) {
+        const struct object *o = s->security.items[i];
+        bool is_unknown = object_is_unreadable(o) || !policy_kind_is_security(o->kind);
+
+        if (is_unknown || o->active)
+            selection_of_policy(is_unknown ? NULL : o->active->object, o->root_ns, &keys);
+        selection_add(&s->selecting, &keys, i);
+    }
+    selection_sort(&s->selecting);
+    gs_free(keys.items);
+}
+
 static void
 collect_security(struct objects *s)
 {
@@ -702,6 +736,7 @@ collect_security(struct objects *s)
         if (policy_kind_is_security(o->kind) || object_is_quarantined(o))
             *GS_VEC_PUSH(&s->security) = o;
     }
+    objects_index_security(s);
 }
 
 static uint32_t
@@ -721,6 +756,7 @@ activate_stages(struct objects *s, uint64_t now_ms)
     uint32_t changed;
 
     s->release_ms = GS_MIN(s->release_ms, commit_ms);
+    s->waiting = 0;
     subsets_mark_needed(s);
     changed = admit_latest(s);
     changed += activate_stage(s, STAGE_SUBSETS, now_ms);

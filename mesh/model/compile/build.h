@@ -288,6 +288,20 @@ struct unlisted *unlisted_build(const struct model *m);
 bool rulesets_select(const struct model *m, const struct policy_object *o, const struct service *s,
                      const struct endpoint *e);
 /* Does the object apply to any endpoint of the service? */
+/* The ids of the services of the snapshot that the security object may select. */
+struct selection rulesets_services(const struct model *m, const struct policy_object *o);
+void rulesets_selection_fini(struct selection *s);
+/* Loops over each endpoint `e`, and its service `s`, that the security object selects. A `break`
+ * goes on with the next service. It declares a variable, so a block can have only one. */
+#define RULESETS_EACH_SELECTED(s, e, m, object)                                                    \
+    struct selection s##_ids GS_CLEANUP(rulesets_selection_fini) = rulesets_services(m, object);   \
+    GS_EACH_AT(const struct service, s,                                                            \
+               snapshot_service(snapshot_current((m)->o.hub), s##_ids.items[s##_at]),              \
+               s##_ids.count)                                                                      \
+    GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count)                             \
+        if (rulesets_select(m, object, s, e))
+/* Asserts that the indexes of selection.h find all that a test of each pair finds. */
+void rulesets_check(const struct model *m);
 bool rulesets_select_any(const struct model *m, const struct policy_object *o,
                          const struct service *s);
 

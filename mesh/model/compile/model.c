@@ -28,6 +28,7 @@ model_new(const struct model_options *o)
         &m->objects.overrides,
         (struct override_table){ &m->objects.destination_rules, &m->catalog, o->api_policy_only });
     external_init(&m->external);
+    m->selected = gs_arena_zalloc(&m->arena, sizeof(*m->selected));
     return m;
 }
 
@@ -40,6 +41,7 @@ model_free(struct model *m)
     objects_fini(&m->objects);
     hosts_fini(&m->hosts);
     external_fini(&m->external);
+    gs_free(m->selected->index.items);
     gs_arena_fini(&m->arena);
     gs_free(m->closing.items);
     gs_free(m);
@@ -181,6 +183,7 @@ model_flush(struct model *m, uint64_t now_ms)
 
     catalog_update_selectors(m);
     f.activated = objects_activate(&m->objects, now_ms);
+    f.waiting = m->objects.waiting;
     m->now_ms = now_ms;
     sites_update(m);
     tick(&m->catalog, now_ms);
@@ -332,6 +335,8 @@ check_blobs(const struct model *m)
         GS_ASSERT(memcmp(hash, s->input_hash, sizeof(hash)) == 0);
     }
     hosts_check(m);
+    if (!m->objects.changed)
+        rulesets_check(m);
 }
 
 void

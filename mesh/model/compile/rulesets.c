@@ -38,16 +38,10 @@ struct building {
 
 /* ---- which objects apply ---- */
 
-static bool
-is_unreadable(const struct object *o)
-{
-    return o->latest && (o->latest->rejected || o->lacks_former);
-}
-
 static struct gs_subject
 subject_of(const struct object *o)
 {
-    return object_subject(is_unreadable(o) ? NULL : o);
+    return object_subject(object_is_unreadable(o) ? NULL : o);
 }
 
 static bool
@@ -66,7 +60,7 @@ static bool
 may_apply(const struct model *m, const struct object *o, struct gs_slice ns)
 {
     if (policy_kind_is_security(o->kind))
-        return (o->active || is_unreadable(o)) && covers(m, o, ns);
+        return (o->active || object_is_unreadable(o)) && covers(m, o, ns);
     if (o->kind == POLICY_RATE_LIMIT || o->kind == POLICY_DESTINATION_RULE)
         return object_is_quarantined(o);
     return is_lost_entry(o);
@@ -128,21 +122,46 @@ put_claim_input(const struct object *o, void *out)
     (void)gs_buf_put(out, &o->active->hash, sizeof(o->active->hash));
 }
 
+/* Returns the positions in objects.security that may matter to the service, and frees the keys. A
+ * service with a workloadSelector has the rulesets of other services, so all matter to it. */
+static struct selection
+find_selecting(const struct model *m, struct selection_keys *keys, bool wants_all)
+{
+    struct selection found = { 0 };
+
+    for (uint32_t i = 0; wants_all && i < m->objects.security.count; i++)
+        *GS_VEC_PUSH(&found) = i;
+    if (!wants_all)
+        found = selection_find(&m->objects.selecting, keys);
+    gs_free(keys->items);
+    return found;
+}
+
 void
 rulesets_input(const struct model *m, const struct catalog_service *s, struct gs_buf *out)
 {
+    struct selection_keys keys = { 0 };
+    const struct catalog_instance *i;
+    struct selection found;
+
     each_authentication(m, s->ns, put_claim_input, out);
     if (!offers_find(s, m->catalog.self) && !external_offer(s))
         return;
-    GS_VEC_EACH_POINTER(const struct object, o, &m->objects.security) {
-        const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
+    selection_of_name(s->ns, s->name, &keys);
+    for (struct catalog_cursor at = { 0 }; (i = catalog_next(s, &at, NULL));)
+        selection_of_labels(s->ns, i->labels, i->label_count, &keys);
+    found = find_selecting(m, &keys, catalog_selector(s) != NULL);
+    GS_VEC_EACH(const uint32_t, at, &found) {
+        const struct object *o = m->objects.security.items[*at];
+        const struct object_version *v = object_is_unreadable(o) ? o->latest : o->active;
 
         if (!may_apply(m, o, s->ns))
             continue;
         (void)gs_buf_put_slice(out, o->key);
         (void)gs_buf_put(out, &v->hash, sizeof(v->hash));
-        (void)gs_buf_put_str(out, is_unreadable(o) ? "!" : "");
+        (void)gs_buf_put_str(out, object_is_unreadable(o) ? "!" : "");
     }
+    gs_free(found.items);
 }
 
 uint64_t
@@ -151,11 +170,11 @@ rulesets_policy_hash(const struct model *m)
     uint64_t hash = 0;
 
     GS_VEC_EACH_POINTER(const struct object, o, &m->objects.security) {
-        const struct object_version *v = is_unreadable(o) ? o->latest : o->active;
+        const struct object_version *v = object_is_unreadable(o) ? o->latest : o->active;
 
         if (may_apply(m, o, o->ns))
             hash = gs_hash(&v->hash, sizeof(v->hash),
-                           gs_hash(o->key.ptr, o->key.len, hash + is_unreadable(o)));
+                           gs_hash(o->key.ptr, o->key.len, hash + object_is_unreadable(o)));
     }
     return hash;
 }
@@ -210,6 +229,36 @@ rulesets_select_any(const struct model *m, const struct policy_object *o, const 
             return true;
     }
     return false;
+}
+
+struct selection
+rulesets_services(const struct model *m, const struct policy_object *o)
+{
+    const struct snapshot *root = snapshot_current(m->o.hub);
+    struct selected_services *all = m->selected;
+    struct selection_keys keys = { 0 };
+    struct selection found;
+
+    if (all->seq != m->seq) {
+        all->seq = m->seq;
+        all->index.count = 0;
+        SNAPSHOT_EACH_SERVICE(s, root) {
+            gs_pulse_beat();
+            selection_of_service(s, &keys);
+            selection_add(&all->index, &keys, s->id);
+        }
+        selection_sort(&all->index);
+    }
+    selection_of_policy(o, m->o.root_ns, &keys);
+    found = selection_find(&all->index, &keys);
+    gs_free(keys.items);
+    return found;
+}
+
+void
+rulesets_selection_fini(struct selection *s)
+{
+    gs_free(s->items);
 }
 
 /* ---- AuthorizationPolicy ---- */
@@ -333,7 +382,7 @@ build_deny_all(const struct building *b, const struct object *o)
     struct authz_policy *p = gs_arena_alloc(b->arena, sizeof(*p));
     struct authz_rule *rule = gs_arena_zalloc(b->arena, sizeof(*rule));
 
-    rule->name = name_of(b, o, is_unreadable(o) ? "unreadable" : "refused");
+    rule->name = name_of(b, o, object_is_unreadable(o) ? "unreadable" : "refused");
     *p = (struct authz_policy){ .action = AUTHZ_DENY, .rules = rule, .rule_count = 1 };
     return p;
 }
@@ -384,7 +433,7 @@ denies_all(const struct object *o)
 {
     if (o->kind == POLICY_PEER_AUTHENTICATION)
         return false;
-    return is_unreadable(o) ||
+    return object_is_unreadable(o) ||
            (o->kind == POLICY_REQUEST_AUTHENTICATION &&
             gs_slice_eq(policy_source(o->active->object), GS_SLICE(POLICY_SOURCE_CLOSED)));
 }
@@ -398,7 +447,7 @@ authorizes_endpoint(const struct building *b, const struct object *o, const stru
         return false;
     if (!policy_kind_is_security(o->kind) && !quarantine_closes(b, o, e))
         return false;
-    return is_unreadable(o) || rulesets_select(b->m, o->active->object, b->service, e);
+    return object_is_unreadable(o) || rulesets_select(b->m, o->active->object, b->service, e);
 }
 
 static void
@@ -543,7 +592,7 @@ find_strict(const struct building *b, const struct endpoint *e, uint16_t port)
         GS_WORK_ON(subject_of(o));
         if (o->kind != POLICY_PEER_AUTHENTICATION)
             continue;
-        if (is_unreadable(o))
+        if (object_is_unreadable(o))
             return o;
         if (!rulesets_select(b->m, o->active->object, b->service, e))
             continue;
@@ -574,7 +623,7 @@ strict_at(const struct building *b, const struct endpoint *e, uint16_t port)
     struct authz_name *name = o ? gs_arena_alloc(b->arena, sizeof(*name)) : NULL;
 
     if (o)
-        *name = name_of(b, o, is_unreadable(o) ? "unreadable" : "STRICT");
+        *name = name_of(b, o, object_is_unreadable(o) ? "unreadable" : "STRICT");
     return name;
 }
 
@@ -588,7 +637,7 @@ add_port_modes(const struct building *b, const struct endpoint *e, struct authz_
         const struct object *o = b->candidates.items[i].o;
 
         GS_WORK_ON(subject_of(o));
-        if (o->kind != POLICY_PEER_AUTHENTICATION || is_unreadable(o) ||
+        if (o->kind != POLICY_PEER_AUTHENTICATION || object_is_unreadable(o) ||
             !rulesets_select(b->m, o->active->object, b->service, e))
             continue;
         for (size_t k = 0; k < o->active->object->peer.ports.count; k++) {
@@ -609,13 +658,27 @@ add_port_modes(const struct building *b, const struct endpoint *e, struct authz_
 
 /* ---- rulesets ---- */
 
+/* `e` may be made up, and so be none of the service's endpoints. If it is NULL, those all count. */
 static void
-find_candidates(struct building *b)
+find_candidates(struct building *b, const struct endpoint *e)
 {
-    GS_VEC_EACH_POINTER(const struct object, o, &b->m->objects.security) {
+    struct selection_keys keys = { 0 };
+    struct selection found;
+
+    if (e) {
+        selection_of_name(b->service->ns, b->service->name, &keys);
+        selection_of_labels(b->service->ns, e->labels, e->label_count, &keys);
+    } else {
+        selection_of_service(b->service, &keys);
+    }
+    found = find_selecting(b->m, &keys, false);
+    GS_VEC_EACH(const uint32_t, at, &found) {
+        const struct object *o = b->m->objects.security.items[*at];
+
         if (may_apply(b->m, o, b->service->ns))
             *GS_VEC_PUSH(&b->candidates) = (struct candidate){ o, NULL };
     }
+    gs_free(found.items);
 }
 
 static const struct authz_ruleset *
@@ -656,7 +719,7 @@ rulesets_build(const struct model *m, struct service_blob *blob, struct endpoint
         if (!rulesets_apply_to(m, &endpoints[i]))
             continue;
         if (local++ == 0)
-            find_candidates(&b);
+            find_candidates(&b, NULL);
         endpoints[i].ruleset = service_of(m, b.service, &endpoints[i]) == b.service
                                    ? build_ruleset(&b, &endpoints[i])
                                    : model_ruleset(m, b.service, &endpoints[i], b.arena);
@@ -672,8 +735,36 @@ model_ruleset(const struct model *m, const struct service *s, const struct endpo
     struct building b = { m, service_of(m, s, e), a };
     const struct authz_ruleset *g;
 
-    find_candidates(&b);
+    find_candidates(&b, e);
     g = build_ruleset(&b, e);
     gs_free(b.candidates.items);
     return g;
+}
+
+static bool
+is_found(const struct selection *found, uint32_t number)
+{
+    return GS_ANY(i, found->count, found->items[i] == number);
+}
+
+void
+rulesets_check(const struct model *m)
+{
+    SNAPSHOT_EACH_ENDPOINT(s, e, snapshot_current(m->o.hub)) {
+        struct building b = { m, s };
+
+        find_candidates(&b, e);
+        GS_VEC_EACH_POINTER(const struct object, o, &m->objects.security) {
+            struct selection found;
+
+            if (!policy_kind_is_security(o->kind) || !o->active || object_is_unreadable(o) ||
+                !rulesets_select(m, o->active->object, s, e))
+                continue;
+            found = rulesets_services(m, o->active->object);
+            GS_ASSERT(is_found(&found, s->id));
+            GS_ASSERT(GS_ANY(i, b.candidates.count, b.candidates.items[i].o == o));
+            gs_free(found.items);
+        }
+        gs_free(b.candidates.items);
+    }
 }

@@ -7,31 +7,32 @@
 #include "mesh/model/compile/build.h"
 
 struct model_trial {
-    struct model copy; /* it owns only objects.security */
+    struct model copy; /* it owns only objects.security and its index */
     struct gs_arena arena;
-    GS_VEC(const struct object *) written;
+    struct gs_map written; /* by key */
     size_t deleted;
 };
 
-static bool
-is_named(const struct object *o, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
+static struct gs_slice
+key_of(enum policy_kind kind, struct gs_slice ns, struct gs_slice name, char out[POLICY_KEY_TEXT])
 {
-    return o->kind == kind && gs_slice_eq(o->ns, ns) && gs_slice_eq(o->name, name);
+    return gs_slice_str(policy_key(kind, ns, name, out));
 }
 
 /* Removes the object from the trial's list, and returns it. Returns NULL if it is not there. */
 static const struct object *
 take(struct model_trial *t, enum policy_kind kind, struct gs_slice ns, struct gs_slice name)
 {
-    for (size_t i = 0; i < t->copy.objects.security.count; i++) {
-        const struct object *o = t->copy.objects.security.items[i];
+    char text[POLICY_KEY_TEXT];
+    struct gs_slice key = key_of(kind, ns, name, text);
+    size_t at = GS_VEC_LOWER_BOUND(&t->copy.objects.security, o, gs_slice_cmp((*o)->key, key) < 0);
+    const struct object *o =
+        at < t->copy.objects.security.count ? t->copy.objects.security.items[at] : NULL;
 
-        if (is_named(o, kind, ns, name)) {
-            GS_VEC_REMOVE(&t->copy.objects.security, i);
-            return o;
-        }
-    }
-    return NULL;
+    if (!o || !gs_slice_eq(o->key, key))
+        return NULL;
+    GS_VEC_REMOVE(&t->copy.objects.security, at);
+    return o;
 }
 
 /* A changed object keeps its age, and a new one is the youngest. That decides between
@@ -63,7 +64,7 @@ write_object(struct model_trial *t, const struct policy_object *p)
     at = GS_VEC_LOWER_BOUND(&t->copy.objects.security, other,
                             gs_slice_cmp((*other)->key, o->key) < 0);
     *GS_VEC_INSERT(&t->copy.objects.security, at) = o;
-    *GS_VEC_PUSH(&t->written) = o;
+    (void)gs_map_put(&t->written, o->key, o);
 }
 
 struct model_trial *
@@ -73,6 +74,7 @@ model_trial_new(const struct model *m, const struct model_change *c)
 
     t->copy = *m;
     memset(&t->copy.objects.security, 0, sizeof(t->copy.objects.security));
+    t->copy.objects.selecting = (struct selection_index){ 0 };
     GS_VEC_EACH_POINTER(struct object, o, &m->objects.security)
         *GS_VEC_PUSH(&t->copy.objects.security) = o;
     gs_arena_init(&t->arena, NULL, 0, 4096);
@@ -82,8 +84,10 @@ model_trial_new(const struct model *m, const struct model_change *c)
     }
     GS_EACH(const struct model_key, k, c->deletes, c->delete_count)
         t->deleted += policy_kind_is_security(k->kind) && take(t, k->kind, k->ns, k->name);
-    if (t->written.count + t->deleted > 0)
+    if (t->written.count + t->deleted > 0) {
+        objects_index_security(&t->copy.objects);
         return t;
+    }
     model_trial_free(t);
     return NULL;
 }
@@ -94,7 +98,8 @@ model_trial_free(struct model_trial *t)
     if (!t)
         return;
     gs_free(t->copy.objects.security.items);
-    gs_free(t->written.items);
+    gs_free(t->copy.objects.selecting.items);
+    gs_map_fini(&t->written);
     gs_arena_fini(&t->arena);
     gs_free(t);
 }
@@ -110,5 +115,7 @@ bool
 model_trial_writes(const struct model_trial *t, enum policy_kind kind, struct gs_slice ns,
                    struct gs_slice name)
 {
-    return GS_ANY(i, t->written.count, is_named(t->written.items[i], kind, ns, name));
+    char text[POLICY_KEY_TEXT];
+
+    return gs_map_find(&t->written, key_of(kind, ns, name, text));
 }
