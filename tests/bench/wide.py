@@ -40,7 +40,6 @@ ROUTES = [
     "/api/v1/objects?manifests=true",
 ]
 STEEP, JUDGED_MS, CLIENTS = 2.5, 100, 4
-CALLERS_OF_A_NODE = 1000  # a file has at most 1,024 services
 ADDRESSES = (f"127.1.{i // 250}.{i % 250 + 1}" for i in itertools.count())
 
 
@@ -99,7 +98,8 @@ class World:
         self.count[axis] = size
         self.rows, self.nodes = {}, []
         count = self.count["nodes"]
-        self.calling = count if axis == "nodes" else -(-self.count["callers"] // CALLERS_OF_A_NODE)
+        self.calling = {"nodes": count, "callers": 2}.get(axis, 1)  # a file has at most 1,024 services
+        self.shares_callers = axis == "callers"
         headers = harness.folder / "headers"
         headers.touch(0o600)
         headers.write_text("Authorization: Bearer made-up\n")
@@ -116,7 +116,7 @@ class World:
 
     def callers_of(self, index):
         every = range(self.count["callers"])
-        return every if len(every) <= CALLERS_OF_A_NODE else every[index :: self.calling]
+        return every[index :: self.calling] if self.shares_callers else every
 
     @staticmethod
     def wait_ready(node):

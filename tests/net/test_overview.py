@@ -4,12 +4,13 @@ import json
 import re
 import subprocess
 
-from lib import http1
-from lib.gossamer import cli, service
-from lib.wait import BIN, DEADLINE_S, environment, wait_for
 from test_budgets import budget, call
 from test_providers import JSON, USAGE, response
 from test_viewers import Viewer
+
+from lib import http1
+from lib.gossamer import cli, service
+from lib.wait import BIN, DEADLINE_S, environment, wait_for
 
 
 def provider(mesh, file, key, *apps):

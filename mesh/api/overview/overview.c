@@ -35,12 +35,12 @@ struct reported { /* a target or a holder, or with a position of UINT_MAX their 
 };
 
 struct merged {
-    struct endpoint_state state;
+    struct endpoint_reports state;
     struct reported *reported;
     /* Any node could claim to run the endpoint, so each claim is kept until the owner is known. */
     struct claim {
         const char *node;
-        struct endpoint_state facts;
+        struct endpoint_reports facts;
         struct claim *next;
     } * claims;
 };
@@ -74,7 +74,7 @@ count_of(const struct tree *item, const char *key)
 }
 
 static void
-add_sighting(struct merging *m, struct endpoint_state *s, const struct tree *item, bool is_target)
+add_sighting(struct merging *m, struct endpoint_reports *s, const struct tree *item, bool is_target)
 {
     struct sighting new = { m->from,
                             copy_text(m, item, "key"),
@@ -149,7 +149,7 @@ add_endpoint(struct merging *m, const struct tree *item, bool is_limited)
     struct gs_slice id = gs_slice_str(tree_text(item, "endpoint"));
     struct merged *e = gs_map_find(&m->endpoints, id);
     unsigned position = (unsigned)fmin(count_of(item, "position"), UINT16_MAX);
-    struct endpoint_state *s;
+    struct endpoint_reports *s;
 
     if (tree_find(item, "row") && m->is_far)
         return;
@@ -295,7 +295,7 @@ overview_state_text(const struct overview_endpoint *e)
 static void
 visit(struct walk *w, struct overview_endpoint e, const struct merged *merged)
 {
-    struct endpoint_state state = merged ? merged->state : (struct endpoint_state){ 0 };
+    struct endpoint_reports state = merged ? merged->state : (struct endpoint_reports){ 0 };
     struct problem_endpoints *counts = e.is_holder ? &w->holders : &w->current.endpoints;
     bool is_avoided = e.tier == TIER_HEALTHY && state.ejected_by + state.unreachable_by > 0;
 

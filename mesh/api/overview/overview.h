@@ -19,7 +19,7 @@ struct sighting {
     struct sighting *next; /* by the node's name */
 };
 
-struct endpoint_state {
+struct endpoint_reports {
     struct sighting *sightings;
     unsigned callers, ejected_by, unreachable_by, timed;
     double active, ewma_ms;                                     /* sums */
@@ -47,7 +47,7 @@ struct overview_endpoint {
     struct gs_slice node;
     enum endpoint_tier tier;
     bool is_external, is_target, is_holder, has_load;
-    const struct endpoint_state *state;
+    const struct endpoint_reports *state;
     const struct listed_endpoint *listed; /* as in overview_service */
     const struct tree *row;
 };

@@ -100,7 +100,7 @@ write_sightings(const struct view *v, const struct overview_endpoint *e)
 }
 
 static void
-write_load(const struct endpoint_state *s, struct json_out *j)
+write_load(const struct endpoint_reports *s, struct json_out *j)
 {
     json_kdouble(j, "in_flight", s->has_load ? s->in_flight : NAN);
     json_kdouble(j, "waiting", s->has_load ? s->waiting : NAN);
@@ -111,7 +111,7 @@ write_load(const struct endpoint_state *s, struct json_out *j)
 static void
 write_endpoint(void *view, const struct overview_endpoint *e)
 {
-    const struct endpoint_state *s = e->state;
+    const struct endpoint_reports *s = e->state;
     struct json_out *j = ((struct view *)view)->j;
 
     json_obj(j);
