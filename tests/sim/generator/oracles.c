@@ -21,8 +21,9 @@
 static const struct {
     const char *from, *to;
 } edits[] = {
-    { "\"stream_options\":{", "}," },     /* it asks for the usage of a stream */
-    { "data: {\"choices\":[],", "\n\n" }, /* and hides the event with that usage */
+    { ",\"stream_options\":{", "}" },     /* it asks for the usage of a stream */
+    { ", \"stream_options\":{", "}" },    /* and may move the caller's options to the end */
+    { "data: {\"choices\":[],", "\n\n" }, /* it hides the event with that usage */
     { "\"model\":\"", "," },              /* a target has other names for its models */
     { "\"tools\":[", "]" },               /* a policy hides tools */
     { "\"cacheScope\":\"private\"", "," },
