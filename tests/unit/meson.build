@@ -22,7 +22,7 @@ gossip_uv_dep = declare_dependency(
 
 # The functions whose calls test_work.c counts.
 work_wraps = ['-Wl,--wrap=gs_regex_compile,--wrap=gs_replace_compile,--wrap=gs_map_find',
-              '-Wl,--wrap=objects_subset,--wrap=policy_labels_within']
+              '-Wl,--wrap=objects_subset,--wrap=policy_labels_within,--wrap=service_blob_new']
 
 # How much of the heap is in use, to the byte: live_memory.h.
 live_wraps = []

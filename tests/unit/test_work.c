@@ -10,13 +10,14 @@
 #include "mesh/model/admin/reapply.h"
 #include "mesh/model/catalog/catalog.h"
 
-static size_t compiles, lookups, comparisons;
+static size_t compiles, lookups, comparisons, builds;
 
 typeof(gs_regex_compile) __real_gs_regex_compile, __wrap_gs_regex_compile;
 typeof(gs_replace_compile) __real_gs_replace_compile, __wrap_gs_replace_compile;
 typeof(gs_map_find) __real_gs_map_find, __wrap_gs_map_find;
 typeof(objects_subset) __real_objects_subset, __wrap_objects_subset;
 typeof(policy_labels_within) __real_policy_labels_within, __wrap_policy_labels_within;
+typeof(service_blob_new) __real_service_blob_new, __wrap_service_blob_new;
 
 gs_err
 __wrap_gs_regex_compile(struct gs_slice pattern, struct gs_arena *a, const struct gs_regex **out,
@@ -55,6 +56,13 @@ __wrap_policy_labels_within(const struct policy_pair *part, size_t part_count,
 {
     comparisons++;
     return __real_policy_labels_within(part, part_count, all, all_count);
+}
+
+struct service_blob *
+__wrap_service_blob_new(struct trackers *trackers, struct stat_names *names)
+{
+    builds++;
+    return __real_service_blob_new(trackers, names);
 }
 
 /* ---- manifests ---- */
@@ -399,6 +407,25 @@ comparing_matches_costs_what_it_takes(void **state GS_UNUSED)
     reading_fini(&r);
 }
 
+/* ---- large meshes ---- */
+
+static void
+a_policy_rebuilds_only_the_service_that_it_selects(void **state)
+{
+    struct world *w = *state;
+
+    for (size_t i = 0; i < 100; i++)
+        set_service(w, "default", TEXT("s%zu", i), 80, &(const char *){ TEXT("v%zu", i) }, 1);
+    (void)model_flush(w->model, 0);
+    builds = 0;
+    (void)put_text(w,
+                   "{apiVersion: security.istio.io/v1, kind: AuthorizationPolicy,"
+                   " metadata: {name: p}, spec: {selector: {matchLabels: {version: v7}}}}",
+                   (struct deed){ 0 });
+    (void)model_flush(w->model, 0);
+    assert_int_equal(builds, 1);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
 
 int
@@ -416,6 +443,7 @@ main(void)
         TEST(the_checks_of_a_change_have_a_budget),
         TEST(a_large_ordinary_change_is_within_the_budgets),
         TEST(comparing_matches_costs_what_it_takes),
+        TEST(a_policy_rebuilds_only_the_service_that_it_selects),
     };
     int failed;
 

@@ -287,7 +287,6 @@ struct unlisted *unlisted_build(const struct model *m);
 /* Does the object apply to this instance? */
 bool rulesets_select(const struct model *m, const struct policy_object *o, const struct service *s,
                      const struct endpoint *e);
-/* Does the object apply to any endpoint of the service? */
 /* The ids of the services of the snapshot that the security object may select. */
 struct selection rulesets_services(const struct model *m, const struct policy_object *o);
 void rulesets_selection_fini(struct selection *s);
@@ -302,6 +301,7 @@ void rulesets_selection_fini(struct selection *s);
         if (rulesets_select(m, object, s, e))
 /* Asserts that the indexes of selection.h find all that a test of each pair finds. */
 void rulesets_check(const struct model *m);
+/* Does the object apply to any endpoint of the service? */
 bool rulesets_select_any(const struct model *m, const struct policy_object *o,
                          const struct service *s);
 
