@@ -120,6 +120,9 @@ struct origin {
     uint64_t first_token_ms;
 };
 
+/* A hash of the headers that are set in each request, whatever their order. */
+uint64_t origin_key_hash(const struct origin *o);
+
 struct endpoint {
     struct gs_addr addr;
     uint32_t tracker;

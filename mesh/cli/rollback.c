@@ -207,15 +207,17 @@ split_again(struct rollback *r, const struct tree *now, const struct tree *wante
     return change_request(&r->change, "POST", "/api/v1/split", gs_buf_slice(&body));
 }
 
-/* Is the end of this rollout the last change of the weights, and has `version` all requests? */
+/* Is the end of this rollout the last change of the weights, and has `version` all requests? After
+ * a restore, no other change is known. */
 static bool
 has_decided(const struct tree *rollout, const struct tree *split, const char *version)
 {
     const struct tree *all = tree_list(rollout, "decisions"), *now = tree_list(split, "weights");
 
     return version && all->count > 0 && weight_of(now, version) == weight_of(now, NULL) &&
-           tree_number(split, "changed_ms") / 1000 <=
-               tree_number(all->items[all->count - 1], "time") + DECISION_S;
+           (!tree_find(split, "previous") ||
+            tree_number(split, "changed_ms") / 1000 <=
+                tree_number(all->items[all->count - 1], "time") + DECISION_S);
 }
 
 /* Deletes the route that `split` has made up, and the DestinationRule if it has made that up
@@ -290,7 +292,8 @@ roll_back_service(struct rollback *r)
     if (tree_is(rollout, "state", "promoted") && tree_text(rollout, "stable") &&
         has_decided(rollout, split, tree_text(rollout, "canary")))
         return split_again(r, NULL, NULL, tree_text(rollout, "stable"));
-    if (has_decided(rollout, split, tree_text(rollout, "stable"))) {
+    if (!tree_is(rollout, "state", "promoted") &&
+        has_decided(rollout, split, tree_text(rollout, "stable"))) {
         if (!ask_print_json(a))
             (void)printf("nothing changed: the rollout has ended, and %s has all requests again\n",
                          tree_text(rollout, "stable"));

@@ -89,9 +89,11 @@ print_json(const struct status *s, enum cli_format format)
 static const char *
 rollout_text(struct gs_arena *a, const struct tree *r)
 {
-    return gs_arena_printf(a, "%s to %s: %s at %.0f%%", causes_problem_name(a, r),
+    const char *waiting = tree_text(r, "waiting");
+
+    return gs_arena_printf(a, "%s to %s: %s at %.0f%%%s%s", causes_problem_name(a, r),
                            tree_text_or(r, "canary", "?"), tree_text_or(r, "state", "?"),
-                           tree_number(r, "percent"));
+                           tree_number(r, "percent"), waiting ? "; " : "", waiting ? waiting : "");
 }
 
 static const char *

@@ -602,9 +602,13 @@ print_slowest(struct ask *a, const struct tree *list, const char *period)
 static const char *
 take_operand(struct ask *a, const char *operand)
 {
-    if (!operand || given.service || !is_service(a, operand))
+    const char *name = operand, *ns = given.ns;
+
+    ask_split_service(a, &name, &ns);
+    if (!operand || given.service || !is_service(a, name))
         return operand;
-    given.service = operand;
+    given.service = name;
+    given.ns = ns;
     return NULL;
 }
 

@@ -147,6 +147,8 @@ def test_a_suggestion_and_its_preview(mesh):
         and notes.startswith("# This allows the calls from ")
         and policy.startswith(notes)
     )
+    both = subprocess.check_output([BIN, "authz", "suggest", "--socket", b.socket], stderr=subprocess.STDOUT, text=True)
+    assert both.count("# This allows") == 2 and both.rindex("# This allows") > both.rindex("apiVersion")
     b.cli("apply", "-f", "-", stdin=policy)
     assert a.ask().status == 200
     assert [r["client"] for r in b.json("authz")["authz"] if r["result"] == "would_deny"] == [f"node/{a.name}"]

@@ -117,6 +117,7 @@ def test_a_mesh_returns_on_new_machines(mesh, new_machines, tmp_path):
         for name, view in views(n).items():
             assert view == before[name], name
     assert "nothing to change" in c.cli("restore", str(file))[0]
+    assert "web goes back to v1=100" in c.cli("rollback", "web", "--dry-run")[0]
     for n in c, d:
         for name, view in views(n).items():
             assert view == before[name], name

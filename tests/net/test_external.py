@@ -385,6 +385,10 @@ def test_a_revoked_key_fails_over_and_is_reported(mesh):
     a.status = 200
     wait_for("the first target", lambda: n.ask(host="llm").body == b"a")
     assert "refused" not in n.cli("check")[0]
+    a.status = 401
+    wait_for("the refusal", lambda: n.ask(host="llm") and "refused" in n.cli("check")[0])
+    headers.write_text("Authorization: Bearer renewed\n")
+    wait_for("the new key, without a call", lambda: "refused" not in n.cli("check")[0])
 
 
 def test_a_name_of_the_mesh_never_passes_through(mesh):

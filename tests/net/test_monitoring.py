@@ -25,7 +25,7 @@ def test_check_is_a_probe(mesh):
     b.wait_counter(3, "gossamer_requests_failed_total")
     doc = b.json("check", code=1)
     assert doc["result"] == "error" and "3 of 3 to default/tools" in doc["summary"]
-    assert re.fullmatch(r"1 error.*other nodes are failing.*\n", a.cli("check", "-q", code=1)[0])
+    assert re.fullmatch(r"1 error.*3 of 3 to default/tools \(from n2\).*\n", a.cli("check", "-q", code=1)[0])
     b.freeze()
     b.cli("check", "--timeout", "20ms", code=3)
     b.kill()

@@ -41,7 +41,9 @@ def test_a_node_without_the_provider_shows_its_keys_errors_and_budgets(mesh):
     assert table[0][0] not in Viewer(other).cli("endpoints", "llm")[0]
     assert other.json("services")["services"][0]["only_on"] == "n1, n2, n3"
     assert re.search(r"llm +first +n2 .*\(invalid_api_key\)", other.cli("why", "llm")[0])
+    assert "invalid_api_key" in other.cli("why", "default/llm")[0]
     assert "llm at first (the provider refused this node's key) on n2" in other.cli("check")[0]
+    assert "llm at first refuses the key" in other.cli("check", "-o", "json")[0]
     wait_for("the user's budget", lambda: "each of llm for (all), user bob (92 %)" in other.cli("check")[0])
     assert old.counter("gossamer_budget_used", limit="each") == 120 and b"bob" not in old.request("GET", "/metrics")[1]
 
@@ -74,6 +76,8 @@ def test_status_and_a_watch_follow_a_mesh_through_a_restart(mesh):
             assert re.search(
                 r"Nodes +2 of 2 alive\nServices +2, .*\n.* 1 model call.*\nRollouts +tools to v2", status(b)
             )
+            wait_for("what it waits for", lambda: "not enough traffic" in status(b))
+            assert "not enough traffic" in b.cli("rollout", "status")[0]
             wait_for("the rollback", lambda: [a.ask() for _ in range(50)] and posted("v2 of default/tools was rolled"))
             assert re.search(r"Rollouts +none\nProblems +tools: .*calls failed", status(b))
             a.take_over()

@@ -337,3 +337,5 @@ def test_rollback_of_a_service_treats_a_rollout_as_one_change(mesh):
     n.cli("rollout", "promote", "tools")
     n.cli("rollback", "tools")
     assert shares(n) == {"v1": "100.00%"}
+    n.cli("rollback", "tools")
+    assert shares(n) == {"v2": "100.00%"}

@@ -137,7 +137,8 @@ each_subject_is_news(void **state GS_UNUSED)
                         "Warning: M. New: d (hint: H)|");
     for (int i = 1; i <= WATCH_LOOKS; i++)
         assert_string_equal(look(&w, DEAD("\"b\",\"d\""), true),
-                            i == WATCH_LOOKS ? "No longer so: a; c|" : "");
+                            i == WATCH_LOOKS ? "No longer seen by the nodes that respond: a; c|"
+                                             : "");
     watch_fini(&w);
 }
 

@@ -48,6 +48,7 @@ add_endpoint(void *search, const struct overview_endpoint *e)
     struct check_names nodes = { .count = 0 };
     struct gs_slice service = e->service->name, on = e->node;
     const char *words = NULL;
+    bool is_only_key = true; /* an outage is news although some node's key is refused */
 
     if (s->fault == UNHEALTHY) {
         add_unhealthy(s, e);
@@ -57,6 +58,7 @@ add_endpoint(void *search, const struct overview_endpoint *e)
         if (!words_of(e, at, s->fault) || (s->fault == EJECTED && e->tier != TIER_HEALTHY))
             continue;
         words = words ?: words_of(e, at, s->fault);
+        is_only_key &= at->is_key_refused;
         check_names_add(&nodes, "%s", at->node);
     }
     if (!words)
@@ -64,7 +66,7 @@ add_endpoint(void *search, const struct overview_endpoint *e)
     if (e->is_external) {
         on = gs_slice_str(check_names_text(&nodes));
         check_about(s->lines, "%.*s at %s %s", GS_SLICE_FMT(service), e->address,
-                    s->fault == KEY_REFUSED ? "refuses the key" : "fails");
+                    is_only_key ? "refuses the key" : "fails");
     } else {
         check_about(s->lines, "%.*s at %s on %.*s fails", GS_SLICE_FMT(service), e->address,
                     GS_SLICE_FMT(on));

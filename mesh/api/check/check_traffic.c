@@ -149,37 +149,50 @@ compare_failures(const void *x, const void *y, void *problems)
                ?: strcmp(a->subject, b->subject) ?: strcmp(a->node, b->node);
 }
 
-/* Reports the failures of this node or of the others, root causes first. */
+/* Reports the failures of one severity, root causes first, and each service once. Every node gives
+ * the same text. Only the finding's name tells whether the node's own callers are affected. */
 static void
-put_failures(struct check_lines *l, const struct overview *o, bool is_own, bool is_error)
+put_failures(struct check_lines *l, const struct overview *o, bool is_error)
 {
+    const struct overview_remark *all = o->failures.items;
     struct check_names names = { .count = 0 };
-    const char *text;
+    bool is_own = false;
 
-    GS_VEC_EACH(const struct overview_remark, f, &o->failures) {
-        if (f->is_own != is_own || f->is_error != is_error)
+    for (size_t i = 0, end; i < o->failures.count; i = end) {
+        const struct overview_remark *first = NULL, *last = NULL;
+        size_t nodes = 0;
+
+        for (end = i; end < o->failures.count && !strcmp(all[end].subject, all[i].subject); end++) {
+            if (all[end].is_error != is_error)
+                continue;
+            nodes += !last || strcmp(last->node, all[end].node) != 0;
+            last = &all[end];
+            first = first ?: last;
+            is_own |= last->is_own;
+        }
+        if (!first)
             continue;
-        check_about(l, "requests to %s fail", f->subject);
-        if (is_own)
-            check_names_add(&names, "%s", f->text);
+        check_about(l, "requests to %s fail", first->subject);
+        if (nodes > 1)
+            check_names_add(&names, "%s (from %s; %zu nodes in all)", first->text, first->node,
+                            nodes);
         else
-            check_names_add(&names, "%s (%s)", f->node, f->text);
+            check_names_add(&names, "%s (from %s)", first->text, first->node);
     }
     if (names.count == 0)
         return;
-    text = check_names_text(&names);
     if (is_own && is_error)
         check_put(l, GROUP, "requests", CHECK_ERROR, "gossamer why",
-                  "requests from this node are failing. In the last minute: %s", text);
+                  "requests are failing. In the last minute: %s", check_names_text(&names));
     else if (is_own)
         check_put(l, GROUP, "requests", CHECK_WARNING, "gossamer why",
-                  "some requests from this node failed in the last minute: %s", text);
+                  "some requests failed in the last minute: %s", check_names_text(&names));
     else if (is_error)
         check_put(l, GROUP, "requests-elsewhere", CHECK_ERROR, "gossamer why",
-                  "requests from other nodes are failing. In the last minute: %s", text);
+                  "requests are failing. In the last minute: %s", check_names_text(&names));
     else
         check_put(l, GROUP, "requests-elsewhere", CHECK_WARNING, "gossamer why",
-                  "some requests from other nodes failed in the last minute: %s", text);
+                  "some requests failed in the last minute: %s", check_names_text(&names));
 }
 
 /* ---- agent cards ---- */
@@ -278,15 +291,8 @@ check_traffic_put(struct check_lines *l, const struct node *n, const struct chec
     if (o->failures.count > 0)
         qsort_r(o->failures.items, o->failures.count, sizeof(*o->failures.items), compare_failures,
                 &o->problems);
-    for (int is_error = 1; is_error >= 0; is_error--) {
-        /* The finding that has the root cause comes first. */
-        size_t first = 0;
-
-        while (first + 1 < o->failures.count && o->failures.items[first].is_error != is_error)
-            first++;
-        for (int turn = 0; turn < 2 && o->failures.count > 0; turn++)
-            put_failures(l, o, o->failures.items[first].is_own != turn, is_error);
-    }
+    put_failures(l, o, true);
+    put_failures(l, o, false);
     check_recent_put(l, n, found);
     check_refusals_put(l, n, digests);
     if (l->errors + l->warnings == findings)

@@ -117,12 +117,9 @@ write_own_instance(const struct node *n, const struct endpoint *e, struct json_o
 static void
 write_key(const struct origin *o, struct json_out *j)
 {
-    uint64_t sum = 0;
     char text[7];
 
-    GS_EACH(const struct header_value, h, o->headers, o->header_count)
-        sum += gs_hash(h->value.ptr, h->value.len, 0);
-    (void)snprintf(text, sizeof(text), "%06" PRIx64, sum & 0xffffff);
+    (void)snprintf(text, sizeof(text), "%06" PRIx64, origin_key_hash(o) & 0xffffff);
     json_kstr_optional(j, "key", o->header_count > 0 ? text : NULL);
     if (o->lacks_key)
         json_kbool(j, "key_withheld", true);

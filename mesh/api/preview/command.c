@@ -68,6 +68,7 @@ suggest(struct invocation *in)
     print_notes(tree_list(a->root, "notes"), stdout);
     (void)fputs(tree_text_or(a->root, "suggestion", ""), stdout);
     /* In a pipe to `apply`, nobody would read the comments. */
+    (void)fflush(stdout); /* both may go to one file */
     if (!isatty(STDOUT_FILENO))
         print_notes(tree_list(a->root, "notes"), stderr);
     return CLI_GOOD;

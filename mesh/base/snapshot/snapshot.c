@@ -80,6 +80,16 @@ const struct outlier_policy outlier_policy_default = { .errors_5xx = OUTLIER_ERR
                                                        .base_ms = OUTLIER_BASE_MS,
                                                        .max_percent = OUTLIER_MAX_PERCENT };
 
+uint64_t
+origin_key_hash(const struct origin *o)
+{
+    uint64_t sum = 0;
+
+    GS_EACH(const struct header_value, h, o->headers, o->header_count)
+        sum += gs_hash(h->value.ptr, h->value.len, 0);
+    return sum;
+}
+
 uint32_t
 service_subset(const struct service *s, struct gs_slice name)
 {

@@ -91,6 +91,18 @@ add_finding(struct watch *w, const struct tree *f)
     return news.count > 0;
 }
 
+/* A problem also leaves the findings when the node that has seen it falls silent. */
+static const char *
+words_for_end(const struct tree *findings)
+{
+    GS_VEC_EACH_POINTER(const struct tree, f, findings) {
+        if (!tree_is(f, "result", "ok") &&
+            (tree_is(f, "name", "dead") || tree_is(f, "name", "suspect")))
+            return "No longer seen by the nodes that respond: ";
+    }
+    return "No longer so: ";
+}
+
 size_t
 watch_update(struct watch *w, const struct tree *findings, bool is_complete)
 {
@@ -107,7 +119,8 @@ watch_update(struct watch *w, const struct tree *findings, bool is_complete)
             continue;
         }
         if (k->posted != CHECK_OK)
-            (void)gs_buf_printf(&ended, "%s%s", ended.len > 0 ? "; " : "No longer so: ", k->text);
+            (void)gs_buf_printf(&ended, "%s%s", ended.len > 0 ? "; " : words_for_end(findings),
+                                k->text);
         gs_free(k->key);
         gs_free(k->text);
     }

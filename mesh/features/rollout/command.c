@@ -231,6 +231,11 @@ print_table(struct ask *a, const struct tree *list)
         { "REASON", "reason" },
     };
 
+    /* What a rollout waits for now says more than why its step began. */
+    GS_VEC_EACH_POINTER(const struct tree, r, list) {
+        if (tree_text(r, "waiting") && tree_find(r, "reason"))
+            *tree_find(r, "reason") = *tree_find(r, "waiting");
+    }
     if (list->count > 0)
         list_print(columns, GS_COUNT(columns), list->items, list->count, a->format);
     else

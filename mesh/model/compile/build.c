@@ -10,6 +10,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/log.h>
 #include <gossamer/base/pulse.h>
+#include <gossamer/reason.h>
 #include <gossamer/stats.h>
 
 #define INPUT_BYTES_MAX (16u << 20)
@@ -389,6 +390,23 @@ build_serving(struct service_blob *b, const struct serving *from, struct endpoin
     b->service.has_serving |= serving_is_declared(from);
 }
 
+/* A provider's refusal was of the key that the target had then, so a new key gets a new trial. */
+static void
+forget_refused_key(struct model *m, const struct service *old, const struct endpoint *e)
+{
+    struct tracker_evidence *evidence = trackers_evidence(m->o.trackers, e->tracker);
+
+    if (!reason_is_of_account(evidence->hidden_failure))
+        return;
+    GS_EACH(const struct endpoint, was, old->endpoints, old->endpoint_count) {
+        if (was->tracker == e->tracker && was->origin &&
+            origin_key_hash(was->origin) != origin_key_hash(e->origin)) {
+            evidence->hidden_failure = REASON_NONE;
+            trackers_allow_trial(m->o.trackers, e->tracker, m->now_ms);
+        }
+    }
+}
+
 static void
 build_endpoints(struct model *m, struct catalog_service *s, struct service_blob *b)
 {
@@ -438,6 +456,8 @@ build_endpoints(struct model *m, struct catalog_service *s, struct service_blob 
                                  ? stat_cell(m, s, i->external->origin.name, STAT_TARGET)
                                  : NO_ID,
                              &out[count], a);
+        if (i->external && s->blob)
+            forget_refused_key(m, &s->blob->service, &out[count]);
         build_serving(b, &i->serving, &out[count]);
         out[count].labels = share_labels(&sets, i);
         out[count].callee =

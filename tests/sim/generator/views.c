@@ -46,9 +46,8 @@ read_view(const struct view *v, unsigned node, struct gs_buf *out)
     if (!tree_find(root, v->list))
         run_fail(ORACLE_VIEWS, "n%u does not answer %s", node, v->path);
     GS_VEC_EACH_POINTER(const struct tree, item, tree_list(root, v->list)) {
-        /* These findings of `check` differ by design: each node sees the others as "elsewhere". */
-        if (!gs_slice_among(gs_slice_str(tree_text_or(item, "name", "-")),
-                            "elsewhere requests requests-elsewhere"))
+        /* This finding of `check` differs by design: it repeats what the others find at home. */
+        if (!tree_is(item, "name", "elsewhere"))
             put_item(v, item, out);
     }
 }

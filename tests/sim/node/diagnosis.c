@@ -32,8 +32,8 @@ failing_requests(struct mesh *m)
         expect(m, ask(m, &(struct ask){ .node = &m->nodes[1] })->status == 503);
     }
     mesh_run(m, 9 * SECOND);
-    expect(m, reports(m, 1, "this node are failing. In the last minute: 3 of 3 to default/tools"));
-    expect(m, reports(m, 2, "other nodes are failing. In the last minute: n1 (3 of 3"));
+    for (unsigned n = 1; n <= 2; n++)
+        expect(m, reports(m, n, "failing. In the last minute: 3 of 3 to default/tools (from n1)"));
     mesh_run(m, 11 * SECOND);
     expect(m, !reports(m, 1, ERROR) && !reports(m, 2, ERROR));
 }
