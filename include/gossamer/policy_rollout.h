@@ -108,7 +108,7 @@ struct override_split {
     struct policy_bool except_matches;
 };
 
-struct override_rule { /* for builds that know no splits; see override_rules.c */
+struct override_rule { /* only read, from stored objects; see override_rules.c */
     struct policy_place place;
     /* Identifies the rule to override. It is a hash of the destinations and weights that the route
      * itself gives that rule, without any override. */

@@ -332,11 +332,8 @@ code_message(struct coder *c, struct message *m)
     case MESSAGE_FAILED:
     case MESSAGE_CONNECTION:
     case MESSAGE_IN_USE:
-        code_text(c, &m->text, SIZE_MAX);
-        break;
     case MESSAGE_PREPARED:
-        if (c->out ? m->text != NULL : c->in.rest.len > 0)
-            code_text(c, &m->text, SIZE_MAX);
+        code_text(c, &m->text, SIZE_MAX);
         break;
     case MESSAGE_LISTENER:
         code_listener(c, &m->listener);

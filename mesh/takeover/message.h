@@ -18,8 +18,7 @@ enum message_type {
     MESSAGE_FAILED = 1,   /* from either process: the take-over is off; .text has the reason */
     MESSAGE_LISTENER = 2, /* + a listener, from the old process */
     MESSAGE_HELLO = 3,    /* + the lock of state_dir; follows the last listener */
-    /* From the new process. .text lists its external services (external_list()), or is NULL if its
-     * build is too old to send them. */
+    /* From the new process. .text lists its external services (external_list()). */
     MESSAGE_PREPARED = 4,
     /* + the descriptor of a connection to a still older process, which the old process passes to
      * the new one. */

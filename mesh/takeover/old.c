@@ -340,7 +340,7 @@ begin_quieting(struct takeover *t)
 static const struct config_external *
 lost_service(const struct takeover *t)
 {
-    return t->kept ? external_find_lost(t->node, t->kept) : NULL;
+    return external_find_lost(t->node, t->kept);
 }
 
 static void
@@ -358,7 +358,7 @@ on_prepared(struct takeover *t, const char *kept)
     const struct config_external *lost;
 
     gs_free(t->kept);
-    t->kept = kept ? gs_strdup(kept) : NULL;
+    t->kept = gs_strdup(kept);
     takeover_enter(t, TAKEOVER_DELAYING, HOLDER_WAIT_MS);
     if ((lost = lost_service(t)))
         LOG_INFO("takeover.delayed",

@@ -373,5 +373,5 @@ def test_an_override_follows_the_name_of_its_route_and_ends_with_a_backend(mesh)
     n.cli("split", "tools", "new=100")
     sync("second", old=9, new=1)
     n.cli("split", "tools", "old=1", "new=1")
-    assert names(n, "override") == {"second.httproute"}  # earlier builds find it only by that name
+    assert names(n, "override") == {"second.httproute"}
     assert "old.default gets 100 %" in sync("second", old=1) and not names(n, "override")

@@ -20,6 +20,10 @@
 #define TESTERS "{match: [{headers: {x: {exact: a}}}], "
 #define REST "{"
 #define VS(rules) VS_HEAD("web") "  hosts: [web]\n  http: [" rules "]\n---\n"
+/* The promotion of MIX("90", "10"), in the form without splits. */
+#define STORED_RULES                                                                               \
+    "{ apiVersion: gossamer.dev/v1, kind: WeightOverride, metadata: { name: web }, spec: {"        \
+    "  rules: [{ basis: h022d9045c9db6ff6, weights: { stable: 0, canary: 100 } }] } }"
 
 /* Returns the WeightOverride that gives the subset `canary` all requests. */
 static struct policy_object
@@ -58,8 +62,9 @@ start_promoted(struct world *w, const char *route, bool by_earlier_build)
     apply(w, route);
     override = plan_promotion(w, &a);
     if (by_earlier_build)
-        override.override.splits.place.given = false;
-    put_object(w, &override, (struct deed){ .generation = 1 });
+        put_text(w, STORED_RULES, (struct deed){ .generation = 1 });
+    else
+        put_object(w, &override, (struct deed){ .generation = 1 });
     (void)model_flush(w->model, NOW_MS);
 }
 
@@ -202,7 +207,7 @@ one_of_an_earlier_build_gets_its_labels(void **state)
     assert_true(only_entry(&w)->is_derived);
     reapply_tidy(w.model, only_entry(&w), overrides_due_ms(only_entry(&w)), true, &a, &c);
     assert_int_equal(c.object_count, 1);
-    assert_int_equal(c.objects[0]->override.rules.count, 1); /* for the nodes that are still old */
+    assert_int_equal(c.objects[0]->override.rules.count, 0);
     put_object(&w, c.objects[0], (struct deed){ .generation = 2 });
     (void)model_flush(w.model, NOW_MS);
     assert_string_equal(shares(&w), "v2=100");

@@ -123,26 +123,6 @@ models_and_slots_are_handed_over(void **state)
     gs_arena_fini(&arena);
 }
 
-/* An earlier build sends no list. That must not be read as a configuration without services. */
-static void
-a_missing_list_of_external_services_is_not_an_empty_one(void **state)
-{
-    static const char *const rows[] = { NULL, "", "default/llm:80 ai/tools:80" };
-
-    (void)state;
-    gs_arena_init(&arena, NULL, 0, 1024);
-    for (size_t i = 0; i < GS_COUNT(rows); i++) {
-        struct message m = { MESSAGE_PREPARED, .text = rows[i] };
-        GS_BUF_LOCAL(bytes, 4096);
-
-        message_write(&m, &bytes);
-        assert_int_equal(bytes.len == 0, rows[i] == NULL);
-        assert_int_equal(message_read(m.type, gs_buf_slice(&bytes), &arena, &m), GS_E_OK);
-        assert_string_equal(m.text ?: "none", rows[i] ?: "none");
-    }
-    gs_arena_fini(&arena);
-}
-
 int
 main(void)
 {
@@ -150,7 +130,6 @@ main(void)
         cmocka_unit_test(version_1_is_read),
         cmocka_unit_test(a_member_keeps_its_terms),
         cmocka_unit_test(models_and_slots_are_handed_over),
-        cmocka_unit_test(a_missing_list_of_external_services_is_not_an_empty_one),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

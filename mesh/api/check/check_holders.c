@@ -71,24 +71,6 @@ put_targets(struct check_lines *l, const struct node *n, const struct survey *di
 
 /* ---- the holders of each service ---- */
 
-static void
-put_old_nodes(struct check_lines *l, const struct node *n)
-{
-    struct check_names names = { .count = 0 };
-    const struct roster_node *m;
-
-    for (size_t at = 0; roster_next(n->peers.members, &at, &m);) {
-        bool has_callers = gossip_is_live(m->state) && m->inbound.len > 0 && !m->is_in_other_site;
-
-        if (has_callers && !(m->features & META_USES_HOLDERS))
-            check_names_add(&names, "%.*s", GS_SLICE_FMT(m->name));
-    }
-    if (names.count > 0)
-        check_put(l, GROUP, "holder-upgrade", CHECK_WARNING, "upgrade those nodes",
-                  "these nodes run a build that cannot call shared services: %s",
-                  check_names_text(&names));
-}
-
 struct service_problems {
     struct check_names differing, single, open, hiding;
 };
@@ -144,16 +126,12 @@ check_holders_put(struct check_lines *l, const struct node *n, const struct surv
 {
     struct service_problems p = { .single.count = 0 };
     struct model_holders h;
-    bool has_any = false;
 
     SNAPSHOT_EACH_SERVICE(s, snapshot_current(n->hub)) {
         if (!model_holders(n->model, s, &h))
             continue;
-        has_any = true;
         add_service(&p, snapshot_current(n->hub), s, &h);
     }
     put_services(l, &p);
     put_targets(l, n, digests);
-    if (has_any)
-        put_old_nodes(l, n);
 }

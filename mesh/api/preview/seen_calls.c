@@ -6,7 +6,7 @@
  * With workloads=true, the list also has items {"provider": "NS/NAME"} and {"account": "NS/NAME",
  * "started": MS, "needs_listener"}, and the last item has "workloads": true. With departed=true,
  * the calls of each node that has handed them over follow an item {"departed": ID, "boot", "since",
- * "limited"}. Older builds ignore both parameters, and `unguarded`. */
+ * "limited"}. 0.5.0 ignores `unguarded`. */
 #include "mesh/api/preview/seen_calls.h"
 
 #include <inttypes.h>
@@ -376,7 +376,7 @@ api_seen(struct node *n, struct admin_call *c, const struct admin_request *r)
     json_obj(out.j);
     json_ku64(out.j, "since", out.of->since_ms);
     json_ku64(out.j, "left_out", out.of->left_out);
-    if (q.with_workloads)
+    if (q.with_workloads) /* only 0.5.0 reads this */
         json_kbool(out.j, "workloads", true);
     json_obj_end(out.j);
     json_arr_end(out.j);
@@ -448,7 +448,6 @@ read_summary(struct seen_calls *s, const struct survey_answer *from, const struc
     uint64_t since_ms = number_of(item, "since", gs_clock_wall_ms());
 
     s->left_out += number_of(item, "left_out", COUNT_MAX);
-    s->unlisted += !tree_is(item, "workloads", "true");
     if (!from->is_limited)
         add_since(s, from->node, GS_MAX(since_ms, s->query.since_ms - HISTORY_COARSE_S * 1000));
 }

@@ -628,7 +628,7 @@ find_uncalled(struct suggestion *s)
     if (s->seen->unlisted > 0)
         note(s,
              "Left open: any provider that nobody has called on %zu node%s, because a node "
-             "that is stopped or has an older build cannot list its providers.",
+             "that is stopped cannot list its providers.",
              s->seen->unlisted, s->seen->unlisted == 1 ? "" : "s");
 }
 

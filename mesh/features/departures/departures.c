@@ -248,8 +248,7 @@ static const struct keepers_topic topic = { .path = "/api/v1/departure-report",
                                             .prepare = prepare_reports,
                                             .write = write_report,
                                             .take = take_report,
-                                            .hear = hear,
-                                            .needs = META_KEEPS_CALLS };
+                                            .hear = hear };
 
 void
 api_departure_report(struct node *n, struct admin_call *c, const struct admin_request *r)

@@ -244,8 +244,6 @@ write_rollout(struct status *s, const struct rollout *r, struct json_out *j)
         json_kbool(j, "awaits_subsets", true);
     if (r->state == ROLLOUT_PENDING) {
         obstacle = rollout_obstacle(s->node->model, r, &s->arena);
-        if (!obstacle && runs_await_upgrade(runs_find(&s->counts, r->run), r))
-            obstacle = "some nodes have not seen the canary's new labels yet, or must be upgraded";
         obstacle = obstacle ? obstacle : lacking_majority(s, runs_find(&s->counts, r->run));
         json_kstr(j, "waiting", obstacle ? obstacle : "it is about to start");
     } else if (r->state == ROLLOUT_RUNNING) {

@@ -557,8 +557,7 @@ decide(struct decider *d, const struct rollout *r, const struct runs *c)
         move = (struct rollout_move){ ROLLOUT_ENDED, .reason = needless };
     else if (may_end_as_requested(d, r, &f) && (is_informed || is_aborted))
         move = rollout_end_move(r, r->requested);
-    else if (r->state == ROLLOUT_PENDING && !needless && !awaits_commit(d, r, &f) &&
-             !runs_await_upgrade(of, r))
+    else if (r->state == ROLLOUT_PENDING && !needless && !awaits_commit(d, r, &f))
         move = (struct rollout_move){ ROLLOUT_RUNNING, .members = decider_members(d->node),
                                       .reason = "both versions have a healthy instance" };
     else if (is_informed && (f.lacks_marks || progress_lacks_labels(d->node->model, r)))

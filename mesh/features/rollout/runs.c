@@ -180,17 +180,6 @@ number_at(const struct run_counts *r, size_t i)
                : NULL;
 }
 
-/* The ids of all runs of one Rollout have the same first half. */
-static void
-add_stranger(struct runs *c, struct gs_slice run)
-{
-    struct gs_slice half = gs_slice(run.ptr, GS_MIN(run.len, (size_t)ROLLOUT_RUN_TEXT / 2));
-    size_t at = position(c, half);
-
-    if (half.len > 0 && at < c->count && gs_slice_starts(gs_slice_str(c->items[at].run), half))
-        c->items[at].strangers++;
-}
-
 static void
 merge_set(uint64_t (*to)[JUDGE_COUNTS], const struct tree *set)
 {
@@ -207,8 +196,6 @@ runs_merge(struct runs *c, const struct tree *item, enum runs_from from)
     uint32_t decisions = (uint32_t)number_of(tree_find(item, "decisions"));
     bool is_same_step = to && number_of(tree_find(item, "step")) == to->step;
 
-    if (!to && from == RUNS_FROM_FULL)
-        add_stranger(c, gs_slice_str(tree_text(item, "run")));
     if (!to)
         return;
     GS_ASSERT(to->limited < to->answers); /* this node counts among the answers */

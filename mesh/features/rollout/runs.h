@@ -8,8 +8,7 @@
  * While a rollout runs, `steps` has a set for the last seconds, followed by a set for each step.
  * `braked` has one more set, for the time in which a node was sending the canary fewer requests
  * than its weight (proxy/exchange/canary.h), and `held` the same for the whole step. `gone` has the
- * numbers of judge_input.gone. Older builds leave it out, so all their counts are taken to be about
- * present instances. costs.h describes `costs`, which they also leave out. */
+ * numbers of judge_input.gone. costs.h describes `costs`, which 0.5.0 leaves out. */
 #pragma once
 
 #include <gossamer/base/json_out.h>
@@ -29,7 +28,6 @@ struct run_counts {
     /* How many of the other nodes among `answers` are limited, that is, have joined with an
      * invite. */
     uint32_t limited;
-    uint32_t strangers; /* how many full nodes have reported another run of the same Rollout */
     /* The highest number of decisions about this run that any of the responding full nodes has
      * stored. */
     uint32_t decisions;
@@ -72,11 +70,4 @@ enum survey_piece runs_read(struct runs *c, const struct survey_answer *from, si
                             size_t *cost);
 /* Writes an item for each run into a JSON list that the caller has opened. */
 void runs_write(const struct runs *c, struct json_out *j);
-/* An older build does not know that new labels start a run, and would delete that run's decisions
- * as orphans. So such a run starts only if all full nodes that respond know it. */
-static inline bool
-runs_await_upgrade(const struct run_counts *of, const struct rollout *r)
-{
-    return r->release > 0 && of && of->strangers > 0;
-}
 const struct run_counts *runs_find(const struct runs *c, const char *run); /* NULL: none */

@@ -161,8 +161,7 @@ remove_splits(struct planning *p, const struct policy_object *route)
         remove_entry(p, e);
 }
 
-/* New splits go into the WeightOverride with the route's present name, because earlier builds look
- * for them there. */
+/* New splits go into the WeightOverride with the route's present name. */
 static struct model_key
 override_key_of_route(const struct policy_object *route, struct gs_arena *a)
 {
@@ -197,7 +196,6 @@ static struct policy_object *
 build_override(const struct planning *p, struct model_key k)
 {
     struct override_table own = { p->table.subsets, p->table.catalog, p->table.keeps_destinations };
-    const struct policy_object *namesake = find_namesake(p, k.ns, k.name);
     struct policy_object *o = gs_arena_zalloc(p->arena, sizeof(*o));
     struct weight_override *w = &o->override;
     struct model_object stored;
@@ -215,11 +213,6 @@ build_override(const struct planning *p, struct model_key k)
     w->splits.items = gs_arena_alloc(p->arena, (own.count + 1) * sizeof(*w->splits.items));
     GS_VEC_EACH(const struct override_entry, e, &own)
         w->splits.items[w->splits.count++] = *e->split;
-    if (namesake) {
-        struct override_matches matches = overrides_match(&own, namesake, p->arena);
-
-        overrides_write_rules(namesake, overrides_apply(namesake, matches, p->arena), p->arena, w);
-    }
     gs_free(own.items);
     return w->splits.count > 0 ? o : NULL;
 }

@@ -1,10 +1,9 @@
-/* override_rules.c - sets the weights of one rule, and reads and writes the field `rules` of a
- * WeightOverride.
+/* override_rules.c - sets the weights of one rule, and reads the field `rules` of a WeightOverride.
  *
- * Earlier builds know only that field. Each item names one rule of the route with the
- * override's name by its *basis*, a hash of the rule's destinations and weights. We still write it,
- * so that a split during an upgrade acts on all nodes. We read it only if the override has no
- * splits, and a node then soon adds those. */
+ * A stored override may have only that field, which no node writes any more. Each item names one
+ * rule of the route with the override's name by its *basis*, a hash of the rule's destinations and
+ * weights. We read it only if the override has no splits, and a node then soon replaces it by
+ * those. */
 #include "mesh/model/catalog/overrides.h"
 
 #include <inttypes.h>
@@ -237,57 +236,4 @@ overrides_read_rules(const struct weight_override *with, const struct policy_obj
     GS_VEC_EACH(const struct override_rule, rule, &with->rules)
         apply_rule(rule, o, a);
     return o;
-}
-
-static void
-describe_rule(const struct vs_rule *r, struct override_rule *out, struct gs_arena *a)
-{
-    out->weights.items = gs_arena_zalloc(a, r->destinations.count * sizeof(*out->weights.items));
-    GS_VEC_EACH(const struct vs_destination, d, &r->destinations) {
-        size_t at = 0;
-
-        while (at < out->weights.count &&
-               !gs_slice_eq(out->weights.items[at].name, d->to.subset.text))
-            at++;
-        out->weights.items[at] =
-            (struct policy_named_int){ d->to.subset.text, { .given = true }, d->weight };
-        out->weights.count += at == out->weights.count;
-    }
-}
-
-static void
-describe_backends(const struct hr_rule *r, struct override_rule *out, struct gs_arena *a)
-{
-    out->weights.count = r->backends.count;
-    out->weights.items = gs_arena_zalloc(a, r->backends.count * sizeof(*out->weights.items));
-    for (size_t i = 0; i < r->backends.count; i++)
-        out->weights.items[i] =
-            (struct policy_named_int){ overrides_backend_key(i, a),
-                                       { .given = true },
-                                       policy_int(http_route_weight(&r->backends.items[i])) };
-}
-
-void
-overrides_write_rules(const struct policy_object *own, const struct policy_object *wanted,
-                      struct gs_arena *a, struct weight_override *out)
-{
-    out->rules.items = gs_arena_zalloc(a, OVERRIDE_RULES_MAX * sizeof(*out->rules.items));
-    out->rules.count = 0;
-    for (size_t i = 0; out->rules.count < OVERRIDE_RULES_MAX; i++) {
-        struct gs_slice basis = basis_of(own, i, a), now = basis_of(wanted, i, a);
-        struct override_rule *rule = &out->rules.items[out->rules.count];
-
-        if (basis.len == 0 || now.len == 0)
-            break;
-        if (gs_slice_eq(basis, now))
-            continue;
-        rule->place.given = rule->weights.place.given = true;
-        rule->basis = policy_text(basis);
-        if (policy_kind_has_parents(wanted->kind))
-            describe_backends(&wanted->route.rules.items[i], rule, a);
-        else
-            describe_rule(vs_rule_at(&wanted->vs, i), rule, a);
-        out->rules.count++;
-    }
-    out->rules.place.given = out->rules.count > 0;
 }

@@ -142,9 +142,6 @@ struct gs_slice overrides_backend_key(size_t i, struct gs_arena *a);
 const struct policy_object *overrides_read_rules(const struct weight_override *with,
                                                  const struct policy_object *route,
                                                  struct gs_arena *a);
-/* Sets the `rules` of *out to those that give the route `own` the weights of `wanted`. */
-void overrides_write_rules(const struct policy_object *own, const struct policy_object *wanted,
-                           struct gs_arena *a, struct weight_override *out);
 
 /* ---- the overrides of a model (overrides.c) ---- */
 

@@ -9,7 +9,7 @@
  *
  * New labels of either version start the next *release* of a Rollout, which is a run with its own
  * id. The names of its decisions end with its number, so the latest release follows from the
- * records too. Release 0 has the id and the names that older builds use.
+ * records too. The names of release 0 have no number.
  *
  * A pending release has no decision, so it would vanish if a revert brought the former labels back.
  * The deciding node therefore marks the run before it as outdated. */
@@ -598,9 +598,8 @@ progress_orphans(const struct model *m, struct orphan *out, size_t max)
             uint32_t release, latest;
             bool has_decision = find_latest_release(s, owner, &base, &latest);
 
-            /* Release 0 stays, because an older build would otherwise start it again. */
             if (find_release(&base, o, &release)) {
-                has_owner = release == 0 || release == latest;
+                has_owner = release == latest;
                 is_replaced = true;
             }
             /* Until a trigger is recorded, its removal leads back to the former run. That run would

@@ -64,6 +64,7 @@ enum meta_feature {
     META_ACCOUNTS = 1 << 2,
     /* This one is about the process: it has stopped with cost that no other node has taken. */
     META_HOLDS_COUNTS = 1 << 3,
+    /* Only 0.5.0 tests these two, so they are sent for as long as a mesh can upgrade from it. */
     META_KEEPS_CALLS = 1 << 4,  /* as a keeper, it also takes the calls that a node has seen */
     META_USES_HOLDERS = 1 << 5, /* it can call a service that other nodes share */
     /* It answers questions about reservations (mesh/features/budgets/asks.h), and reads

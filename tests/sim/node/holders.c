@@ -723,8 +723,7 @@ static void
 check_reports_what_is_wrong_with_holders(struct mesh *m)
 {
     static const char *const findings[] = { "holders-differ", "one-holder",  "shared-open",
-                                            "holders-hide",   "holder-keys", "holder-targets",
-                                            "holder-upgrade" };
+                                            "holders-hide",   "holder-keys", "holder-targets" };
 
     shared_begin(m, "");
     for (uint32_t i = 0; i < 3; i++) { /* the targets of the two have other ports */

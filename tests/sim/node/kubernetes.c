@@ -634,9 +634,10 @@ split(struct mesh *m, const char *other)
 static void
 a_split_carries_only_weights(struct mesh *m)
 {
-    static const char *const forged[] = { "v1: 1, admin: 99", "v1: 1, none: 0" };
+    /* The first one is honest, which shows that the basis fits the rule. */
+    static const char *const forged[] = { "v1: 1, v2: 0", "v1: 1, admin: 99", "v1: 1, none: 0" };
     const struct vs_rule *rule;
-    char basis[32], yaml[512];
+    char yaml[512];
 
     apiserver_init(m);
     put_service("web", 80, 1);
@@ -659,17 +660,15 @@ a_split_carries_only_weights(struct mesh *m)
                       ->vs.rules.items[0]
                       .destinations.items[0]
                       .weight.n == 70);
-    (void)snprintf(
-        basis, sizeof(basis), "%.*s",
-        GS_SLICE_FMT(active(m, POLICY_WEIGHT_OVERRIDE, "web")->override.rules.items[0].basis.text));
     for (size_t i = 0; i < GS_COUNT(forged); i++) {
         (void)snprintf(yaml, sizeof(yaml),
                        OBJECT("gossamer.dev", "WeightOverride", "web",
-                              "rules: [{ basis: %s, weights: { %s } }]"),
-                       basis, forged[i]);
+                              "rules: [{ basis: h7404a6d16df6273b, weights: { %s } }]"),
+                       forged[i]);
         forge(m, yaml, false);
         rule = active(m, POLICY_VIRTUAL_SERVICE, "web")->vs.rules.items;
-        expect(m, rule->destinations.count == 2 && rule->destinations.items[0].weight.n == 100);
+        expect(m, rule->destinations.count == 2);
+        expect(m, rule->destinations.items[0].weight.n == (i == 0 ? 1 : 100));
     }
     apiserver_fini();
 }

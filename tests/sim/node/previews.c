@@ -625,7 +625,6 @@ a_suggestion_names_old_callers(struct mesh *m)
     expect(m, suggestion(m, false) &&
                   says("reach, so restart them during the dry run: default/ann, default/web."));
     expect(m, says("begin, so restart them during the dry run: default/bob"));
-    expect(m, says("any provider that nobody has called on 1 node"));
     process_respond_with(m->nodes[1].process, NULL);
 }
 
