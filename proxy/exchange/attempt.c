@@ -545,7 +545,7 @@ runs_on_ms(struct exchange *x)
         return 0;
     has_retry = x->retries.attempts + x->retries.extensions - x->retries.hand_backs <=
                 GS_MIN(policy->count, (uint32_t)UINT8_MAX);
-    if (has_retry ? trouble_may_cut(x) : now_ms >= until_ms)
+    if (has_retry ? trouble_may_cut(x, retries_have_alternative(x)) : now_ms >= until_ms)
         return 0;
     if (now_ms >= until_ms) {
         retries_count_withheld(x);

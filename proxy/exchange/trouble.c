@@ -479,14 +479,14 @@ is_long_anywhere(const struct exchange *x)
 
 /* Without an alternative, a retry would give the same endpoint the same work again. */
 bool
-trouble_may_cut(struct exchange *x)
+trouble_may_cut(struct exchange *x, bool has_alternative)
 {
     if (!trouble_is_judged(x) || !exchange_written_retries(x))
         return true;
     if (!judgement_covers(x->attempt.endpoint))
-        return retries_have_alternative(x);
+        return has_alternative;
     add_time(x, worker_endpoint(x->worker, x->attempt.endpoint)->evidence, true);
-    return retries_have_alternative(x) && !may_only_be_slow(x) && !is_long_anywhere(x) &&
+    return has_alternative && !may_only_be_slow(x) && !is_long_anywhere(x) &&
            !has_no_better_place(x) && take_repeat(x, false);
 }
 

@@ -46,8 +46,8 @@ bool trouble_on_no_response(struct exchange *x, enum reason r);
  * false if that is empty. `has_response`: the attempt has ended with an error status. */
 bool trouble_take_repeat(struct exchange *x, bool has_response);
 /* Call it at perTryTimeout. Returns true if the attempt should be cut and retried, and false if it
- * should run on. */
-bool trouble_may_cut(struct exchange *x);
+ * should run on. `has_alternative` is the result of retries_have_alternative(). */
+bool trouble_may_cut(struct exchange *x, bool has_alternative);
 /* Call it if a request with x->retries.repeats has succeeded at an endpoint of `s`. */
 void trouble_refund(struct exchange *x, const struct subset *s);
 
