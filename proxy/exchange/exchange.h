@@ -194,7 +194,7 @@ struct exchange_time { /* The timers and timestamps of an exchange, which exchan
     uint64_t wait_began_ns, waited_ns[PHASES_OF_WAITS];
 };
 
-struct exchange_result {     /* what is counted and logged in the end: result.c */
+struct exchange_result {     /* what is counted and logged in the end */
     uint64_t received, sent; /* The body bytes received from the client, and those sent to it. */
     const char *details;     /* of the error response; NULL: none */
     unsigned status;         /* of the response */
@@ -574,7 +574,7 @@ bool retries_may_resend(const struct exchange *x);
 const struct subset *retries_newest_subset(const struct exchange *x,
                                            const struct service **service);
 
-/* result.c: what an attempt means for its endpoint */
+/* result.c and result_*.c: what an attempt means for its endpoint */
 /* Reads x-gossamer-score from the headers or trailers of a response. */
 void result_read_score(struct exchange *x, const struct head *h);
 /* x->result.score holds a valid score plus 1, so that 0 can mean that there is none. */
