@@ -11,7 +11,8 @@ import subprocess
 import tempfile
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
-RUN = (TOP / "run").read_text()
+PACKAGES = "mesh/install/packages.sh"
+RUN = (TOP / PACKAGES).read_text()
 BASICS = "sh cat sed sort tr grep dirname mktemp rm date env".split()
 CONTAINER = "docker run --rm"
 # As in Debian testing, libmsgpack-dev is only an alias.
@@ -37,7 +38,9 @@ def setup(**programs):
             path.write_text(f"#!/bin/sh\n{text}\n")
             path.chmod(0o755)
         # This copy sees none of the files that the real one has found or unpacked on this machine.
-        (folder / "run").write_text(RUN.replace("/usr/share/", "/nonexistent/").replace("/usr/bin/python3", "true"))
+        shutil.copy(TOP / "run", folder)
+        (folder / PACKAGES).parent.mkdir(parents=True)
+        (folder / PACKAGES).write_text(RUN.replace("/usr/share/", "/nonexistent/").replace("/usr/bin/python3", "true"))
         done = subprocess.run(["sh", folder / "run", "setup"], env={"PATH": name}, capture_output=True, text=True)
         calls = folder / "calls"
         return done.returncode, done.stderr + (calls.read_text() if calls.exists() else "")
