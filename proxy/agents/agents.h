@@ -32,6 +32,7 @@
 #include "proxy/agents/providers/unknown_error.h"
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_stream.h"
+#include "proxy/exchange/body.h"
 
 /* ---- the request ---- */
 
@@ -224,7 +225,9 @@ agents_on_send(struct exchange *x)
 static inline size_t
 agents_added_bytes(const struct exchange *x)
 {
-    return x->prompt ? prompt_added_bytes(x) : 0;
+    const struct body_edit *e = x->body.edit;
+
+    return e ? e->text.len - e->removed_bytes : x->body.padding;
 }
 
 /* Returns the header with which another node learns the request's model and prompt. Its name is

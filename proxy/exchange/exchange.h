@@ -134,6 +134,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
     uint32_t charged;
     uint32_t prompt_bytes_max; /* x->prompt wants a body of up to this size to be kept */
     enum request_body state;   /* can the body that arrived so far be sent again? */
+    uint8_t padding;           /* what a prompt that streams through adds to the Content-Length */
     bool has_prompt;           /* the body looks like a request to a model: llm.h */
     /* The endpoint might reject a field that the node has added (agents/models/prompt.c), or its
      * node might hand the request back (inference/wait.c). So the body is kept even if memory is

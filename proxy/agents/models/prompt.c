@@ -325,6 +325,8 @@ prompt_prepare(struct exchange *x)
 {
     struct prompt *p = x->prompt;
 
+    x->body.padding =
+        p->passing && p->passing->may_ask && x->head.has_length ? PROMPT_STREAM_ROOM : 0;
     p->is_field_blamed = false;
     p->has_asked = !p->passing && should_ask(x);
     if (p->passing)
@@ -365,20 +367,6 @@ on_facts(struct prompt_stream *s, const struct prompt_facts *f, bool is_final)
     return p->has_asked;
 }
 
-static bool
-is_padded(const struct exchange *x)
-{
-    return x->prompt->passing && x->prompt->passing->may_ask && x->head.has_length;
-}
-
-size_t
-prompt_added_bytes(const struct exchange *x)
-{
-    if (x->body.edit)
-        return x->body.edit->text.len - x->body.edit->removed_bytes;
-    return is_padded(x) ? PROMPT_STREAM_ROOM : 0;
-}
-
 struct side *
 prompt_wrap(struct exchange *x, struct side *upstream)
 {
@@ -387,8 +375,8 @@ prompt_wrap(struct exchange *x, struct side *upstream)
     if (!p)
         return upstream;
     gs_buf_clear(p->stream.small);
-    p->stream =
-        (struct prompt_stream){ on_facts, p->stream.small, p->may_ask, is_padded(x), upstream };
+    p->stream = (struct prompt_stream){ on_facts, p->stream.small, p->may_ask, x->body.padding > 0,
+                                        upstream };
     return prompt_stream_side(&p->stream);
 }
 

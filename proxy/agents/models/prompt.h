@@ -39,8 +39,6 @@ prompt_may_reject(const struct head *response)
 /* Call it each time before the request is sent. It decides whether this endpoint gets
  * include_usage, which it does unless it has rejected that field. */
 void prompt_prepare(struct exchange *x);
-/* Returns by how many bytes the current attempt's body is longer than the caller's. */
-size_t prompt_added_bytes(const struct exchange *x);
 /* Returns the side that gets the current attempt's body in place of `upstream`. */
 struct side *prompt_wrap(struct exchange *x, struct side *upstream);
 bool prompt_has_asked(const struct exchange *x); /* has this attempt got include_usage? */
