@@ -48,6 +48,7 @@ collect(struct gossip_call *c, struct gossip *g, uint64_t now_ms GS_UNUSED,
 {
     struct asking *a = GS_CONTAINER(c, struct asking, call);
 
+    GS_ASSERT(a);
     GS_EACH(struct versions, v, a->of, OBJECTS) {
         char text[SITE_KEY_TEXT];
         struct gs_slice key = site_key(a->own.site, gs_slice_str(v->key), text);

@@ -4,12 +4,11 @@ import gzip
 import json
 import os
 import re
-import subprocess
 import urllib.parse
 
 from lib import http1
 from lib.gossamer import manifest, service
-from lib.wait import BIN, DEADLINE_S, ROOT, environment, wait_for
+from lib.wait import wait_for
 from test_providers import JSON, USAGE, response
 
 GRPC = [("Content-Type", "application/grpc")]

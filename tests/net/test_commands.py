@@ -67,7 +67,7 @@ def leaves(*words):
 
 def test_every_command_has_an_example_that_it_accepts():
     unlisted = "version", "deregister", "undrain", "invites", "budgets reset", "authz suggest", "demo serve"
-    for name, out in [*leaves(), *(leaf for name in unlisted for leaf in leaves(*name.split()))]:
+    for name, out in [*leaves(), *(leaf for each in unlisted for leaf in leaves(*each.split()))]:
         examples = re.search(r"^Examples?:\n((?:    .*\n)+)", out, re.M)
         assert examples and f"gossamer {name}" in examples[1], name
         for line in examples[1].splitlines():

@@ -34,7 +34,7 @@ order_of(struct problems *p)
 static void
 the_end_of_a_chain_comes_first_at_any_rate(void **state GS_UNUSED)
 {
-    for (double n = 1; n <= 1e6; n *= 1000) {
+    for (unsigned n = 1; n <= 1000000; n *= 1000) {
         struct problems p;
 
         problems_init(&p, 1);
@@ -75,7 +75,7 @@ a_few_bad_calls_do_not_explain_many(void **state GS_UNUSED)
 static void
 an_ejected_instance_stays_a_problem(void **state GS_UNUSED)
 {
-    for (double failed = 0; failed <= 30; failed += 30) {
+    for (unsigned failed = 0; failed <= 30; failed += 30) {
         struct problems p;
 
         problems_init(&p, 1);

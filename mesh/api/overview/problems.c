@@ -282,15 +282,17 @@ follow(struct problem *p)
     double harm = bad_of(&p->calls) - p->calls.cancelled;
     bool is_harmless = harm == 0 && !note_of(p) && p->endpoints.down == 0;
     enum problem_level level = level_of(p);
+    unsigned count = 1;
 
     if (level == PROBLEM_NONE)
         return;
-    while (p->distance < CHAIN_MAX && (next = find_next(chain, p->distance + 1))) {
-        p->cause = chain[++p->distance] = next;
+    while (count <= CHAIN_MAX && (next = find_next(chain, count))) {
+        p->distance = count;
+        p->cause = chain[count++] = next;
         p->waited_for = keeps_callers_waiting(next) ? next : p->waited_for;
         next->has_victims |= !is_harmless;
     }
-    for (unsigned i = 0; i <= p->distance; i++) {
+    for (unsigned i = 0; i < count; i++) {
         chain[i]->worst = GS_MAX(chain[i]->worst, is_harmless ? PROBLEM_DEGRADED : level);
         chain[i]->harm += harm;
     }

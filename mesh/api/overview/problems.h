@@ -66,14 +66,14 @@ struct problems {
 void problems_init(struct problems *p, uint64_t seed);
 void problems_fini(struct problems *p);
 /* `caller` is "NS/WORKLOAD", or "" if it is unknown. */
-void problems_add_calls(struct problems *p, const char *caller, const char *service,
-                        const struct problem_calls *calls);
-void problems_add_note(struct problems *p, const struct tree *note); /* of overload_write() */
+void problems_add_calls(struct problems *all, const char *caller, const char *service,
+                        const struct problem_calls *more);
+void problems_add_note(struct problems *all, const struct tree *item); /* of overload_write() */
 /* Of a service with several ports, the worst port counts. */
-void problems_add_endpoints(struct problems *p, const char *service, struct problem_endpoints e);
-void problems_order(struct problems *p);
+void problems_add_endpoints(struct problems *all, const char *service, struct problem_endpoints e);
+void problems_order(struct problems *all);
 
-size_t problems_rank(const struct problems *p, const char *service);   /* SIZE_MAX: it has none */
+size_t problems_rank(const struct problems *all, const char *service); /* SIZE_MAX: it has none */
 const char *problem_text(const struct problem *p, struct gs_arena *a); /* "12% of calls fail" */
 /* A space and a sentence that names the probable cause, or "" for a root cause. */
 const char *problem_cause_text(const struct problem *p, struct gs_arena *a);

@@ -12,7 +12,7 @@
 #pragma GCC target("avx512bw,bmi,popcnt")
 #endif
 
-#include "mesh/base/json/json_blocks.c"
+#include "mesh/base/json/json_blocks.c" /* NOLINT(bugprone-suspicious-include): see above */
 
 #ifdef __clang__
 #pragma clang attribute pop

@@ -69,7 +69,7 @@ json_part_next(struct json_part *p)
 
     p->rest.ptr = p->rest.ptr ?: ""; /* an empty body has no buffer */
     if (is_first)
-        p->closer = take(p, '{') ? '}' : take(p, '[') ? ']' : '\0';
+        p->closer = (char)(take(p, '{') ? '}' : take(p, '[') ? ']' : '\0');
     if ((p->is_broken |= !p->closer))
         return false;
     if (take(p, p->closer)) {
