@@ -107,7 +107,7 @@ def conformance():
         )
 
     result = counterparts.FOLDER.resolve() / "conformance.yaml"
-    version = lab.run(counterparts.BIN, "version").split()[3]
+    version = lab.run(counterparts.BIN, "version").split()[1]
     status, output = lab.attempt(
         lab.HERE / "cluster",
         "node",

@@ -230,6 +230,14 @@ features_for_quoted_keys(void)
            grammar_feature(GS_SLICE("chat"));
 }
 
+/* A kill loses tokens only if its holder has just served a model call. */
+static uint64_t
+features_for_kills(void)
+{
+    return grammar_feature(GS_SLICE("external")) | grammar_feature(GS_SLICE("holders")) |
+           grammar_feature(GS_SLICE("kills")) | grammar_feature(GS_SLICE("chat"));
+}
+
 static bool
 fails(const struct bite *b, uint64_t seed)
 {
@@ -237,10 +245,12 @@ fails(const struct bite *b, uint64_t seed)
 
     if (b->oracle == ORACLE_BILL) /* it judges only a service that has been shared all along */
         without |= grammar_feature(GS_SLICE("kind_changes"));
-    if (b->mutation != SAVES_LATE && b->mutation != LOADS_TWICE && b->mutation != HIDES_GAPS)
+    if (b->mutation != SAVES_LATE && b->mutation != LOADS_TWICE)
         without |= grammar_feature(GS_SLICE("kills"));
     if (b->mutation == SHOWS_KEYS)
         without = ~features_for_quoted_keys();
+    if (b->mutation == HIDES_GAPS)
+        without = ~features_for_kills();
     generator_run(&(struct options){ seed, without }, &outcome);
     return strstr(outcome.failures[b->oracle], b->says) != NULL;
 }
