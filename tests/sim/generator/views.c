@@ -58,7 +58,7 @@ first_missing(struct gs_buf *a, struct gs_buf *b)
 {
     struct gs_slice rest = gs_buf_slice(a), line;
 
-    while (gs_slice_cut(&rest, '\n', &line)) {
+    while (rest.len > 0 && gs_slice_cut(&rest, '\n', &line)) {
         if (!memmem(gs_buf_cstr(b), b->len, line.ptr, line.len + 1))
             return line;
     }
