@@ -880,7 +880,7 @@ def findings():
     found += [
         ("capture", literal(row[0]), "error", "capture: …", literal(row[1]))
         for row in calls(
-            source("mesh/features/capture/check.c").partition("} parts[] = {")[2].partition("};")[0], r"^ +\{"
+            source("mesh/cli/features/capture_check.c").partition("} parts[] = {")[2].partition("};")[0], r"^ +\{"
         )
     ]
     for text in PRODUCT.values():

@@ -62,13 +62,8 @@ FOLDERS = (  # first match wins
     ("mesh/node/node.c", "core"),  # these start and stop everything but the features
     ("mesh/node/node_", "core"),
     ("mesh/takeover/", "core"),
-    *(("mesh/features/%s/command" % name, "mesh") for name in FEATURES),
-    ("mesh/instances/command", "mesh"),
-    ("mesh/api/preview/command", "mesh"),
-    ("mesh/features/capture/check", "mesh"),  # a part of the command `check`
     ("mesh/features/capture/process/", "privileged"),
     ("mesh/features/kubernetes/parent/", "privileged"),
-    ("mesh/instances/api.c", "api"),
     ("mesh/instances/", "node"),
     *((("mesh/features/%s/" if name in FEATURES else "mesh/%s/") % name, name) for name in MESH_LAYERS),
     ("gossip/", "gossip"),

@@ -13,7 +13,7 @@
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 #include "mesh/cli/traffic.h"
-#include "mesh/features/cost/command_run.h"
+#include "mesh/cli/features/cost_run.h"
 #include "mesh/history/period.h"
 
 #define RECENT "5m"

@@ -16,7 +16,7 @@
 #include "mesh/api/check/check_lines.h"
 #include "mesh/api/server.h"
 #include "mesh/cli/command.h"
-#include "mesh/features/capture/check.h"
+#include "mesh/cli/features/capture_check.h"
 #include "mesh/cli/check/check_machine.h"
 #include "mesh/cli/list.h"
 #include "mesh/cli/check/watch.h"

@@ -1,4 +1,4 @@
-/* command.c - `gossamer backup` and `gossamer restore`. Both decode the file themselves, so that a
+/* backup.c - `gossamer backup` and `gossamer restore`. Both decode the file themselves, so that a
  * backup is known to be readable before it replaces the last one. */
 #include <unistd.h>
 

@@ -1,4 +1,4 @@
-/* command_compare.c - `gossamer compare`. It fetches the history of a service's requests and of its
+/* rollout_compare.c - `gossamer compare`. It fetches the history of a service's requests and of its
  * calls to models, gives the rows to compare.h, and prints the results, with notes on what may
  * distort them. */
 #include <math.h>

@@ -1,4 +1,4 @@
-/* command.c - `gossamer budgets`, which shows the usage of budgets and resets it through the routes
+/* budgets.c - `gossamer budgets`, which shows the usage of budgets and resets it through the routes
  * of api.c. */
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"

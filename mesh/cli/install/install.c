@@ -18,7 +18,7 @@
 #include "mesh/cli/command.h"
 #include "mesh/config/schema.h"
 #include "mesh/host/keys.h"
-#include "mesh/install/system.h"
+#include "mesh/cli/install/system.h"
 #include "mesh/install/texts.h"
 
 #define OWN_UNIT "/etc/systemd/system/gossamer.service"

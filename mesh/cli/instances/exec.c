@@ -1,4 +1,4 @@
-/* command_exec.c - `gossamer exec` runs a command as a service. Start reading at run().
+/* exec.c - `gossamer exec` runs a command as a service. Start reading at run().
  *
  *     register the caller, and the instance ─▶ run the command ─▶ deregister both
  *                                               └─ SIGTERM: deregister the instance, wait for its

@@ -1,8 +1,8 @@
-/* command.c - `gossamer cost`, which prints what the mesh has spent on models, for example as a
+/* cost.c - `gossamer cost`, which prints what the mesh has spent on models, for example as a
  * table or as CSV. */
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
-#include "mesh/features/cost/command_run.h"
+#include "mesh/cli/features/cost_run.h"
 
 /* How many of the first columns hold names, such as the caller or the model. Rows can be grouped by
  * those columns. */

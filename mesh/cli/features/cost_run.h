@@ -1,4 +1,4 @@
-/* command_run.h - the part of `gossamer why` that shows a run. */
+/* cost_run.h - the part of `gossamer why` that shows a run. */
 #pragma once
 
 #include "mesh/cli/ask.h"

@@ -1,10 +1,10 @@
-/* command_check.c - `gossamer pods check` tests a Node before gossamer is installed: its kernel,
+/* kubernetes_check.c - `gossamer pods check` tests a Node before gossamer is installed: its kernel,
  * its CNI folders, and the ports between it and other Nodes. It changes nothing on the Node.
  *
  * The chart's script `preflight` uses the command twice. First it starts a pod on each Node with
  * --respond, which listens on gossamer's ports in place of a node. Then it runs the command in each
  * of those pods, with the addresses of the other Nodes. */
-#include "mesh/features/kubernetes/command_check.h"
+#include "mesh/cli/features/kubernetes_check.h"
 
 #include <errno.h>
 #include <netinet/in.h>

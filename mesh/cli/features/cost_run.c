@@ -1,5 +1,5 @@
-/* command_run.c - prints a run as a tree. */
-#include "mesh/features/cost/command_run.h"
+/* cost_run.c - prints a run as a tree. */
+#include "mesh/cli/features/cost_run.h"
 
 #include <gossamer/base/json_out.h>
 #include <gossamer/call_row.h>

@@ -1,6 +1,6 @@
-/* check.h - the part of `gossamer check` about capture, and about the guard, which is the rules
- * that refuse other hosts at the ports of instances. It runs in the process of the `gossamer check`
- * command instead of in the node, because it must see the machine as an application does. */
+/* capture_check.h - the part of `gossamer check` about capture, and about the guard, which is the
+ * rules that refuse other hosts at the ports of instances. It runs in the process of the `gossamer
+ * check` command instead of in the node, because it must see the machine as an application does. */
 #pragma once
 
 #include "mesh/api/check/check_lines.h"

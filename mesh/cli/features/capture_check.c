@@ -1,7 +1,7 @@
-/* check.c - tests capture as an application uses it, with a real connection and a real look-up. It
- * also turns the problems that the capture process reports into findings, and finds instances that
- * other hosts can reach past the mesh. */
-#include "mesh/features/capture/check.h"
+/* capture_check.c - tests capture as an application uses it, with a real connection and a real
+ * look-up. It also turns the problems that the capture process reports into findings, and finds
+ * instances that other hosts can reach past the mesh. */
+#include "mesh/cli/features/capture_check.h"
 
 #include <errno.h>
 #include <glob.h>

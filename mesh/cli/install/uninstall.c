@@ -8,7 +8,7 @@
 #include <gossamer/base/file.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/install/system.h"
+#include "mesh/cli/install/system.h"
 
 #define LEAVE_MS 3600000 /* the node ends the wait itself, after timeouts.drain */
 #define VIEWERS "gossamer-viewer"

@@ -1,4 +1,4 @@
-/* api.c - the API routes that add and remove instances of this node.
+/* instances.c - the API routes that add and remove instances of this node.
  *
  *     POST /api/v1/register?wait=60s     {"name": "web", "instances": [{"address": "IP:PORT"}]}
  *     POST /api/v1/deregister?wait=60s   the same; without "port", for all ports

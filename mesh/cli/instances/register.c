@@ -1,4 +1,4 @@
-/* command.c - the commands `gossamer register` and `deregister`. Units of systemd call them while
+/* register.c - the commands `gossamer register` and `deregister`. Units of systemd call them while
  * they start and stop, so they must not fail just because the node is down. They ask the node's
  * API, and if the node does not respond, they change its registration files themselves. */
 #include <errno.h>

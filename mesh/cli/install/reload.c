@@ -5,7 +5,7 @@
 #include <gossamer/base/clock.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/install/system.h"
+#include "mesh/cli/install/system.h"
 
 #define RELOAD_MS 60000
 

@@ -1,6 +1,6 @@
-/* command.c - the commands of `gossamer pods`, which run in the container of the DaemonSet. `run`
- * starts the privileged parent, `ready` is the pod's probe, and `uninstall` takes the pods out of
- * the mesh. */
+/* kubernetes.c - the commands of `gossamer pods`, which run in the container of the DaemonSet.
+ * `run` starts the privileged parent, `ready` is the pod's probe, and `uninstall` takes the pods
+ * out of the mesh. */
 #include <poll.h>
 #include <stdlib.h>
 
@@ -10,7 +10,7 @@
 
 #include "mesh/cli/command.h"
 #include "mesh/host/watchdog.h"
-#include "mesh/features/kubernetes/command_check.h"
+#include "mesh/cli/features/kubernetes_check.h"
 #include "mesh/features/kubernetes/parent/parent.h"
 
 #define UNINSTALL_NS UINT64_C(20000000000)

@@ -1,4 +1,4 @@
-/* command.c - `gossamer authz suggest` prints the least policy that allows the calls that were
+/* suggest.c - `gossamer authz suggest` prints the least policy that allows the calls that were
  * seen. The node writes it (suggest.c). */
 #include <unistd.h>
 

@@ -1,4 +1,4 @@
-/* command_check.h - `gossamer pods check`, which tests a Node before anything is installed. */
+/* kubernetes_check.h - `gossamer pods check`, which tests a Node before anything is installed. */
 #pragma once
 
 #include "mesh/cli/command.h"

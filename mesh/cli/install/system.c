@@ -1,5 +1,5 @@
 /* system.c - runs the system's programs, and finds the service's node. */
-#include "mesh/install/system.h"
+#include "mesh/cli/install/system.h"
 
 #include <errno.h>
 #include <spawn.h>

@@ -1,4 +1,4 @@
-/* command.c - the commands `gossamer capture run`, `clean` and `show`. The first two call into
+/* capture.c - the commands `gossamer capture run`, `clean` and `show`. The first two call into
  * process/ and need root. `show` prints the node's response to GET /api/v1/capture. */
 #include <gossamer/base/log.h>
 

@@ -1,4 +1,4 @@
-/* command.c - `gossamer rollout`. The nodes run the rollout; these commands start and watch it. */
+/* rollout.c - `gossamer rollout`. The nodes run the rollout; these commands start and watch it. */
 #include <ctype.h>
 #include <math.h>
 #include <stdio.h>

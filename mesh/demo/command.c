@@ -1,4 +1,4 @@
-/* demo.c - `gossamer demo` parses its options here, and then runs the tour of mesh/demo/. */
+/* command.c - `gossamer demo` parses its options here, and then runs the tour of mesh/demo/. */
 #include <stdlib.h>
 #include <unistd.h>
 
