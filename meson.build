@@ -130,7 +130,6 @@ subdir('mesh/base')
 subdir('gossip')
 subdir('mesh/model')
 subdir('proxy')
-subdir('mesh/config')
 subdir('mesh')
 
 if is_variable('mesh_dep')

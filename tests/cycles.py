@@ -22,8 +22,8 @@ LIMITS = {
     "proxy": 23,  # an exchange and its features; proxy/exchange/README.md says why
     "mesh": 8,
     "mesh/base": 3,
-    "mesh/demo": 2,
-    "mesh/identity": 3,
+    "mesh/cli/demo": 2,
+    "mesh/node/identity": 3,
     "mesh/model": 5,
     "mesh/node": 2,
 }
@@ -126,14 +126,14 @@ def compile_tree(root, calls):
 
 
 def self_test():
-    a, b, c, x, y = "proxy/a.c", "proxy/route/b.c", "proxy/c.c", "mesh/api/x.c", "mesh/node/y.c"
+    a, b, c, x, y = "proxy/a.c", "proxy/route/b.c", "proxy/c.c", "mesh/node/api/x.c", "mesh/node/y.c"
     faults = 0
     for calls, limits, status, text in (
         ({a: [b, c], b: [c], c: []}, {}, 0, "3 files, 0 cycles"),
         ({a: [b], b: [a], c: [a]}, {"proxy": 2}, 0, "2 files, at most  2: a.c route/b.c"),
         ({a: [b], b: [c], c: [a]}, {"proxy": 2}, 1, "cycle in proxy has grown"),
         ({a: [b], b: [a]}, {"gossip": 2}, 1, "cycle in proxy has grown"),
-        ({x: [y], y: [x]}, {"mesh/api": 2, "mesh/node": 2}, 1, "cycle in mesh has grown"),
+        ({x: [y], y: [x]}, {"mesh/node/api": 2, "mesh/node": 2}, 1, "cycle in mesh has grown"),
         ({a: [b], b: []}, {"proxy": 2}, 0, "lower the limit of proxy"),
         ({}, {}, 1, "not compiled"),
     ):

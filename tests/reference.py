@@ -779,7 +779,7 @@ def exchange_text(example):
 
 
 def routes():
-    text, examples = source("mesh/api/routes.def"), json.loads((ROOT / "tests/net/responses.json").read_text())
+    text, examples = source("mesh/node/api/routes.def"), json.loads((ROOT / "tests/net/responses.json").read_text())
     rows = re.findall(r'^X\("(\w+)", "(\S+)", \w+, (\w+)\) /\* (.*) \*/$', text, re.M)
     assert len(rows) == text.count("\nX("), "each row of routes.def needs a comment"
     if differing := examples.keys() ^ {f"{method} {path}" for method, path, _, _ in rows}:
@@ -872,7 +872,7 @@ def findings():
     def without_values(text):
         return re.sub(r"(%[\d.*]*[lz]*[sduxf] ?)+", lambda m: "…" + " " * m[0].endswith(" "), text).replace("%%", "%")
 
-    traffic = source("mesh/api/check/check_traffic.c")
+    traffic = source("mesh/node/api/check/check_traffic.c")
     found = [
         ("data plane", literal(row[0]), "warning", f"in the last minute, … {literal(row[3])}", literal(row[2], traffic))
         for row in calls(traffic, r"^ +ROW\(")

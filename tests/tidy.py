@@ -58,14 +58,15 @@ FOLDERS = (  # first match wins
     ("mesh/model/catalog/", "catalog"),
     ("mesh/model/compile/", "compile"),
     ("mesh/model/admin/", "admin"),
-    ("mesh/config/", "config"),
+    ("mesh/model/config/", "config"),
     ("mesh/node/node.c", "core"),  # these start and stop everything but the features
     ("mesh/node/node_", "core"),
-    ("mesh/takeover/", "core"),
+    ("mesh/node/takeover/", "core"),
     ("mesh/features/capture/process/", "privileged"),
     ("mesh/features/kubernetes/parent/", "privileged"),
-    ("mesh/instances/", "node"),
-    *((("mesh/features/%s/" if name in FEATURES else "mesh/%s/") % name, name) for name in MESH_LAYERS),
+    ("mesh/node/instances/", "node"),
+    *((("mesh/features/%s/" if name in FEATURES else "mesh/node/%s/") % name, name) for name in MESH_LAYERS),
+    ("mesh/node/", "node"),
     ("gossip/", "gossip"),
     ("proxy/", "proxy"),
     ("mesh/", "mesh"),
@@ -104,15 +105,20 @@ LIBRARIES = (
     ("llhttp", r"llhttp\.h|llhttp/.*", ("proxy/http/h1.c",)),
     ("nghttp2", r"nghttp2/.*", ("proxy/http2/*.c",)),
     ("msgpack-c", r"msgpack\.h|msgpack/.*", ("gossip/wire/wire.c", "mesh/model/records/codec.c")),
-    ("libyaml", r"yaml\.h", ("mesh/config/yaml.c",)),
-    ("jansson", r"jansson\.h", ("mesh/config/json.c", "mesh/base/tls/jwt.c")),
+    ("libyaml", r"yaml\.h", ("mesh/model/config/yaml.c",)),
+    ("jansson", r"jansson\.h", ("mesh/model/config/json.c", "mesh/base/tls/jwt.c")),
     ("cjose", r"cjose/.*", ("mesh/base/tls/jwt.c",)),
     ("SQLite", r"sqlite3\.h", ("mesh/features/cost/journal/database.c", "tests/sim/path/database_sim.c")),
     ("c-ares", r"ares\.h|ares_.*\.h", ("mesh/base/os/resolve_uv.c",)),
     (
         "protobuf-c",
         r"protobuf-c/.*|.*\.pb-c\.h",
-        ("mesh/identity/spiffe.c", "mesh/identity/delegated.c", "mesh/instances/health_grpc.c", "mesh/history/otlp.c"),
+        (
+            "mesh/node/identity/spiffe.c",
+            "mesh/node/identity/delegated.c",
+            "mesh/node/instances/health_grpc.c",
+            "mesh/node/history/otlp.c",
+        ),
     ),
 )
 # Everything else in angle brackets must come with the C library or the kernel, so that a new
@@ -798,8 +804,8 @@ GOOD = {
     "mesh/model/catalog/README.md": "catalog.c catalog.h\n",
     "mesh/model/catalog/catalog.h": "#pragma once\n",
     "mesh/model/catalog/catalog.c": '#include "mesh/model/catalog/catalog.h"\n#include <gossamer/model.h>\n',
-    "mesh/config/README.md": "json.c\n",
-    "mesh/config/json.c": '#include <jansson.h>\nconst char *hint = "see docs/split/more.md.";\n',
+    "mesh/model/config/README.md": "json.c\n",
+    "mesh/model/config/json.c": '#include <jansson.h>\nconst char *hint = "see docs/split/more.md.";\n',
     "tests/unit/README.md": "`test_*.c`: one for each source file\n",
     "tests/unit/test_h1.c": "/* test_h1.c - see h1.h. */\n"
     "#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n"
@@ -846,7 +852,7 @@ def cases():
         yield case("layer", "include/gossamer/proxy.h", "#include %s\n" % header)
     for header in ("<gossamer/gossip.h>", "<gossamer/proxy.h>", '"gossip/wire.h"', '"proxy/pool.h"', "<gossamer/h1.h>"):
         yield case("layer", "mesh/model/catalog/catalog.c", "#include %s\n" % header)
-        yield case("layer", "mesh/config/json.c", "#include %s\n" % header)
+        yield case("layer", "mesh/model/config/json.c", "#include %s\n" % header)
     yield case("layer", "mesh/model/records/codec.c", '#include "mesh/model/catalog/catalog.h"\n')
     yield case("layer", "include/gossamer/snapshot.h", "#include <gossamer/model.h>\n")
     # The owner of a header follows its .c, wherever that is.

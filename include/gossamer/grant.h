@@ -11,7 +11,7 @@
  *
  * A grant is valid only as long as the mesh key under which it was signed. An invite can outlive
  * that key, or expire before it, because the mesh keeps a record of it
- * (mesh/identity/invite_table.h). Any thread may call these functions. */
+ * (mesh/node/identity/invite_table.h). Any thread may call these functions. */
 #pragma once
 
 #include <gossamer/base/buf.h>

@@ -159,7 +159,7 @@ struct stat_cell { /* only one worker writes a cell, with relaxed stores */
      * callee. */
     struct stat_cell *_Atomic next;
     struct stat_cell *next_unlinked;
-    /* The control thread's own data about the cell (mesh/history/sampler.c). It is freed with
+    /* The control thread's own data about the cell (mesh/node/history/sampler.c). It is freed with
      * gs_free() when the cell is. */
     void *sampled;
     struct stat_model *_Atomic models;

@@ -1,7 +1,7 @@
 /* workload.h - the applications (workloads) on this node. They are declared by sources, such as the
- * configuration file and `gossamer register` (mesh/instances/workloads.h). The node merges them
- * into one immutable table in the snapshot, and derives from that table both the services that it
- * offers and the identities of its callers:
+ * configuration file and `gossamer register` (mesh/node/instances/workloads.h). The node merges
+ * them into one immutable table in the snapshot, and derives from that table both the services that
+ * it offers and the identities of its callers:
  *
  *     workloads ─▶ table ─┬▶ services and their instances ─▶ endpoints, health checks
  *                         └▶ callers, by process, host or listener ─▶ rules, counters, certificates
@@ -71,7 +71,7 @@ struct workload_port {   /* makes the workload an instance of a service in its n
  *     DECLARED ── no source has it ──▶ DRAINING ──▶ WITHDRAWN ── no request left ──▶ dropped
  *
  * It normally stays DRAINING until the other nodes have confirmed the change, and until it has
- * finished the agent tasks and tool calls that it had begun (mesh/instances/workloads.c). */
+ * finished the agent tasks and tool calls that it had begun (mesh/node/instances/workloads.c). */
 enum workload_state {
     WORKLOAD_DECLARED,
     WORKLOAD_DRAINING, /* it is published as draining */

@@ -1,5 +1,5 @@
 /* tree.c - looks up keys and values in a parsed YAML or JSON document. The parser is in
- * mesh/config. */
+ * mesh/model/config. */
 #include <gossamer/base/tree.h>
 
 #include <stdlib.h>

@@ -6,8 +6,8 @@
 #include <gossamer/limits/api.h>
 #include <gossamer/policy.h>
 
-#include "mesh/api/edit.h"
-#include "mesh/api/server.h"
+#include "mesh/node/api/edit.h"
+#include "mesh/node/api/server.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/files.h"
 

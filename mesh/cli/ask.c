@@ -4,7 +4,7 @@
 
 #include <gossamer/limits/http.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 #define TEXT_BYTES_MAX (4u << 20)
 #define PATH_BYTES_MAX (HEAD_LINE_MAX - 64) /* leaves room for the method and the HTTP version */

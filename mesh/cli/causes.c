@@ -11,7 +11,7 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/cli/list.h"
-#include "mesh/history/period.h"
+#include "mesh/node/history/period.h"
 
 #define UUID_LEN 36
 #define ID_SHOWN 8 /* how many characters of a UUID are shown */

@@ -5,7 +5,7 @@
 
 #include <gossamer/limits/policy.h>
 
-#include "mesh/config/diff.h"
+#include "mesh/model/config/diff.h"
 
 #define WAIT_MS 10000
 /* The timeout of the request is the time for which the node waits for other nodes to confirm the

@@ -10,8 +10,8 @@
 #include <gossamer/base/loop.h>
 #include <gossamer/base/problem.h>
 
-#include "mesh/config/config.h"
-#include "mesh/config/value.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/value.h"
 
 enum cli_exit {
     CLI_GOOD = 0,

@@ -7,7 +7,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/limits/policy.h>
 
-#include "mesh/config/codes.h"
+#include "mesh/model/config/codes.h"
 
 #define FINDINGS_BYTES_MAX (1u << 20)
 

@@ -6,7 +6,7 @@
 
 #include <gossamer/limits/api.h>
 
-#include "mesh/fetch/fetch.h"
+#include "mesh/node/fetch/fetch.h"
 
 #define ANSWER_BYTES_MAX (64u << 20)
 #define FOLLOW_HEAD_MS 60000

@@ -12,7 +12,7 @@
 #include <gossamer/base/tree.h>
 #include <gossamer/base/vec.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 void
 cli_print(struct gs_slice text)

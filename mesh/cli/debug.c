@@ -1,5 +1,5 @@
 /* debug.c - `gossamer debug` shows or changes the log level of a running node. For tests, it also
- * blocks other nodes. mesh/api/debug.c handles the requests. */
+ * blocks other nodes. mesh/node/api/debug.c handles the requests. */
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 

@@ -8,8 +8,8 @@
 
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
-#include "mesh/config/json.h"
-#include "mesh/history/period.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/history/period.h"
 
 #define LINE_BYTES_MAX 65536
 

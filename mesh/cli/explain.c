@@ -1,5 +1,5 @@
 /* explain.c - `gossamer explain` shows where a request would go, and why. The node makes the
- * prediction (mesh/api/explain.c), and this file prints its steps, backends and responses. */
+ * prediction (mesh/node/api/explain.c), and this file prints its steps, backends and responses. */
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 

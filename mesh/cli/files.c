@@ -14,7 +14,7 @@
 #include <gossamer/policy.h>
 #include <gossamer/base/vec.h>
 
-#include "mesh/api/parts.h"
+#include "mesh/node/api/parts.h"
 
 #define FILES_MAX 65536 /* the most manifest files in one folder, with its subfolders */
 #define DEPTH_MAX 16    /* levels of subfolders; this also ends a loop of symbolic links */

@@ -42,6 +42,6 @@ int files_add(struct files *f, const char *command, const char *path);
 int files_add_all(struct files *f, const char *command, const struct cli_texts *options,
                   char **operands, int operand_count);
 /* Initializes *body with the files as the admin API takes them: a single file as it is, and several
- * as mesh/api/parts.h describes. Adds ?name= or ?files= to *path. */
+ * as mesh/node/api/parts.h describes. Adds ?name= or ?files= to *path. */
 int files_request(const struct files *f, const char *command, struct ask *a, const char **path,
                   struct gs_buf *body);

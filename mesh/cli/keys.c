@@ -10,8 +10,8 @@
 
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
-#include "mesh/host/keys.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/host/keys.h"
+#include "mesh/node/identity/identity.h"
 
 static int
 generate(struct invocation *in GS_UNUSED)

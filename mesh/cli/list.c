@@ -8,7 +8,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/http.h>
 
-#include "mesh/history/period.h"
+#include "mesh/node/history/period.h"
 
 #define OUTPUT_BYTES_MAX (64u << 20)
 

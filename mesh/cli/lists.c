@@ -3,7 +3,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/map.h>
 
-#include "mesh/api/check/check_lines.h"
+#include "mesh/node/api/check/check_lines.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"
 

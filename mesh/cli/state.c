@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/host/dir.h"
+#include "mesh/node/host/dir.h"
 
 /* If we run as root, gives the file to the owner of its directory. Otherwise the node could not
  * read a file that root has created. */

@@ -1,7 +1,7 @@
 /* status.c - `gossamer status` shows the mesh on one screen. Each line sums up another command. */
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check/check_lines.h"
+#include "mesh/node/api/check/check_lines.h"
 #include "mesh/cli/causes.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/list.h"

@@ -2,7 +2,7 @@
  * node. */
 #include <gossamer/base/json_out.h>
 
-#include "mesh/host/build_text.h"
+#include "mesh/node/host/build_text.h"
 #include "mesh/cli/command.h"
 #include "mesh/install/texts.h"
 

@@ -14,7 +14,7 @@
 #include "mesh/cli/list.h"
 #include "mesh/cli/traffic.h"
 #include "mesh/cli/features/cost_run.h"
-#include "mesh/history/period.h"
+#include "mesh/node/history/period.h"
 
 #define RECENT "5m"
 /* The most rows for one service with --slow, so that the slow calls to a model do not hide all

@@ -8,11 +8,11 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/gossip.h>
 
-#include "mesh/config/config.h"
-#include "mesh/host/dir.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/host/dir.h"
 #include "mesh/node/node.h"
-#include "mesh/history/journal.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/history/journal.h"
+#include "mesh/node/identity/identity.h"
 
 #define CLONE_FINDING_MS 3600000
 /* How long `gossamer check` reports another mesh. Gossip repeats its event for as long as the two

@@ -8,15 +8,15 @@
 #include <gossamer/proxy.h>
 #include <gossamer/totals.h>
 
-#include "mesh/config/config.h"
-#include "mesh/config/config_apply.h"
-#include "mesh/identity/keydist.h"
-#include "mesh/identity/identity.h"
-#include "mesh/instances/workloads.h"
-#include "mesh/peers/peer_query.h"
-#include "mesh/host/listeners.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/config_apply.h"
+#include "mesh/node/identity/keydist.h"
+#include "mesh/node/identity/identity.h"
+#include "mesh/node/instances/workloads.h"
+#include "mesh/node/peers/peer_query.h"
+#include "mesh/node/host/listeners.h"
 #include "mesh/node/evidence.h"
-#include "mesh/history/traces.h"
+#include "mesh/node/history/traces.h"
 
 struct node_proxy {
     struct node *node;

@@ -7,8 +7,8 @@
 #include <gossamer/base/vec.h>
 #include <gossamer/base/clock.h>
 
-#include "mesh/history/journal.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/history/journal.h"
+#include "mesh/node/identity/identity.h"
 
 struct ejected { /* an endpoint that was reported as ejected */
     uint32_t tracker, generation;

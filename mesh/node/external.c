@@ -8,10 +8,10 @@
 #include <gossamer/limits/io.h>
 #include <gossamer/proxy.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/model/admin/holders.h"
 #include "mesh/node/node.h"
-#include "mesh/instances/workloads.h"
+#include "mesh/node/instances/workloads.h"
 
 /* ---- the configuration ---- */
 

@@ -7,7 +7,7 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
 
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 static void
 apply(const struct faults *f)

@@ -4,10 +4,10 @@
 
 #include <string.h>
 
-#include "mesh/config/config.h"
-#include "mesh/history/frames.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/history/frames.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/peer_query.h"
+#include "mesh/node/peers/peer_query.h"
 
 #define SAVED_BYTES_MAX (256u << 20)
 

@@ -8,7 +8,7 @@
 #include <gossamer/base/vec.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/external.h"
 #include "mesh/node/key_hosts.h"
 #include "mesh/node/node.h"

@@ -8,7 +8,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/base/log.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 
 #define FILE_NAME "%s/key-hosts"
 /* Rows stay when their target is removed, because its file may be used again. */

@@ -14,14 +14,14 @@
 #include <gossamer/base/resolve.h>
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/config/config.h"
-#include "mesh/host/advertise.h"
-#include "mesh/identity/keydist.h"
-#include "mesh/identity/identity.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/host/advertise.h"
+#include "mesh/node/identity/keydist.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/history/journal.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/history/journal.h"
 
 /* The wait after a change of the interfaces, because an address and its routes arrive one after the
  * other. */

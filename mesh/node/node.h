@@ -10,7 +10,7 @@
 #include "mesh/node/collisions.h"
 #include "mesh/node/feature.h"
 #include "mesh/node/persist.h"
-#include "mesh/peers/peers.h"
+#include "mesh/node/peers/peers.h"
 
 struct faults;
 struct config_target;

@@ -5,8 +5,8 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/config/config.h"
-#include "mesh/instances/workloads.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/instances/workloads.h"
 #include "mesh/node/node.h"
 
 #define POLL_MS 2000

@@ -9,9 +9,9 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/judgement.h>
 
-#include "mesh/history/journal.h"
-#include "mesh/history/recorder.h"
-#include "mesh/history/sampler.h"
+#include "mesh/node/history/journal.h"
+#include "mesh/node/history/recorder.h"
+#include "mesh/node/history/sampler.h"
 #include "mesh/node/node.h"
 
 #define NAME_TEXT 256

@@ -6,7 +6,7 @@
  * for some time. Each node has only its own calls, so `check` and `why` ask all nodes. */
 #pragma once
 
-#include "mesh/history/history.h"
+#include "mesh/node/history/history.h"
 
 struct json_out;
 struct node;

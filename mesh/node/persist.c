@@ -12,10 +12,10 @@
 #include <gossamer/base/work.h>
 #include <gossamer/limits/api.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/node.h"
-#include "mesh/host/dir.h"
-#include "mesh/host/state.h"
+#include "mesh/node/host/dir.h"
+#include "mesh/node/host/state.h"
 
 #define FRAME_HEAD_BYTES 16 /* the most that the file adds to each frame */
 #define SPARE_BYTES 65536   /* for records that arrive while a change is made */

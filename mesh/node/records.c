@@ -22,16 +22,16 @@
 #include <gossamer/limits/gossip.h>
 #include <gossamer/limits/io.h>
 
-#include "mesh/host/state.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/host/state.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/node/external.h"
-#include "mesh/instances/workloads.h"
-#include "mesh/peers/confirm.h"
-#include "mesh/peers/record_log.h"
+#include "mesh/node/instances/workloads.h"
+#include "mesh/node/peers/confirm.h"
+#include "mesh/node/peers/record_log.h"
 #include "mesh/model/records/codec.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 #include "mesh/node/evidence.h"
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 
 #define FLUSHES_PER_S 20
 #define FLUSH_MS (1000 / FLUSHES_PER_S)

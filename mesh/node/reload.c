@@ -12,22 +12,22 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/config/codes.h"
-#include "mesh/config/config.h"
-#include "mesh/config/schema.h"
-#include "mesh/identity/identity.h"
-#include "mesh/instances/instances.h"
-#include "mesh/instances/registry.h"
-#include "mesh/history/journal.h"
-#include "mesh/host/keys.h"
-#include "mesh/host/log_level.h"
+#include "mesh/model/config/codes.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/schema.h"
+#include "mesh/node/identity/identity.h"
+#include "mesh/node/instances/instances.h"
+#include "mesh/node/instances/registry.h"
+#include "mesh/node/history/journal.h"
+#include "mesh/node/host/keys.h"
+#include "mesh/node/host/log_level.h"
 #include "mesh/node/dataplane.h"
 #include "mesh/node/external.h"
 #include "mesh/node/header_files.h"
 #include "mesh/node/key_hosts.h"
 #include "mesh/node/running.h"
-#include "mesh/instances/services.h"
-#include "mesh/instances/workloads.h"
+#include "mesh/node/instances/services.h"
+#include "mesh/node/instances/workloads.h"
 
 #define PROBLEMS_LOGGED_MAX 20 /* limits only the log; the API returns all problems */
 

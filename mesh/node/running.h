@@ -7,8 +7,8 @@
 
 #include "mesh/node/node.h"
 #include "mesh/node/supervisor.h"
-#include "mesh/host/listeners.h"
-#include "mesh/host/state.h"
+#include "mesh/node/host/listeners.h"
+#include "mesh/node/host/state.h"
 
 struct admin;
 struct announce;

@@ -4,11 +4,11 @@
 
 #include <stdio.h>
 
-#include "mesh/host/notify.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/host/notify.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/node/node.h"
 #include "mesh/node/reload.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 #define TICK_MS 1000
 /* The longest wait before READY=1 if the node has its identity but no live peer; see

@@ -3,7 +3,7 @@
  * Java can be given a proxy's address and port, but no password. So each command has a port of its
  * own, and a connection to that port counts as if it had the command's credential.
  *
- *     worker ── connects to WORKLOAD_LEASE_SOCKET ──▶ gossamer exec (mesh/instances/lease_port.c)
+ *     worker ── connects to WORKLOAD_LEASE_SOCKET ──▶ gossamer exec (lease_port.c)
  *            ◀── a copy of the listening socket ────
  *
  * The socket belongs to `gossamer exec`, so no other user can take the port while the node

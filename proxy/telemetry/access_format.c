@@ -427,7 +427,7 @@ put_members_after_time(struct gs_buf *out, const struct access_entry *e)
         if (e->usage->is_estimated)
             put_member(out, KEY("usage"), GS_SLICE("estimated"));
     }
-    /* This member must be the last one, as mesh/history/examples.c expects. */
+    /* This member must be the last one, as mesh/node/history/examples.c expects. */
     if (e->spent_ns)
         put_spent(out, e);
 }

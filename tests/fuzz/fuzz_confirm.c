@@ -8,7 +8,7 @@
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/http.h>
 
-#include "mesh/peers/confirm.h"
+#include "mesh/node/peers/confirm.h"
 
 #define ITEM_BYTES 23 /* that the input is cut into */
 

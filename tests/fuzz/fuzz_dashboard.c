@@ -10,7 +10,7 @@
 #include <gossamer/h1.h>
 #include <gossamer/policy.h>
 
-#include "mesh/dashboard/server.h"
+#include "mesh/cli/dashboard/server.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/remote.h"
 #include "tests/fuzz/steps.h"

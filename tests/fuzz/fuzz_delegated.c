@@ -1,5 +1,5 @@
 /* fuzz_delegated.c - responses of SPIRE's Delegated Identity API. The seeds have the root below. */
-#include "mesh/identity/delegated.h"
+#include "mesh/node/identity/delegated.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/unit/certs.h"
 

@@ -27,7 +27,7 @@
 #include <gossamer/base/vec.h>
 
 #include "mesh/base/tls/parts.h"
-#include "mesh/identity/key_record.h"
+#include "mesh/node/identity/key_record.h"
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/steps.h"
 #include "tests/unit/certs.h"

@@ -1,6 +1,6 @@
 /* fuzz_health.c - the response to a gRPC health check: "STATUS\nMESSAGE\nBODY". The reason needs no
  * escapes in a log. */
-#include "mesh/instances/health_grpc.h"
+#include "mesh/node/instances/health_grpc.h"
 #include "tests/fuzz/fuzz.h"
 
 int

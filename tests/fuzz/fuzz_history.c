@@ -1,8 +1,8 @@
 /* fuzz_history.c - the files of the history. The input is a file, and also the payload of a frame
  * with a correct checksum, and a time. */
-#include "mesh/history/examples.h"
-#include "mesh/history/frames.h"
-#include "mesh/history/period.h"
+#include "mesh/node/history/examples.h"
+#include "mesh/node/history/frames.h"
+#include "mesh/node/history/period.h"
 #include "tests/fuzz/fuzz.h"
 
 #define NOW_S UINT64_C(1800000000)

@@ -2,7 +2,7 @@
  * must survive a round trip and a merge with itself, and the steps of a rotation. */
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/identity/invite_table.h"
+#include "mesh/node/identity/invite_table.h"
 #include "tests/fuzz/fuzz.h"
 
 #define NOW_MS 2000

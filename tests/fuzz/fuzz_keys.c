@@ -1,7 +1,7 @@
 /* fuzz_keys.c - key bundles at the key service, and keys.state. A member can sign any bytes, so the
  * input is also tried as a record with a valid signature. */
-#include "mesh/host/state.h"
-#include "mesh/identity/keychain.h"
+#include "mesh/node/host/state.h"
+#include "mesh/node/identity/keychain.h"
 #include "tests/fuzz/fuzz.h"
 
 #define HASH_AT 37 /* in a record; the writer's public key follows */

@@ -3,7 +3,7 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "tests/fuzz/fuzz.h"
 
 static void

@@ -1,7 +1,7 @@
 /* fuzz_seen.c - the key of a call that authorization has seen, as another node may send it. */
 #include <gossamer/limits/access.h>
 
-#include "mesh/history/seen_history.h"
+#include "mesh/node/history/seen_history.h"
 #include "tests/fuzz/fuzz.h"
 
 static void

@@ -3,7 +3,7 @@
 #include <gossamer/limits/inference.h>
 #include <gossamer/serving.h>
 
-#include "mesh/instances/served.h"
+#include "mesh/node/instances/served.h"
 #include "tests/fuzz/fuzz.h"
 
 int

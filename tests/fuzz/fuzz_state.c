@@ -4,7 +4,7 @@
 
 #include <gossamer/gossip.h>
 
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 #include "mesh/features/capture/address_book.h"
 
 static void

@@ -1,7 +1,7 @@
 /* fuzz_takeover.c - messages between two processes of a node. The first byte is the type. */
 #include <gossamer/base/channel.h>
 
-#include "mesh/takeover/message.h"
+#include "mesh/node/takeover/message.h"
 #include "tests/fuzz/fuzz.h"
 
 /* False: the bytes are malformed. */

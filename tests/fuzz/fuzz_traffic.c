@@ -1,6 +1,6 @@
 /* fuzz_traffic.c - the rows that other nodes send for stat, edges and top. */
-#include "mesh/config/json.h"
-#include "mesh/history/traffic.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/history/traffic.h"
 #include "tests/fuzz/fuzz.h"
 
 int

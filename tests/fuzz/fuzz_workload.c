@@ -1,6 +1,6 @@
 /* fuzz_workload.c - responses of the Workload API, with their certificates, keys and bundles. */
-#include "mesh/identity/identity.h"
-#include "mesh/identity/source.h"
+#include "mesh/node/identity/identity.h"
+#include "mesh/node/identity/source.h"
 #include "tests/fuzz/fuzz.h"
 
 int

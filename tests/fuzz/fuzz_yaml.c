@@ -6,7 +6,7 @@
 #include <gossamer/limits/policy.h>
 #include <gossamer/base/tree.h>
 
-#include "mesh/config/config_apply.h"
+#include "mesh/model/config/config_apply.h"
 
 /* Counts nodes as a reader would meet them, aliases expanded. */
 static size_t

@@ -430,7 +430,7 @@ def test_other_nodes_may_not_use_the_admin_api(nodes):
 
 def test_a_limited_node_may_not_read_other_nodes(nodes):
     """It cannot choose its role with the authority, where workers pass that on."""
-    table = (pathlib.Path(__file__).parents[2] / "mesh/api/routes.def").read_text()
+    table = (pathlib.Path(__file__).parents[2] / "mesh/node/api/routes.def").read_text()
     closed = re.findall(r'"GET", "(\S+)", \w+, FULL\)', table)
     forbidden = b"403"
 

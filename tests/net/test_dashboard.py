@@ -123,7 +123,7 @@ def test_only_the_routes_of_the_page_are_forwarded(board, node):
 
 
 def test_every_route_that_the_page_reads_is_forwarded(board):
-    scripts = "".join(path.read_text() for path in (ROOT / "mesh/dashboard/page").glob("*.js"))
+    scripts = "".join(path.read_text() for path in (ROOT / "mesh/cli/dashboard/page").glob("*.js"))
     read = set(re.findall(r"\bapi\('([\w-]+)'", scripts)) - {"apply", "split"}
     assert "endpoints" in read
     assert [name for name in read if board.status("/api/v1/" + name) == 403] == []

@@ -255,7 +255,8 @@ def for_the_page(mesh, example):
 def test_each_route_responds_as_shown(mesh):
     shown, seen = json.loads(RESPONSES.read_text()), {route: {"note": text} for route, text in NOTES.items()}
     table = [
-        " ".join(row) for row in re.findall(r'^X\("(\w+)", "(\S+)"', (ROOT / "mesh/api/routes.def").read_text(), re.M)
+        " ".join(row)
+        for row in re.findall(r'^X\("(\w+)", "(\S+)"', (ROOT / "mesh/node/api/routes.def").read_text(), re.M)
     ]
     for node, request, body in examples(mesh):
         route = max(

@@ -15,7 +15,7 @@ from lib.dashboard import Dashboard
 from lib.gossamer import UnixConnection, cli, documents, note, routes, service, subsets
 from lib.wait import DEADLINE_S, ROOT, wait_for
 
-ROUTES = re.findall(r'^X\("(\w+)", "(.*?)", \w+, (\w+)\)', (ROOT / "mesh/api/routes.def").read_text(), re.M)
+ROUTES = re.findall(r'^X\("(\w+)", "(.*?)", \w+, (\w+)\)', (ROOT / "mesh/node/api/routes.def").read_text(), re.M)
 # If you add a route to this list, make sure that it changes nothing and reveals no key.
 FOR_VIEWERS = """version members events services endpoints unhealthy load stat edges history objects objects/ preview
     rollouts limits cost run analyze explain why authz authz/suggest check refused problems split""".split()

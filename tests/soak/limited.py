@@ -31,7 +31,7 @@ ATTACK_S = 10  # only ends an attack on a node that hangs
 MARK = "forged"  # is in each valid item, so that the operator can see that such items arrive
 KIND_ENDPOINTS, ENDPOINTS_PORT, ENDPOINTS_MORE = 32, 3, 5
 ENDPOINTS_INSTANCES, INSTANCE_ADDRESS, INSTANCE_SLOTS = 2, 1, 8
-# The routes of mesh/api/routes.def that a limited node may use, and some that it may not.
+# The routes of mesh/node/api/routes.def that a limited node may use, and some that it may not.
 ALLOWED = ("digest", "usage", "ports?node={id}", "issuer-keys?source=1", "confirm?wait=0&owner={id}&list={versions}")
 FORBIDDEN = (
     "requests",

@@ -7,9 +7,9 @@
 
 #include <gossamer/base/buf.h>
 
-#include "mesh/config/config.h"
-#include "mesh/config/config_apply.h"
-#include "mesh/config/schema.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/config_apply.h"
+#include "mesh/model/config/schema.h"
 
 #define SERVICE "services:\n- name: a\n"
 #define INSTANCE SERVICE "  instances:\n  - address: 127.0.0.1:9001\n"

@@ -14,7 +14,7 @@
 #include <gossamer/base/listener.h>
 #include <gossamer/limits/policy.h>
 
-#include "mesh/api/server.h"
+#include "mesh/node/api/server.h"
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/node/node.h"
 

@@ -20,7 +20,7 @@
 
 #include "mesh/features/capture/process/guard.h"
 #include "mesh/features/capture/process/hosts_file.h"
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 #include "mesh/features/capture/address_book.h"
 
 #define RANGE "range 240.66.0.0/16\n"

@@ -4,18 +4,18 @@
 
 #include <gossamer/base/clock.h>
 
-#include "mesh/api/check/check_parts.h"
-#include "mesh/api/overview/problems.h"
-#include "mesh/api/check/check_recent.h"
-#include "mesh/config/config.h"
-#include "mesh/config/json.h"
+#include "mesh/node/api/check/check_parts.h"
+#include "mesh/node/api/overview/problems.h"
+#include "mesh/node/api/check/check_recent.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/json.h"
 #include "mesh/model/admin/effect.h"
-#include "mesh/peers/core_view.h"
-#include "mesh/peers/record_log.h"
-#include "mesh/history/journal.h"
+#include "mesh/node/peers/core_view.h"
+#include "mesh/node/peers/record_log.h"
+#include "mesh/node/history/journal.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 
 struct bench {
     struct world w;

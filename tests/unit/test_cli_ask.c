@@ -9,7 +9,7 @@
 
 #include "mesh/cli/files.h"
 #include "mesh/cli/list.h"
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 /* ---- requests ---- */
 

@@ -4,8 +4,8 @@
 
 #include <sys/stat.h>
 
-#include "mesh/config/config_apply.h"
-#include "mesh/instances/workloads.h"
+#include "mesh/model/config/config_apply.h"
+#include "mesh/node/instances/workloads.h"
 
 #define TWO                                                                                        \
     "node: a\nservices:\n"                                                                         \

@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "mesh/config/config.h"
-#include "mesh/host/confine_files.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/host/confine_files.h"
 
 /* Creating or deleting a file would renew the folder's time. */
 static void

@@ -4,7 +4,7 @@
 #include <gossamer/limits/api.h>
 #include <gossamer/limits/http.h>
 
-#include "mesh/peers/confirm.h"
+#include "mesh/node/peers/confirm.h"
 
 static struct gs_version
 version(uint64_t generation, uint64_t hlc, uint8_t writer)

@@ -13,8 +13,8 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/limits/policy.h>
 
-#include "mesh/host/crashed_records.h"
-#include "mesh/host/crashes.h"
+#include "mesh/node/host/crashed_records.h"
+#include "mesh/node/host/crashes.h"
 #include "tests/unit/panics.h"
 
 #define KILLS_AT 37 /* in a record, after the id of the boot */

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "mesh/config/diff.h"
+#include "mesh/model/config/diff.h"
 
 static void
 only_changes_and_their_context_are_shown(void **state)

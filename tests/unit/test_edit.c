@@ -2,7 +2,7 @@
  * a node: a dry run, and files without policy objects. */
 #include "panics.h"
 
-#include "mesh/api/edit.h"
+#include "mesh/node/api/edit.h"
 
 static const struct policy_object first = { .kind = POLICY_VIRTUAL_SERVICE,
                                             .ns = { "ai", 2 },

@@ -9,7 +9,7 @@
 #include <gossamer/base/listener.h>
 
 #include "mesh/base/os/loop_uv.h"
-#include "mesh/fetch/fetch.h"
+#include "mesh/node/fetch/fetch.h"
 
 #define OK "HTTP/1.1 200 OK\r\n"
 #define CHUNKED OK "transfer-encoding: chunked\r\n\r\n"

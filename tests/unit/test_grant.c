@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "mesh/base/tls/parts.h"
-#include "mesh/config/config.h"
-#include "mesh/identity/identity.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/identity/identity.h"
 
 static const uint8_t mesh_key[CRYPTO_KEY_BYTES] = { 1 }, retired_key[CRYPTO_KEY_BYTES] = { 2 };
 

@@ -8,7 +8,7 @@
 #include <openssl/ssl.h>
 
 #include "mesh/base/tls/parts.h"
-#include "mesh/identity/key_record.h"
+#include "mesh/node/identity/key_record.h"
 #include "tests/unit/certs.h"
 #include "tests/unit/mem_loop.h"
 

@@ -10,7 +10,7 @@
 #include <gossamer/base/check.h>
 #include <gossamer/base/regex.h>
 
-#include "mesh/host/hang.h"
+#include "mesh/node/host/hang.h"
 
 #define HOUR_S 3600
 #define LOOP(state) GS_PULSE_LOOP, THREAD_##state

@@ -10,8 +10,8 @@
 #include <gossamer/base/listener.h>
 
 #include "mesh/base/os/loop_uv.h"
-#include "mesh/instances/health.h"
-#include "mesh/instances/health_grpc.h"
+#include "mesh/node/instances/health.h"
+#include "mesh/node/instances/health_grpc.h"
 
 #define CONNS_MAX 64
 

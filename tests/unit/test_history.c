@@ -10,11 +10,11 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/requests.h>
 
-#include "mesh/config/json.h"
-#include "mesh/history/examples.h"
-#include "mesh/history/frames.h"
-#include "mesh/history/period.h"
-#include "mesh/history/traffic.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/history/examples.h"
+#include "mesh/node/history/frames.h"
+#include "mesh/node/history/period.h"
+#include "mesh/node/history/traffic.h"
 
 #define START_S UINT64_C(1800000000) /* a multiple of 5 minutes */
 #define PLENTY (64u << 20)

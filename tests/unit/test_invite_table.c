@@ -11,9 +11,9 @@
 #include <gossamer/gossip.h>
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/config/config.h"
-#include "mesh/identity/identity.h"
-#include "mesh/peers/peers.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/identity/identity.h"
+#include "mesh/node/peers/peers.h"
 
 #define HOUR UINT64_C(3600000)
 #define DAY (24 * HOUR)

@@ -10,9 +10,9 @@
 #include <gossamer/policy.h>
 #include <gossamer/limits/api.h>
 
-#include "mesh/peers/record_log.h"
-#include "mesh/history/journal.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/record_log.h"
+#include "mesh/node/history/journal.h"
+#include "mesh/node/peers/roster.h"
 
 static struct journal *journal;
 

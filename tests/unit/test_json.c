@@ -6,7 +6,7 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/policy.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 static struct gs_arena arena;
 static struct gs_problems problems;

@@ -12,7 +12,7 @@
 
 #include <gossamer/base/rng.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/rollout/compare.h"
 #include "mesh/features/rollout/estimate.h"
 #include "mesh/features/rollout/judge.h"

@@ -3,8 +3,8 @@
 
 #include <sys/stat.h>
 
-#include "mesh/host/advertise.h"
-#include "mesh/host/keys.h"
+#include "mesh/node/host/advertise.h"
+#include "mesh/node/host/keys.h"
 
 #define KEY_A "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
 

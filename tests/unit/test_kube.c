@@ -2,7 +2,7 @@
  * quotes here. */
 #include "tests/unit/models.h"
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 
 static struct gs_arena arena;

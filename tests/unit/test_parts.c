@@ -1,7 +1,7 @@
 /* test_parts.c - several files in one request body. */
 #include "panics.h"
 
-#include "mesh/api/parts.h"
+#include "mesh/node/api/parts.h"
 
 static struct part
 part_of(const char *name, const char *bytes)

@@ -13,7 +13,7 @@
 #include <gossamer/limits/io.h>
 
 #include "mesh/base/os/loop_uv.h"
-#include "mesh/peers/peer_query.h"
+#include "mesh/node/peers/peer_query.h"
 
 #define DEADLINE_MS 50
 #define PATIENCE_MS 20000 /* of the test itself */

@@ -16,9 +16,9 @@
 #include <gossamer/stats.h>
 
 #include "mesh/base/os/loop_uv.h"
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/node.h"
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 
 #define BOOT 7
 

@@ -13,7 +13,7 @@
 
 #include <gossamer/base/file.h>
 
-#include "mesh/host/container.h"
+#include "mesh/node/host/container.h"
 #include "mesh/features/kubernetes/parent/cni.h"
 #include "mesh/features/kubernetes/parent/scan.h"
 

@@ -3,7 +3,7 @@
 
 #include <gossamer/limits/access.h>
 
-#include "mesh/api/preview/predict.h"
+#include "mesh/node/api/preview/predict.h"
 
 #define POLICY(metadata, spec) OBJECT("security.istio.io", "AuthorizationPolicy", metadata, spec)
 #define PEER(metadata, spec) OBJECT("security.istio.io", "PeerAuthentication", metadata, spec)

@@ -7,10 +7,10 @@
 
 #include <cmocka.h>
 
-#include "mesh/api/overview/problems.h"
+#include "mesh/node/api/overview/problems.h"
 #include "mesh/cli/check/watch.h"
 #include "mesh/cli/check/webhook.h"
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 #define CALLS(from, to, ...)                                                                       \
     problems_add_calls(&p, "a/" from, "a/" to, &(struct problem_calls){ __VA_ARGS__ })

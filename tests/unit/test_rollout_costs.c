@@ -8,7 +8,7 @@
 
 #include <gossamer/base/rng.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/rollout/costs.h"
 
 #define LIMIT 1.5

@@ -9,10 +9,10 @@
 
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/config/config.h"
-#include "mesh/history/journal.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/history/journal.h"
 #include "mesh/model/records/codec.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 #include "tests/unit/live_memory.h"
 
 #define SELF ((struct gs_id){ { 0xff } })

@@ -1,6 +1,6 @@
 /* test_rotation.c - key records that a hostile member forges. tests/sim/node/trust.c has the
  * honest ones. It also tests a damaged keys.state, a changed key file, and full tables. */
-#include "mesh/identity/keychain.h"
+#include "mesh/node/identity/keychain.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,7 +11,7 @@
 #include <gossamer/gossip.h>
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 
 enum { SELF, FRIEND, FOE, ALIAS, NODES }; /* only FOE knows of ALIAS */
 

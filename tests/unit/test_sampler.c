@@ -10,7 +10,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/limits/services.h>
 
-#include "mesh/history/sampler.h"
+#include "mesh/node/history/sampler.h"
 #include "proxy/state/local.h"
 
 #define WORKERS 2

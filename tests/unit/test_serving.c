@@ -10,7 +10,7 @@
 #include <gossamer/limits/requests.h>
 #include <gossamer/serving.h>
 
-#include "mesh/instances/served.h"
+#include "mesh/node/instances/served.h"
 
 static void
 a_model_is_found(void **state)

@@ -1,5 +1,5 @@
 /* test_state.c - state files are read completely, or recognised as damaged. */
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 
 #include <dirent.h>
 #include <fcntl.h>

@@ -10,8 +10,8 @@
 
 #include <gossamer/base/file.h>
 
-#include "mesh/instances/health.h"
-#include "mesh/takeover/message.h"
+#include "mesh/node/instances/health.h"
+#include "mesh/node/takeover/message.h"
 
 static struct gs_arena arena;
 

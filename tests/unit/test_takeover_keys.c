@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "mesh/takeover/parts.h"
+#include "mesh/node/takeover/parts.h"
 #include "tests/unit/mem_loop.h"
 
 static struct gs_loop loop;

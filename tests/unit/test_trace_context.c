@@ -7,7 +7,7 @@
 
 #include <gossamer/base/buf.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "proxy/telemetry/trace_context.h"
 
 #define T "4bf92f3577b34da6a3ce929d0e0e4736"

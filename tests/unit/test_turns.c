@@ -8,8 +8,8 @@
 
 #include <gossamer/base/clock.h>
 
-#include "mesh/api/server.h"
-#include "mesh/api/server_peers.h"
+#include "mesh/node/api/server.h"
+#include "mesh/node/api/server_peers.h"
 #include "tests/unit/mem_loop.h"
 
 #define COST_NS 25000000 /* more than a burst, so a rest follows every turn */

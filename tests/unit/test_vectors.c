@@ -14,7 +14,7 @@
 
 #include "gossip/members/clone.h"
 #include "gossip/wire/session.h"
-#include "mesh/identity/keychain.h"
+#include "mesh/node/identity/keychain.h"
 
 #define TERMS GS_SLICE("a4 1 shop/web")
 #define BYTES_MAX 1024

@@ -1,4 +1,4 @@
-/* pulse.h - lets the watchdog (mesh/host/watchdog.h) detect a thread that hangs. Each watched
+/* pulse.h - lets the watchdog (mesh/node/host/watchdog.h) detect a thread that hangs. Each watched
  * thread has a counter here, which it increments (a beat) whenever it makes progress. No function
  * takes a lock. */
 #pragma once

@@ -3,8 +3,8 @@
  * Suppose that a bug crashes the node whenever it compiles one VirtualService. Gossip brings that
  * record to every node, and each node finds it again after its restart. So code that decodes or
  * compiles a record first names it with GS_WORK_ON(). If the thread then crashes or hangs,
- * mesh/host/crashes.c counts that against the record. The next processes read these counts, and
- * leave out the records that are quarantined. */
+ * mesh/node/host/crashes.c counts that against the record. The next processes read these counts,
+ * and leave out the records that are quarantined. */
 #pragma once
 
 #include <gossamer/base/check.h>

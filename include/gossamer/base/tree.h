@@ -1,6 +1,6 @@
 /* tree.h - a parsed YAML or JSON document: maps, lists and untyped scalars, with their locations in
  * the file. The code that reads a tree decides the type of each scalar, by its schema.
- * tree_parse_yaml() (mesh/config/yaml.c) creates a tree, which lives in the arena that it was
+ * tree_parse_yaml() (mesh/model/config/yaml.c) creates a tree, which lives in the arena that it was
  * parsed into. */
 #pragma once
 

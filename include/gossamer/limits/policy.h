@@ -68,5 +68,5 @@
  * oldest, and so tries to use those records again. */
 #define QUARANTINE_MAX 1024
 
-/* ---- node configuration (counts of its lists are rows of mesh/config/schema.def) ---- */
+/* ---- node configuration (counts of its lists are rows of mesh/model/config/schema.def) ---- */
 #define CONFIG_KEY_FILE_BYTES_MAX 8192 /* a key file, with its comments */

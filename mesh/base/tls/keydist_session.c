@@ -6,7 +6,7 @@
  *            ◀── key bundle, [new grant], [table of invites], close_notify ─▶
  *
  * Only a limited peer gets a grant, and only a full node sends the table. A key bundle has no
- * length field, because close_notify ends it. mesh/identity/ builds key bundles and acts on
+ * length field, because close_notify ends it. mesh/node/identity/ builds key bundles and acts on
  * them. */
 #include <gossamer/trust.h>
 

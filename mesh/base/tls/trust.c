@@ -406,7 +406,8 @@ judge_mesh(const struct trust *t, const struct trust_peer *p, const struct trust
  *
  * If this node is limited, it may also connect to the key service of any node that is not known to
  * be banned or limited. That is safe, because this node accepts the key in the peer's message only
- * if its own CA, or a successor of that CA, has signed that message (mesh/identity/keydist.c). */
+ * if its own CA, or a successor of that CA, has signed that message
+ * (mesh/node/identity/keydist.c). */
 static bool
 may_use_key_service(const struct trust *t, const struct trust_peer *p, const struct trust_member *m)
 {

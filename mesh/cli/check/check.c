@@ -13,19 +13,19 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/api/server.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/node/api/server.h"
 #include "mesh/cli/command.h"
 #include "mesh/cli/features/capture_check.h"
 #include "mesh/cli/check/check_machine.h"
 #include "mesh/cli/list.h"
 #include "mesh/cli/check/watch.h"
 #include "mesh/cli/check/webhook.h"
-#include "mesh/config/codes.h"
-#include "mesh/config/config_apply.h"
-#include "mesh/config/json.h"
-#include "mesh/host/build_text.h"
-#include "mesh/host/keys.h"
+#include "mesh/model/config/codes.h"
+#include "mesh/model/config/config_apply.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/host/build_text.h"
+#include "mesh/node/host/keys.h"
 #include "mesh/model/records/codes.h"
 
 #define OUTPUT_BYTES_MAX (4u << 20)

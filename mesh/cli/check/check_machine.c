@@ -21,11 +21,11 @@
 #include <gossamer/base/listener.h>
 
 #include "mesh/cli/ask.h"
-#include "mesh/config/config.h"
-#include "mesh/host/dir.h"
-#include "mesh/host/keys.h"
-#include "mesh/identity/source.h"
-#include "mesh/host/port_owner.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/host/dir.h"
+#include "mesh/node/host/keys.h"
+#include "mesh/node/identity/source.h"
+#include "mesh/node/host/port_owner.h"
 
 #define GROUP "machine"
 #define PATH_BYTES 4096

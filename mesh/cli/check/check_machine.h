@@ -2,7 +2,7 @@
  * `gossamer check --pre`. */
 #pragma once
 
-#include "mesh/api/check/check_lines.h"
+#include "mesh/node/api/check/check_lines.h"
 
 struct config;
 struct tree;

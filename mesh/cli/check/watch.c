@@ -5,7 +5,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/buf.h>
 
-#include "mesh/api/check/check_lines.h"
+#include "mesh/node/api/check/check_lines.h"
 
 #define MESSAGE_BYTES_MAX 4096
 

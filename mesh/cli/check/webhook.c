@@ -8,9 +8,9 @@
 #include <gossamer/base/json_out.h>
 
 #include "mesh/cli/cli.h"
-#include "mesh/config/config_apply.h"
-#include "mesh/config/text.h"
-#include "mesh/fetch/fetch.h"
+#include "mesh/model/config/config_apply.h"
+#include "mesh/model/config/text.h"
+#include "mesh/node/fetch/fetch.h"
 #include "mesh/model/records/check_jwt.h"
 
 #define URL_BYTES_MAX 4096

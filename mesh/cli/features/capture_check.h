@@ -3,7 +3,7 @@
  * check` command instead of in the node, because it must see the machine as an application does. */
 #pragma once
 
-#include "mesh/api/check/check_lines.h"
+#include "mesh/node/api/check/check_lines.h"
 
 struct tree;
 

@@ -9,7 +9,7 @@
 #include <gossamer/limits/http.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/host/watchdog.h"
+#include "mesh/node/host/watchdog.h"
 #include "mesh/cli/features/kubernetes_check.h"
 #include "mesh/features/kubernetes/parent/parent.h"
 

@@ -15,8 +15,8 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/config/json.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/parent/entry.h"
 #include "mesh/features/kubernetes/parent/sandbox.h"
 #include "mesh/features/kubernetes/pods.h"

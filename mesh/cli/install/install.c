@@ -16,8 +16,8 @@
 #include <gossamer/limits/policy.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/config/schema.h"
-#include "mesh/host/keys.h"
+#include "mesh/model/config/schema.h"
+#include "mesh/node/host/keys.h"
 #include "mesh/cli/install/system.h"
 #include "mesh/install/texts.h"
 

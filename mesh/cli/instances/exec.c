@@ -24,7 +24,7 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/instances/lease.h"
+#include "mesh/node/instances/lease.h"
 
 #define WAIT_MS 60000 /* the longest wait for a node that reloads, or for the instance to drain */
 #define TURN_MS 100 /* how often signals are handled while this process waits for something else */

@@ -14,7 +14,7 @@
 #include <gossamer/limits/api.h>
 
 #include "mesh/cli/command.h"
-#include "mesh/host/registration.h"
+#include "mesh/node/host/registration.h"
 
 #define WAIT_MS 60000 /* less than the 90 s that systemd allows for a start or a stop */
 /* With --close, the command waits this much longer than its timeout. That is enough for the node to

@@ -3,8 +3,8 @@
 
 #include <gossamer/base/clock.h>
 
-#include "mesh/identity/identity.h"
-#include "mesh/identity/keydist.h"
+#include "mesh/node/identity/identity.h"
+#include "mesh/node/identity/keydist.h"
 
 /* The name of a key is secret, but limited nodes get this hash of it, too. */
 static struct gs_digest

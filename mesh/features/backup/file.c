@@ -12,7 +12,7 @@
 #include <gossamer/spending.h>
 
 #include "mesh/features/cost/block.h"
-#include "mesh/identity/invite_table.h"
+#include "mesh/node/identity/invite_table.h"
 
 #define HEADING GS_SLICE("gossamer backup\n")
 #define NODE_BYTES_MAX 253

@@ -3,14 +3,14 @@
  *     backup_read ─▶ disk space ─▶ checks ─▶ write policy ─▶ merge budgets, invites, cost ─▶ 200
  *          └──────────── 422, 507: nothing was changed
  *
- * The policy is an ordinary edit (mesh/api/edit.h). All that can refuse the restore comes before
- * its write. The merges after it keep the higher of two counts, so they can be repeated. */
-#include "mesh/api/edit.h"
-#include "mesh/config/config.h"
+ * The policy is an ordinary edit (mesh/node/api/edit.h). All that can refuse the restore comes
+ * before its write. The merges after it keep the higher of two counts, so they can be repeated. */
+#include "mesh/node/api/edit.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/backup/bans.h"
 #include "mesh/features/cost/ledger.h"
 #include "mesh/model/admin/restored.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/survey.h"
 
 #define COPY_WAIT_MS 4000 /* a node responds after 3 s at the latest, and goes on copying */
 

@@ -13,14 +13,14 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/limits/http.h>
 
-#include "mesh/api/params.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/params.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/backup/bans.h"
 #include "mesh/features/cost/ledger.h"
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 
 #define OCTETS "application/octet-stream"
 #define PAGE_BYTES (PEER_QUERY_BYTES_MAX / 4)

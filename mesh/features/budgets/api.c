@@ -21,15 +21,15 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/api/metrics.h"
-#include "mesh/api/params.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/node/api/metrics.h"
+#include "mesh/node/api/params.h"
 #include "mesh/features/budgets/budgets.h"
-#include "mesh/config/config.h"
-#include "mesh/config/json.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/json.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/survey.h"
 
 #define CONFIRM_MS 5000
 /* After a reset, we repeatedly ask the other nodes whether they have received it. This is how long

@@ -29,8 +29,8 @@
 
 #include "mesh/model/records/codec.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/config/config.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/model/config/config.h"
 
 /* The most records that one node publishes: the first of its own shares, the kept shares, and the
  * rest of its own. */

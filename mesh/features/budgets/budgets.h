@@ -14,7 +14,7 @@
 #include "mesh/features/budgets/events.h"
 #include "mesh/features/budgets/keepers.h"
 #include "mesh/features/budgets/mesh_clock.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/node/feature.h"
 
 #define BUDGETS_RECORD_KIND GOSSIP_KIND_SAVED

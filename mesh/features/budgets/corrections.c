@@ -13,12 +13,12 @@
 #include <gossamer/base/base64.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/api/server.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/server.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/budgets/budgets.h"
-#include "mesh/history/tally.h"
+#include "mesh/node/history/tally.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/survey.h"
 
 #define PATH "/api/v1/background-usage?list="
 #define LIST_BYTES 2048

@@ -12,7 +12,7 @@
 #include <gossamer/prices.h>
 
 #include "mesh/features/budgets/budgets.h"
-#include "mesh/history/journal.h"
+#include "mesh/node/history/journal.h"
 #include "mesh/node/node.h"
 
 #define LOOK_AFTER_MS 1000

@@ -5,8 +5,8 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/limits/requests.h>
 
-#include "mesh/api/limited.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/limited.h"
+#include "mesh/model/config/config.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/node/node.h"
 

@@ -17,9 +17,9 @@
 
 #include <gossamer/gossip.h>
 
-#include "mesh/api/server.h"
-#include "mesh/peers/peer_query.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/api/server.h"
+#include "mesh/node/peers/peer_query.h"
+#include "mesh/node/peers/roster.h"
 
 #define KEEPERS 3
 

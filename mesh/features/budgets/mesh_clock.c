@@ -14,11 +14,11 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/spending.h>
 
-#include "mesh/config/config.h"
-#include "mesh/config/json.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/json.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 
 #define ASKED_MAX 6
 #define WAIT_MS 1000

@@ -10,7 +10,7 @@
 #include <gossamer/limits/shared.h>
 
 #include "mesh/features/capture/process/hosts_file.h"
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 
 void
 address_book_init(struct address_book *b, const struct gs_addr *range, uint8_t bits)

@@ -11,10 +11,10 @@
 #include <gossamer/hidden.h>
 #include <gossamer/proxy.h>
 
-#include "mesh/api/check/check_parts.h"
-#include "mesh/api/params.h"
-#include "mesh/api/server.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/check/check_parts.h"
+#include "mesh/node/api/params.h"
+#include "mesh/node/api/server.h"
+#include "mesh/model/config/config.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/features/capture/capture.h"
 #include "mesh/features/capture/direct.h"

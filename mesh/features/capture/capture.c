@@ -13,13 +13,13 @@
 #include <gossamer/base/log.h>
 
 #include "mesh/features/capture/process/hosts_file.h"
-#include "mesh/config/config.h"
-#include "mesh/config/json.h"
-#include "mesh/host/listeners.h"
-#include "mesh/host/state.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/host/listeners.h"
+#include "mesh/node/host/state.h"
 #include "mesh/node/node.h"
 #include "mesh/features/capture/refusals.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 #define UPDATE_MS 20       /* the shortest time between two updates of the plan */
 #define SERVICES_PER_MS 16 /* that time grows by 1 ms for every so many services */

@@ -6,7 +6,7 @@
 
 #include "mesh/features/capture/capture.h"
 #include "mesh/features/capture/process/guard.h"
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"
 

@@ -9,9 +9,9 @@
 #include <gossamer/hidden.h>
 #include <gossamer/workload.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/capture/capture.h"
-#include "mesh/host/listeners.h"
+#include "mesh/node/host/listeners.h"
 #include "mesh/node/node.h"
 
 #define OVERDUE_MS 1000 /* how long a change waits for the capture process */

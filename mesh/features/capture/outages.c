@@ -8,13 +8,13 @@
 #include <gossamer/base/map.h>
 #include <gossamer/limits/api.h>
 
-#include "mesh/api/gather.h"
-#include "mesh/api/params.h"
-#include "mesh/config/config.h"
-#include "mesh/config/json.h"
-#include "mesh/history/journal.h"
+#include "mesh/node/api/gather.h"
+#include "mesh/node/api/params.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/history/journal.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 #define EVENT "refusal.ended"
 

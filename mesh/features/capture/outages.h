@@ -5,7 +5,7 @@
  * outage to its journal when it ends, and the commands that show requests name it. */
 #pragma once
 
-#include "mesh/api/server.h"
+#include "mesh/node/api/server.h"
 
 /* Records an outage that has lasted for_ms, and ends now. */
 void outages_record(struct node *n, struct gs_slice ns, struct gs_slice service, uint64_t for_ms);

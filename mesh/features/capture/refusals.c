@@ -6,8 +6,8 @@
 
 #include "mesh/features/capture/outages.h"
 #include "mesh/features/capture/process/refused.h"
-#include "mesh/config/config.h"
-#include "mesh/instances/health.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/instances/health.h"
 #include "mesh/node/node.h"
 
 /* How long a change waits for the privileged process to confirm a list of refused addresses. */

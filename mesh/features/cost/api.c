@@ -15,17 +15,17 @@
 #include <gossamer/spending.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/api/metrics.h"
-#include "mesh/api/params.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/node/api/metrics.h"
+#include "mesh/node/api/params.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/cost/answer.h"
 #include "mesh/features/cost/ledger.h"
 #include "mesh/features/cost/runs.h"
 #include "mesh/model/records/codec.h"
-#include "mesh/history/period.h"
+#include "mesh/node/history/period.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/survey.h"
 
 #define GROUP "cost"
 #define OCTETS "application/octet-stream"

@@ -7,7 +7,7 @@
 #include <gossamer/spending.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/history/tally.h"
+#include "mesh/node/history/tally.h"
 
 #define DAY_MAX 65535 /* the last valid day, which is in the year 2149 */
 #define BEFORE_PROVIDER TOTAL_UNPRICED

@@ -11,7 +11,7 @@
 #include <gossamer/serving.h>
 #include <gossamer/spending.h>
 
-#include "mesh/history/tally.h"
+#include "mesh/node/history/tally.h"
 
 #define PATH_BYTES_MAX 4096
 #define FILE_BYTES_MAX (2 * (COST_FULL_BYTES + COST_LIMITED_BYTES))

@@ -24,12 +24,12 @@
 #include <gossamer/limits/policy.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/cost/own.h"
-#include "mesh/history/tally.h"
+#include "mesh/node/history/tally.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 
 #define HOUR_MS UINT64_C(3600000)
 #define RECENT_DAYS 8    /* for how long blocks stay in memory, and are reported to a new keeper */

@@ -8,7 +8,7 @@
 #include <gossamer/base/log.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/node.h"
 
 #define OWN_BLOCKS_MAX 64 /* in memory; each process has one for each day */

@@ -8,7 +8,7 @@
 #include <gossamer/limits/policy.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/api/server.h"
+#include "mesh/node/api/server.h"
 #include "mesh/features/cost/answer.h"
 #include "mesh/features/cost/run_tree.h"
 #include "mesh/node/node.h"

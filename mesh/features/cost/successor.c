@@ -10,11 +10,11 @@
  * The calls that end later are in the last report: see keepers_hand_over(). */
 #include <stdio.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/cost/ledger.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 
 #define COPY_MS 10000 /* for all attempts; a stop may take STOP_MARGIN_MS beyond the drain */
 #define WAIT_MS 4000  /* for one response; a successor responds after 3 s at the latest */

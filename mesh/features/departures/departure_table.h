@@ -4,7 +4,7 @@
 
 #include <gossamer/base/vec.h>
 
-#include "mesh/history/departure.h"
+#include "mesh/node/history/departure.h"
 
 struct departure_entry {
     struct departure d; /* its slices point into `bytes` */

@@ -10,10 +10,10 @@
 #include <gossamer/limits/access.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/budgets/keepers.h"
 #include "mesh/features/departures/departure_table.h"
-#include "mesh/history/recorder.h"
+#include "mesh/node/history/recorder.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/endpoints.h"
 #include "mesh/node/node.h"

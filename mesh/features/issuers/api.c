@@ -6,9 +6,9 @@
 
 #include <gossamer/limits/access.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/api/metrics.h"
-#include "mesh/api/server.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/node/api/metrics.h"
+#include "mesh/node/api/server.h"
 #include "mesh/features/issuers/issuers.h"
 #include "mesh/node/node.h"
 

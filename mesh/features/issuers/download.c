@@ -13,7 +13,7 @@
 #include <gossamer/workload.h>
 #include <gossamer/limits/access.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/model/records/check_jwt.h"
 
 #define DISCOVERY_PATH "/.well-known/openid-configuration" /* OpenID Connect Discovery 1.0, 4 */

@@ -5,7 +5,7 @@
 
 #include <gossamer/jwt.h>
 
-#include "mesh/fetch/fetch.h"
+#include "mesh/node/fetch/fetch.h"
 
 struct download;
 

@@ -21,11 +21,11 @@
 #include <gossamer/proxy.h>
 #include <gossamer/limits/http.h>
 
-#include "mesh/config/config.h"
-#include "mesh/host/state.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/host/state.h"
 #include "mesh/model/records/check_jwt.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/survey.h"
 
 #define KEPT_MS (JWT_KEYS_KEPT_DAYS * UINT64_C(86400000))
 #define RESAVE_MS 3600000 /* unchanged keys are saved this often, to update their age in the file */

@@ -4,8 +4,8 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/log.h>
 
-#include "mesh/config/json.h"
-#include "mesh/host/state.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/host/state.h"
 
 void
 saved_write(const struct saved_keys *s, struct json_out *j)

@@ -5,15 +5,15 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/api/check/check_parts.h"
-#include "mesh/api/gather.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/check/check_parts.h"
+#include "mesh/node/api/gather.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/features/kubernetes/clusters.h"
 #include "mesh/features/kubernetes/pods.h"
 #include "mesh/features/kubernetes/parent/wire.h"
 #include "mesh/features/kubernetes/watch/kube.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 #define UNREACHED_BYTES_MAX (1u << 20)
 

@@ -6,12 +6,12 @@
 
 #include <gossamer/base/json_out.h>
 
-#include "mesh/api/check/check_parts.h"
-#include "mesh/config/json.h"
+#include "mesh/node/api/check/check_parts.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/clusters.h"
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/instances/services.h"
-#include "mesh/instances/workloads.h"
+#include "mesh/node/instances/services.h"
+#include "mesh/node/instances/workloads.h"
 #include "mesh/model/records/override_name.h"
 
 #define GROUP "kubernetes"

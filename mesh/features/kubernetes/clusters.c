@@ -9,9 +9,9 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/base/map.h>
 
-#include "mesh/api/check/check_parts.h"
+#include "mesh/node/api/check/check_parts.h"
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 #define GROUP "kubernetes"
 #define OWN_SERVICE "gossamer" /* the chart's Service, which lists the pods of the DaemonSet */

@@ -23,7 +23,7 @@
 #include <gossamer/snapshot.h>
 #include <gossamer/workload.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/node.h"
 #include "mesh/features/capture/refusals.h"
 #include "mesh/features/kubernetes/parent/wire.h"

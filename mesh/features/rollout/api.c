@@ -13,12 +13,12 @@
 #include <gossamer/base/clock.h>
 #include <gossamer/prices.h>
 
-#include "mesh/api/edit.h"
-#include "mesh/api/check/check_lines.h"
-#include "mesh/api/gather.h"
-#include "mesh/api/metrics.h"
-#include "mesh/config/config.h"
-#include "mesh/config/json.h"
+#include "mesh/node/api/edit.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/node/api/gather.h"
+#include "mesh/node/api/metrics.h"
+#include "mesh/model/config/config.h"
+#include "mesh/model/config/json.h"
 #include "mesh/model/records/codes.h"
 #include "mesh/model/records/host.h"
 #include "mesh/features/rollout/decider.h"

@@ -5,7 +5,7 @@
 
 #include <gossamer/base/scalar.h>
 
-#include "mesh/history/history.h"
+#include "mesh/node/history/history.h"
 
 #define AGE_MAX_S UINT32_MAX
 #define COUNT_MAX 1e30

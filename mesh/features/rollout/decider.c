@@ -12,15 +12,15 @@
 #include <gossamer/limits/io.h>
 #include <gossamer/limits/policy.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/rollout/spenders.h"
-#include "mesh/history/recorder.h"
+#include "mesh/node/history/recorder.h"
 #include "mesh/model/admin/reapply.h"
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
-#include "mesh/history/journal.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
+#include "mesh/node/history/journal.h"
 
 #define TICK_MS 2000
 #define TICK_MEMBER_MS 5 /* in a large mesh, the tick is this long for each member instead */

@@ -4,7 +4,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/proxy.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 #define NUMBER_MAX (UINT64_C(1) << 48) /* so that the sum of all members cannot overflow */
 

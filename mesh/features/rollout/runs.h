@@ -15,8 +15,8 @@
 #include <gossamer/base/tree.h>
 #include <gossamer/base/vec.h>
 
-#include "mesh/history/sampler.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/history/sampler.h"
+#include "mesh/node/peers/survey.h"
 #include "mesh/features/rollout/judge.h"
 
 #define COUNTS_PATH "/api/v1/rollout-counts"

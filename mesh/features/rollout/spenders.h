@@ -5,7 +5,7 @@
 #pragma once
 
 #include "mesh/features/rollout/costs.h"
-#include "mesh/history/history.h"
+#include "mesh/node/history/history.h"
 #include "mesh/model/catalog/progress.h"
 
 void spenders_count(const struct model *m, const struct rollout *r, const struct history *h,

@@ -37,8 +37,8 @@ void codec_put_copy(struct gs_slice value, uint64_t cluster, struct gs_buf *out)
  * names no cluster. */
 uint64_t codec_read_copy(struct gs_slice copy, struct gs_buf *value);
 
-/* The numbers that a node publishes about its keys and certificates. mesh/identity sets them. A
- * number that does not apply to the node is 0. */
+/* The numbers that a node publishes about its keys and certificates. mesh/node/identity sets them.
+ * A number that does not apply to the node is 0. */
 enum meta_identity {
     META_LEVEL,     /* enum trust_level */
     META_PRINCIPAL, /* trust_principal_hash() of an issued SPIFFE ID */

@@ -1,5 +1,5 @@
 /* codes.h - defines the stable codes of findings about manifests and policy. A number is never
- * reused. Numbers below GS0100 are in mesh/config/codes.h. */
+ * reused. Numbers below GS0100 are in mesh/model/config/codes.h. */
 #pragma once
 
 #define CODE_POLICY_DOCUMENT "GS0101"    /* not a manifest: no map, apiVersion or kind */

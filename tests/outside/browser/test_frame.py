@@ -107,5 +107,5 @@ def test_a_node_that_stops_gets_a_sentence(page, mesh):
 
 def test_each_event_that_the_command_describes_has_a_sentence():
     described = set(re.findall(r'\{ "(\w+\.\w+)",', (ROOT / "mesh/cli/events.c").read_text()))
-    known = set(re.findall(r"'(\w+\.\w+)'", (ROOT / "mesh/dashboard/page/events.js").read_text()))
+    known = set(re.findall(r"'(\w+\.\w+)'", (ROOT / "mesh/cli/dashboard/page/events.js").read_text()))
     assert "member.left" in described and described - known == set()

@@ -1,7 +1,7 @@
 /* run.c - sets up the machines for a workload, with or without nodes, and runs it to its end. */
 #include <math.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "tests/sim/baseline/baseline.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"

@@ -5,7 +5,7 @@
  * after a change, and compare. */
 #include "tests/sim/generator/month_security.h"
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "tests/sim/node/operator.h"
 
 #define STEPS 30

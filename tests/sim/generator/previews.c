@@ -3,7 +3,7 @@
  * with that list: a denied kind reaches no instance, and no node denies an allowed kind. */
 #include <stdlib.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "tests/sim/generator/generator.h"
 
 #define LARGE_BYTES 4000000 /* a body of about this size is too large to be read as MCP */

@@ -13,9 +13,9 @@
 #include <gossamer/totals.h>
 #include <gossamer/trust.h>
 
-#include "mesh/api/overview/overview.h"
-#include "mesh/api/preview/predict.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/api/overview/overview.h"
+#include "mesh/node/api/preview/predict.h"
+#include "mesh/node/peers/survey.h"
 #include "proxy/agents/budgets/cost.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/origin.h"

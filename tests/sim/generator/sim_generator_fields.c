@@ -5,7 +5,7 @@
 
 #include <gossamer/base/tree.h>
 
-#include "mesh/config/schema.h"
+#include "mesh/model/config/schema.h"
 #include "mesh/model/records/kinds.h"
 #include "tests/sim/generator/generator.h"
 
@@ -24,7 +24,7 @@ static struct name {
 #define FIELD(message, number, name, ...) { #message "." #name },
 #include "mesh/model/records/fields.def"
 #define KEY(path, ...) { path },
-#include "mesh/config/schema.def"
+#include "mesh/model/config/schema.def"
 #undef KEY
 };
 

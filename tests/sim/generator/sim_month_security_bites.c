@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "mesh/api/preview/predict.h"
+#include "mesh/node/api/preview/predict.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/admin/sets.h"
 #include "mesh/node/feature.h"

@@ -1,5 +1,5 @@
 /* views.c - the oracle "views": once the mesh is quiet, all nodes give the same answers. */
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "tests/sim/generator/generator.h"
 #include "tests/sim/node/operator.h"
 

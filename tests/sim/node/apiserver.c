@@ -7,7 +7,7 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/json_out.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/client.h"
 
 #define TEXT_MAX (8u << 20)

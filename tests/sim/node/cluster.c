@@ -1,7 +1,7 @@
 /* cluster.c - runs nodes against the simulated API server, and compares their views with it. */
 #include "tests/sim/node/cluster.h"
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/view.h"
 #include "mesh/features/kubernetes/watch/watch.h"
 #include "tests/sim/node/process.h"

@@ -16,10 +16,10 @@
 #include <gossamer/limits/spending.h>
 
 #include "mesh/features/cost/ledger.h"
-#include "mesh/config/config.h"
-#include "mesh/identity/identity.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/node/evidence_wire.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/survey.h"
 #include "proxy/mesh.h"
 #include "proxy/state/local.h"
 #include "tests/sim/node/operator.h"
@@ -357,7 +357,7 @@ static const struct {
     const char *method, *path, *access;
 } routes[] = {
 #define X(method, path, handler, access) { method, path, #access },
-#include "mesh/api/routes.def"
+#include "mesh/node/api/routes.def"
 #undef X
 };
 

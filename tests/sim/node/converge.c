@@ -1,8 +1,8 @@
 /* converge.c - checks that all nodes have the same, correct view of the mesh. */
 #include <stdio.h>
 
-#include "mesh/config/config.h"
-#include "mesh/identity/identity.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/identity/identity.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"
 

@@ -8,9 +8,9 @@
 
 #include "mesh/features/cost/block.h"
 #include "mesh/model/records/codec.h"
-#include "mesh/peers/peers.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/peers.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 #include "proxy/mesh.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"

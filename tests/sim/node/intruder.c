@@ -5,7 +5,7 @@
 #include <gossamer/base/cursor.h>
 #include <gossamer/limits/io.h>
 
-#include "mesh/identity/keydist.h"
+#include "mesh/node/identity/keydist.h"
 #include "tests/sim/node/trust.h"
 
 static uint64_t

@@ -4,7 +4,7 @@
  * another. */
 #include <signal.h>
 
-#include "mesh/identity/keydist.h"
+#include "mesh/node/identity/keydist.h"
 #include "tests/sim/node/limited.h"
 #include "tests/sim/path/trouble.h"
 

@@ -1,7 +1,7 @@
 /* limited.h - what the scenarios about limited nodes and their invites share. */
 #pragma once
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/intruder.h"
 #include "tests/sim/node/trust.h"

@@ -3,7 +3,7 @@
 #include <gossamer/gossip.h>
 #include <gossamer/limits/io.h>
 
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 #include "mesh/node/persist.h"
 #include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/process.h"

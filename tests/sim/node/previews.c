@@ -5,9 +5,9 @@
 #include <gossamer/limits/services.h>
 #include <gossamer/seen.h>
 
-#include "mesh/api/preview/predict.h"
-#include "mesh/config/json.h"
-#include "mesh/history/departure.h"
+#include "mesh/node/api/preview/predict.h"
+#include "mesh/model/config/json.h"
+#include "mesh/node/history/departure.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"

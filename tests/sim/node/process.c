@@ -13,19 +13,19 @@
 #include <gossamer/workload.h>
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/features.h"
-#include "mesh/history/recorder.h"
+#include "mesh/node/history/recorder.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/node/running.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 #include "mesh/node/node_run.h"
 #include "mesh/node/reload.h"
-#include "mesh/takeover/parts.h"
+#include "mesh/node/takeover/parts.h"
 #include "tests/sim/node/gossip_sim.h"
-#include "mesh/api/server.h"
-#include "mesh/peers/peer_query.h"
+#include "mesh/node/api/server.h"
+#include "mesh/node/peers/peer_query.h"
 #include "tests/sim/path/channel_sim.h"
 
 #define FORCE_NS 1000000

@@ -15,7 +15,7 @@
 #include <gossamer/model.h>
 
 #include "gossip/records/record.h"
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 #include "mesh/features/kubernetes/watch/view.h"
 #include "mesh/features/kubernetes/watch/watch.h"
 #include "mesh/model/records/codec.h"

@@ -5,7 +5,7 @@
 
 #include <gossamer/base/clock.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/client.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/operator.h"

@@ -1,6 +1,6 @@
 /* takeover.c - a new process replaces a running one, or fails to. Most meshes here have a single
  * instance, on node 0, so that no retry can hide a failure. */
-#include "mesh/identity/identity.h"
+#include "mesh/node/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"

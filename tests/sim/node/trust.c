@@ -5,8 +5,8 @@
 
 #include <gossamer/base/clock.h>
 
-#include "mesh/config/config.h"
-#include "mesh/identity/identity.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/path/trouble.h"

@@ -1,7 +1,7 @@
 /* trust.h - what the scenarios about keys and bans share. */
 #pragma once
 
-#include "mesh/identity/identity.h"
+#include "mesh/node/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 #include "tests/sim/node/whole.h"

@@ -8,7 +8,7 @@
 #include <gossamer/base/buf.h>
 #include <gossamer/base/log.h>
 
-#include "mesh/identity/identity.h"
+#include "mesh/node/identity/identity.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
 

@@ -24,7 +24,7 @@
 
 #include "mesh/base/os/loop_uv.h"
 #include "mesh/features/capture/process/setup.h"
-#include "mesh/host/notify.h"
+#include "mesh/node/host/notify.h"
 
 #define GREETING "POST /api/v1/capture HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n"
 #define CONNECT_MS 100 /* the pause between two tries to connect */

@@ -11,8 +11,8 @@
 #include <gossamer/limits/spending.h>
 #include <gossamer/proxy.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/config/config.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/model/config/config.h"
 #include "mesh/node/node.h"
 
 #define COMMIT_MS 80

@@ -6,12 +6,12 @@
 #include <gossamer/base/base64.h>
 #include <gossamer/limits/spending.h>
 
-#include "mesh/api/server.h"
-#include "mesh/config/config.h"
-#include "mesh/history/departure.h"
+#include "mesh/node/api/server.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/history/departure.h"
 #include "mesh/node/node.h"
-#include "mesh/peers/roster.h"
-#include "mesh/peers/survey.h"
+#include "mesh/node/peers/roster.h"
+#include "mesh/node/peers/survey.h"
 
 #define WAIT_MS 4000
 

@@ -3,7 +3,7 @@
 
 #include <gossamer/limits/spending.h>
 
-#include "mesh/history/tally.h"
+#include "mesh/node/history/tally.h"
 
 void
 messages_put_numbers(const uint64_t *numbers, size_t count, struct gs_buf *out)

@@ -3,7 +3,7 @@
 #include <gossamer/limits/spending.h>
 
 #include "mesh/features/cost/journal/store.h"
-#include "mesh/history/tally.h"
+#include "mesh/node/history/tally.h"
 
 #define TRIM_EVERY_ROWS 2048
 #define TRIM_STEP_ROWS 4096

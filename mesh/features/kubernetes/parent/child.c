@@ -16,7 +16,7 @@
 
 #include <gossamer/base/file.h>
 
-#include "mesh/config/config.h"
+#include "mesh/model/config/config.h"
 #include "mesh/features/kubernetes/parent/wire.h"
 
 #define EXIT_NOT_STARTED 126

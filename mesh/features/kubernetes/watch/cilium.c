@@ -7,7 +7,7 @@
  * node has the labels of another Node's pod only if a Service selects that pod. */
 #include <gossamer/base/alloc.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 
 #define NAMESPACE_KEY "io.kubernetes.pod.namespace"

@@ -9,7 +9,7 @@
 #include <gossamer/base/file.h>
 #include <gossamer/limits/io.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 /* The timeout for the head of a response. It is long, because in a large cluster the server needs
  * seconds for one page of a list. */

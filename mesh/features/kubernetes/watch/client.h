@@ -4,8 +4,8 @@
 #include <gossamer/base/resolve.h>
 #include <gossamer/base/tree.h>
 
-#include "mesh/config/config.h"
-#include "mesh/fetch/fetch.h"
+#include "mesh/model/config/config.h"
+#include "mesh/node/fetch/fetch.h"
 #include "mesh/features/kubernetes/watch/items.h"
 
 struct kube_client {

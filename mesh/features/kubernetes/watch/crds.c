@@ -25,7 +25,7 @@
 #include <gossamer/base/quarantine.h>
 #include <gossamer/limits/api.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/records/codec.h"
 #include "mesh/model/records/host.h"

@@ -7,11 +7,11 @@
 #include <gossamer/base/log.h>
 #include <gossamer/base/work.h>
 
-#include "mesh/identity/delegated.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/identity/delegated.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/instances/instances.h"
-#include "mesh/instances/workloads.h"
+#include "mesh/node/instances/instances.h"
+#include "mesh/node/instances/workloads.h"
 
 #define BATCH_MS 20
 #define TICK_MS 1000

@@ -8,7 +8,7 @@
 #include <gossamer/base/label.h>
 #include <gossamer/limits/inference.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/parent/wire.h"
 #include "mesh/features/kubernetes/watch/client.h"
 

@@ -4,7 +4,7 @@
 
 #include <gossamer/crypto.h>
 
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 #include "mesh/features/kubernetes/watch/kube.h"
 #include "mesh/features/kubernetes/watch/view.h"
 #include "mesh/features/kubernetes/watch/watch.h"

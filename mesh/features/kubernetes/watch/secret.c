@@ -12,9 +12,9 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/log.h>
 
-#include "mesh/host/dir.h"
-#include "mesh/host/keys.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/host/dir.h"
+#include "mesh/node/host/keys.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 
 #define FIELD "mesh.key"

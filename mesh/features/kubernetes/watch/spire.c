@@ -1,8 +1,8 @@
 /* spire.c - names the pods that need a certificate from SPIRE, and reports those without one. */
 #include <gossamer/base/alloc.h>
 
-#include "mesh/api/check/check_lines.h"
-#include "mesh/identity/delegated.h"
+#include "mesh/node/api/check/check_lines.h"
+#include "mesh/node/identity/delegated.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 
 /* Passes on the list of pods that need a certificate from SPIRE. A pod that is leaving the mesh

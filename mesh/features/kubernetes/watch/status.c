@@ -10,7 +10,7 @@
 #include <gossamer/base/json_out.h>
 #include <gossamer/base/pulse.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/admin/rollout.h"

@@ -5,7 +5,7 @@
 
 #include <gossamer/base/json_out.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 
 #define FINDINGS_SHOWN 3

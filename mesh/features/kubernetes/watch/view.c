@@ -7,7 +7,7 @@
 #include <gossamer/base/pulse.h>
 #include <gossamer/limits/api.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 
 /* The size of a buffer for a key, or for the start of one: a namespace, a name and two slashes. */
 #define KEY_TEXT 400

@@ -2,7 +2,7 @@
  * file, a node can restart while the API server is down. Control thread. */
 #pragma once
 
-#include "mesh/host/state.h"
+#include "mesh/node/host/state.h"
 #include "mesh/features/kubernetes/watch/objects.h"
 
 #define VIEW_FILE "kubernetes.state"

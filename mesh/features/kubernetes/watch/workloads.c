@@ -10,8 +10,8 @@
 #include <gossamer/base/alloc.h>
 #include <gossamer/base/pulse.h>
 
-#include "mesh/identity/delegated.h"
-#include "mesh/identity/identity.h"
+#include "mesh/node/identity/delegated.h"
+#include "mesh/node/identity/identity.h"
 #include "mesh/features/kubernetes/watch/parts.h"
 
 /* The most instances that one namespace may have on a node. A node can publish only a limited

@@ -17,14 +17,14 @@
 #include <gossamer/gossip_loop.h>
 #include <gossamer/limits/gossip.h>
 
-#include "mesh/config/json.h"
+#include "mesh/model/config/json.h"
 #include "mesh/features/kubernetes/watch/parts.h"
-#include "mesh/history/journal.h"
+#include "mesh/node/history/journal.h"
 #include "mesh/model/admin/effect.h"
 #include "mesh/model/admin/rollout.h"
 #include "mesh/model/catalog/catalog.h"
 #include "mesh/model/records/codec.h"
-#include "mesh/peers/roster.h"
+#include "mesh/node/peers/roster.h"
 
 #define WRITERS 3
 /* If a policy object is pending, its Event is sent only after this time. kubectl applies a route
