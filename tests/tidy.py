@@ -4,7 +4,7 @@
     tests/tidy.py [ROOT]        check the tree; print sizes and assertion density; 1 if a rule fails
     tests/tidy.py --self-test   prove that every rule can fail, on generated trees
 
-A finding reads `file:line: rule: what to do`. Layers and library homes are the two tables below.
+A finding reads `file:line: rule: what to do`. Groups, layers and library homes are the tables below.
 To move a border, edit the table and give the reason in the commit.
 """
 
@@ -16,6 +16,10 @@ import sys
 import tempfile
 
 # ---- the architecture, as tables ------------------------------------------------------------
+
+# The folders of mesh/, from the lowest up. Each may include only itself and those before it, without
+# exception. The layers below divide them further.
+GROUPS = ("base", "model", "node", "features", "install", "cli")
 
 # What each layer may include, beside the system. Anything not named here (mesh/ itself, tests,
 # examples) may include every layer.
@@ -29,9 +33,9 @@ LAYERS = {
     "admin": ("base", "records", "catalog", "compile", "admin"),
     "config": ("base", "config"),
 }
-# The folders of mesh/ from the lowest up: each may include those before it, and all of the above.
-# What is not named here (main.c, cli/, demo/) starts or uses them.
-FEATURES = ("capture", "rollout", "budgets", "cost", "departures", "issuers", "kubernetes")  # in mesh/features/
+# The folders of mesh/node/ and mesh/features/ from the lowest up: each may include those before it, and
+# all of the above. What is not named here (main.c, cli/) starts or uses them.
+FEATURES = ("capture", "rollout", "budgets", "cost", "departures", "issuers", "kubernetes", "backup")
 MESH_LAYERS = ("fetch", "host", "history", "peers", "identity", "node", "api") + FEATURES
 LAYERS.update([(name, tuple(LAYERS) + MESH_LAYERS[: i + 1]) for i, name in enumerate(MESH_LAYERS)])
 LAYERS["core"] = LAYERS["api"] + ("core",)
@@ -193,6 +197,7 @@ INSTALLED = "/usr/share/doc/gossamer/"  # the package puts files of the top leve
 TEST_TREES = "tests/tidy.py"  # its self-test names files that do not exist
 
 RULES = {
+    "group": "mesh/ has only the folders %s, and none includes a later one" % ", ".join(GROUPS),
     "layer": "a layer includes only what lies below it",
     "both-sides": "only mesh/node/node.c uses both gossip and proxy",
     "agents": "an exchange reaches proxy/agents only through agents.h, steps.def and the readers",
@@ -402,6 +407,38 @@ class Tree:
 # ---- the rules -------------------------------------------------------------------------------
 
 
+def group_of(path):
+    """The folder of mesh/ that holds a file, or None."""
+    parts = path.split("/")
+    return parts[1] if parts[0] == "mesh" and len(parts) > 2 else None
+
+
+def is_upward(path, target):
+    low, high = group_of(path), group_of(target)
+    return low in GROUPS and high in GROUPS and GROUPS.index(low) < GROUPS.index(high)
+
+
+def check_groups(tree):
+    """Tables are read too, because a .def can include a header as well as a .c can."""
+    for path in tree.paths:
+        group = group_of(path)
+        if group is None or not path.endswith((*C_SUFFIXES, ".def")):
+            continue
+        if group not in GROUPS:
+            yield Finding(path, 1, "group", "move mesh/%s/ into one of: %s" % (group, ", ".join(GROUPS)))
+            continue
+        for line, include in (tree.c.get(path) or CFile(path, tree.read(path))).includes:
+            target = tree.resolve(path, include)
+            if target and is_upward(path, target):
+                yield Finding(
+                    path,
+                    line,
+                    "group",
+                    "mesh/%s/ lies below mesh/%s/, which has %s: move the code up or pass it as data"
+                    % (group, group_of(target), include),
+                )
+
+
 def check_layers(tree, f):
     layer = tree.layer(f.path)
     if f.path == "include/gossamer/snapshot.h":
@@ -412,6 +449,8 @@ def check_layers(tree, f):
         target = tree.resolve(f.path, include)
         if not target or target in EXTRA.get(layer, ()):
             continue
+        if is_upward(f.path, target):
+            continue  # check_groups() reports it
         # A path outside the known folders can only be a file beside this one.
         other = tree.layer(target) if "/" in target else layer
         if other not in LAYERS[layer]:
@@ -722,6 +761,7 @@ def check(tree, notes):
         found += check_words(f)
         found += check_form(tree, f)
         found += check_sizes(f, notes)
+    found += check_groups(tree)
     found += check_agents(tree)
     found += check_folders(tree)
     found += check_references(tree)
@@ -749,6 +789,7 @@ def main(root):
 
 # ---- self-test: a check that cannot fail is a defect -----------------------------------------
 
+HEADER = "#pragma once\n"
 # A correct tree, with many things that only look like violations.
 GOOD = {
     "include/gossamer/README.md": "vocabulary\n",
@@ -806,6 +847,8 @@ GOOD = {
     "mesh/model/catalog/catalog.c": '#include "mesh/model/catalog/catalog.h"\n#include <gossamer/model.h>\n',
     "mesh/model/config/README.md": "json.c\n",
     "mesh/model/config/json.c": '#include <jansson.h>\nconst char *hint = "see docs/split/more.md.";\n',
+    "mesh/cli/README.md": "run.c\n",
+    "mesh/cli/run.c": '#include "mesh/install/texts.h"\n#include "mesh/model/catalog/catalog.h"\n',
     "tests/unit/README.md": "`test_*.c`: one for each source file\n",
     "tests/unit/test_h1.c": "/* test_h1.c - see h1.h. */\n"
     "#include <cmocka.h>\n#include <nghttp2/nghttp2.h>\n"
@@ -827,6 +870,10 @@ GOOD = {
 
 def body(lines):  # counted from the name to the closing brace
     return "static void\nlong_one(void)\n{\n" + "    step();\n" * (lines - 3) + "}\n"
+
+
+def readmes(*folders):
+    return {path: GOOD.get(path, "") for path in ("mesh/%s/README.md" % folder for folder in folders)}
 
 
 def cases():
@@ -866,6 +913,20 @@ def cases():
         },
         "gossip/gossip.c",
         6,
+    )
+
+    for i, low in enumerate(GROUPS):
+        for high in GROUPS[i + 1 :]:
+            for path, include in (("low.h", "mesh/%s/high.h"), ("low.def", "../%s/high.h")):
+                path = "mesh/%s/%s" % (low, path)
+                files = {path: '#pragma once\n#include "%s"\n' % (include % high), "mesh/%s/high.h" % high: HEADER}
+                yield "group", {**readmes(low, high), **files}, path, 2
+    yield "group", {**readmes("extra"), "mesh/extra/extra.h": HEADER}, "mesh/extra/extra.h", 1
+    yield (
+        "layer",
+        {**readmes("node/host"), "mesh/node/host/dir.h": HEADER + '#include "mesh/node/api/server.h"\n'},
+        "mesh/node/host/dir.h",
+        2,
     )
 
     yield case("agents", "proxy/exchange/begin.c", '#include "proxy/agents/call.h"\n')
