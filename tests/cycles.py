@@ -20,12 +20,17 @@ import tempfile
 LIMITS = {
     "gossip": 8,
     "proxy": 23,  # an exchange and its features; proxy/exchange/README.md says why
-    "mesh": 8,
-    "mesh/base": 3,
+    "mesh/...": 4,
+    "mesh/base": 2,
+    "mesh/base/tls": 3,
     "mesh/cli/demo": 2,
-    "mesh/node/identity": 3,
-    "mesh/model": 5,
+    "mesh/model/admin": 5,
+    "mesh/model/catalog": 5,
+    "mesh/model/compile": 5,
+    "mesh/model/records": 5,
     "mesh/node": 2,
+    "mesh/node/...": 8,
+    "mesh/node/identity": 3,
 }
 PRODUCT = ("gossip/", "proxy/", "mesh/")
 
@@ -75,9 +80,11 @@ def cycles(graph):
 
 
 def folder_of(cycle):
-    """gossip, proxy or mesh/NAME; mesh for a cycle through several of its folders."""
-    parts = os.path.commonpath(cycle).split("/")
-    return "/".join(parts[:2] if parts[0] == "mesh" else parts[:1]) or "."
+    """gossip, proxy or a folder in mesh/; FOLDER/... for a cycle through several folders in it."""
+    folder = os.path.commonpath(cycle)
+    if not (folder + "/").startswith("mesh/"):
+        return folder.split("/")[0] or "."
+    return folder if all(os.path.dirname(source) == folder for source in cycle) else folder + "/..."
 
 
 def check(build, root, limits, explain=None, write=print):
@@ -94,8 +101,8 @@ def check(build, root, limits, explain=None, write=print):
     for folder, cycle in sorted(largest.items()):
         limit = limits.get(folder, 0)
         write(
-            "%-14s %2d files, at most %2d: %s"
-            % (folder, len(cycle), limit, " ".join(os.path.relpath(f, folder) for f in cycle))
+            "%-18s %2d files, at most %2d: %s"
+            % (folder, len(cycle), limit, " ".join(os.path.relpath(f, folder.removesuffix("/...")) for f in cycle))
         )
         if len(cycle) > limit:
             failed += 1
@@ -133,7 +140,8 @@ def self_test():
         ({a: [b], b: [a], c: [a]}, {"proxy": 2}, 0, "2 files, at most  2: a.c route/b.c"),
         ({a: [b], b: [c], c: [a]}, {"proxy": 2}, 1, "cycle in proxy has grown"),
         ({a: [b], b: [a]}, {"gossip": 2}, 1, "cycle in proxy has grown"),
-        ({x: [y], y: [x]}, {"mesh/node/api": 2, "mesh/node": 2}, 1, "cycle in mesh has grown"),
+        ({x: [y], y: [x]}, {"mesh/node/api": 2, "mesh/node": 2}, 1, "cycle in mesh/node/... has grown"),
+        ({x: [y], y: [x]}, {"mesh/node/...": 2}, 0, "2 files, at most  2: api/x.c y.c"),
         ({a: [b], b: []}, {"proxy": 2}, 0, "lower the limit of proxy"),
         ({}, {}, 1, "not compiled"),
     ):
