@@ -165,6 +165,7 @@ proxy_sources = files(
     'http/local_reply.c',
     'http/server.c',
     'http/server_time.c',
+    'http/side_filter.c',
     'http2/h2.c',
     'http2/h2_request.c',
     'http2/h2_block.c',

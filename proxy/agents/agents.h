@@ -31,8 +31,8 @@
 #include "proxy/agents/providers/targets.h"
 #include "proxy/agents/providers/unknown_error.h"
 #include "proxy/agents/read/model_read.h"
-#include "proxy/agents/read/prompt_stream.h"
 #include "proxy/exchange/body.h"
+#include "proxy/http/side_filter.h"
 
 /* ---- the request ---- */
 
@@ -259,7 +259,7 @@ agents_request_side(struct exchange *x, struct model_names *names, struct side *
 static inline struct side *
 agents_connection_side(const struct exchange *x)
 {
-    return model_names_unwrap(prompt_stream_unwrap(x->attempt.upstream));
+    return side_filter_unwrap(x->attempt.upstream);
 }
 
 /* Returns the side that gets the response. For a provider or a model server, that is a preview,

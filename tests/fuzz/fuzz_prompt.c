@@ -72,8 +72,8 @@ stream_through(struct gs_slice body, size_t piece, bool may_ask)
     static const struct side_ops ops = { .data = on_data, .end = on_end };
     GS_BUF_LOCAL(small, 2 * PROMPT_MEMBER_BYTES);
     struct sink sink = { { &ops }, { .max = body.len + 100 } };
-    struct prompt_stream s = { on_facts, &small, may_ask, may_ask, &sink.side };
-    struct side *side = prompt_stream_side(&s);
+    struct prompt_stream s = { on_facts, &small, may_ask, may_ask };
+    struct side *side = prompt_stream_wrap(&s, &sink.side);
 
     for (size_t at = 0; at < body.len; at += piece)
         side_data(side, gs_slice(body.ptr + at, GS_MIN(piece, body.len - at)));

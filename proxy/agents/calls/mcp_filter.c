@@ -21,14 +21,14 @@
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/pace.h"
 #include "proxy/exchange/request.h"
+#include "proxy/http/side_filter.h"
 
 /* The limit for a filtered list. It can exceed the original, because its cacheScope is replaced
  * with "private". */
 #define OUT_BYTES_MAX (2 * MCP_LIST_BYTES_MAX)
 
-struct filter { /* in the arena of the exchange */
-    struct side side;
-    struct side *client;
+struct filter {              /* in the arena of the exchange */
+    struct side_filter base; /* its next side is the client */
     struct exchange *exchange;
     mcp_policy_cb find_policy; /* NULL: no policy restricts lists */
     mcp_edit_cb edit;          /* NULL: only lists are changed */
@@ -53,14 +53,7 @@ struct filter { /* in the arena of the exchange */
 static struct filter *
 of_side(struct side *s)
 {
-    return GS_CONTAINER(s, struct filter, side);
-}
-
-static void
-pass(struct filter *f, struct gs_slice bytes)
-{
-    if (bytes.len > 0)
-        side_data(f->client, bytes);
+    return GS_CONTAINER(s, struct filter, base.side);
 }
 
 /* ---- one message ---- */
@@ -279,10 +272,10 @@ release(struct filter *f, const char *flaw)
     gs_buf_fini(is_replaced ? f->held : &out);
     if (is_replaced && f->has_events) {
         (void)gs_buf_put_str(&out, "\n\n");
-        pass(f, gs_buf_slice(&others));
-        pass(f, GS_SLICE("data: "));
+        side_filter_pass(&f->base, gs_buf_slice(&others));
+        side_filter_pass(&f->base, GS_SLICE("data: "));
     }
-    pass(f, is_replaced ? gs_buf_slice(&out) : held);
+    side_filter_pass(&f->base, is_replaced ? gs_buf_slice(&out) : held);
     f->state = is_replaced ? DROPPING : PASSING;
     gs_buf_fini(&others);
     gs_buf_fini(&out);
@@ -306,7 +299,7 @@ take(struct filter *f, struct gs_slice bytes)
             release(f, "it is larger than 4 MiB");
     }
     if (f->state == PASSING)
-        pass(f, bytes);
+        side_filter_pass(&f->base, bytes);
 }
 
 /* Divides a stream into events. Lines before an event's data pass at once, so that a server's
@@ -355,7 +348,7 @@ pass_changed_head(struct filter *f, struct head h)
     h.fields[h.count++] = (struct field){ GS_SLICE("cache-control"), GS_SLICE("private") };
     h.framing = FRAMING_CHUNKED;
     h.has_length = false;
-    side_head(f->client, &h);
+    side_head(f->base.next, &h);
 }
 
 /* Handles a response that is compressed although the node has asked for "identity", so that it
@@ -375,7 +368,7 @@ on_compressed(struct filter *f, struct head *h)
         release(f, flaw);
     } else {
         report_unreadable(f->exchange, flaw);
-        side_head(f->client, h);
+        side_head(f->base.next, h);
     }
     /* Do not split the compressed body into events, because a blank line in it would put the filter
      * back into the state HOLDING. */
@@ -408,7 +401,7 @@ on_head(struct side *to, struct head *h)
     if (has_result && (has_list || is_compressed || h->status != 200))
         f->edit = NULL;
     if (!has_result || !(has_list || f->edit)) {
-        side_head(f->client, h);
+        side_head(f->base.next, h);
         return;
     }
     f->held = body_new_buffer(x, MCP_LIST_BYTES_MAX);
@@ -424,30 +417,12 @@ on_head(struct side *to, struct head *h)
 /* Filters what is still held at the end of the body. That includes a last event without its blank
  * line, because some clients use such an event. */
 static void
-finish(struct filter *f)
+finish(struct side *to)
 {
+    struct filter *f = of_side(to);
+
     if (f->state == HOLDING)
         release(f, NULL);
-}
-
-static void
-on_trailers(struct side *to, struct head *t)
-{
-    finish(of_side(to));
-    side_trailers(of_side(to)->client, t);
-}
-
-static void
-on_end(struct side *to)
-{
-    finish(of_side(to));
-    side_end(of_side(to)->client);
-}
-
-static void
-on_reset(struct side *to, enum reason why)
-{
-    side_reset(of_side(to)->client, why);
 }
 
 static void
@@ -466,53 +441,21 @@ room(struct side *to)
         pace_later(f->exchange, f->held->len, read_on);
         return 0;
     }
-    return side_room(f->client);
-}
-
-static void
-resume(struct side *to)
-{
-    side_resume(of_side(to)->client);
-}
-
-static struct conn *
-conn(struct side *to)
-{
-    return side_conn(of_side(to)->client);
-}
-
-static bool
-accepts(struct side *to, const struct head *h)
-{
-    return side_accepts(of_side(to)->client, h);
-}
-
-static void
-probe(struct side *to)
-{
-    side_probe(of_side(to)->client);
+    return side_room(f->base.next);
 }
 
 /* Puts the filter in place, unless it is there already, as on a retry. */
 static struct filter *
 filter_of(struct exchange *x)
 {
-    static const struct side_ops ops = { .head = on_head,
-                                         .data = on_data,
-                                         .trailers = on_trailers,
-                                         .end = on_end,
-                                         .reset = on_reset,
-                                         .room = room,
-                                         .resume = resume,
-                                         .conn = conn,
-                                         .accepts = accepts,
-                                         .probe = probe };
+    static const struct side_ops ops = { SIDE_FILTER_OPS, .head = on_head, .data = on_data,
+                                         .room = room };
 
     if (x->downstream->ops != &ops) {
         struct filter *f = gs_arena_alloc(&x->arena, sizeof(*f));
 
-        *f = (struct filter){ { &ops }, x->downstream, x };
-        x->downstream = &f->side;
+        *f = (struct filter){ { { &ops }, x->downstream, finish }, x };
+        x->downstream = &f->base.side;
     }
     return of_side(x->downstream);
 }

@@ -375,9 +375,9 @@ prompt_wrap(struct exchange *x, struct side *upstream)
     if (!p)
         return upstream;
     gs_buf_clear(p->stream.small);
-    p->stream = (struct prompt_stream){ on_facts, p->stream.small, p->may_ask, x->body.padding > 0,
-                                        upstream };
-    return prompt_stream_side(&p->stream);
+    p->stream =
+        (struct prompt_stream){ on_facts, p->stream.small, p->may_ask, x->body.padding > 0 };
+    return prompt_stream_wrap(&p->stream, upstream);
 }
 
 /* ---- the response ---- */

@@ -15,14 +15,14 @@
 #include <gossamer/snapshot.h>
 
 #include "proxy/agents/models/llm.h"
+#include "proxy/http/side_filter.h"
 
 /* The length of a name if each character is written as \uXXXX. */
 #define ESCAPED_MAX (6 * MODEL_NAME_MAX)
 #define NAMES_MAX 4 /* enough for `model` and OpenRouter's longest list of models */
 
 struct model_names {
-    struct side side;
-    struct side *upstream;
+    struct side_filter filter;
     struct gs_slice models;
     size_t padding; /* by how many bytes the body may still grow */
     /* The initial `padding`, which is room for NAMES_MAX names. If `padding` grows beyond this, the
@@ -45,7 +45,7 @@ struct model_names {
 static struct model_names *
 of_side(struct side *s)
 {
-    return GS_CONTAINER(s, struct model_names, side);
+    return GS_CONTAINER(s, struct model_names, filter.side);
 }
 
 /* Go's servers ignore the case of a key. */
@@ -83,13 +83,6 @@ name_for(const struct model_names *r)
     return to.ptr ? to : written;
 }
 
-static void
-pass(struct model_names *r, struct gs_slice bytes)
-{
-    if (bytes.len > 0)
-        side_data(r->upstream, bytes);
-}
-
 /* Reduces r->padding, the number of bytes by which the body may still grow, to at most `left`. If
  * the request has a Content-Length, the difference is sent as spaces. */
 static void
@@ -101,7 +94,8 @@ pad(struct model_names *r, size_t left)
         return;
     GS_ASSERT(r->padding - left <= sizeof(spaces));
     if (r->is_padded)
-        pass(r, gs_slice(memset(spaces, ' ', r->padding - left), r->padding - left));
+        side_filter_pass(&r->filter,
+                         gs_slice(memset(spaces, ' ', r->padding - left), r->padding - left));
     r->padding = left;
 }
 
@@ -117,8 +111,8 @@ send_name(struct model_names *r)
     if (name.len > r->padding + r->len)
         name.len = 0;
     r->padding += r->len - name.len;
-    pass(r, name);
-    pass(r, GS_SLICE("\""));
+    side_filter_pass(&r->filter, name);
+    side_filter_pass(&r->filter, GS_SLICE("\""));
     pad(r, r->longest);
     r->state = SEARCHING;
 }
@@ -132,7 +126,7 @@ send_unmapped(struct model_names *r)
 {
     if (name_for(r).ptr != r->text)
         memset(r->text, '\1', r->len);
-    pass(r, gs_slice(r->text, r->len));
+    side_filter_pass(&r->filter, gs_slice(r->text, r->len));
     r->state = SEARCHING;
 }
 
@@ -171,7 +165,7 @@ sniff(struct model_names *r, struct gs_slice bytes)
             r->body = BODY_OTHER;
     }
     at = r->body == BODY_OTHER ? bytes.len : at;
-    pass(r, gs_slice_head(bytes, at));
+    side_filter_pass(&r->filter, gs_slice_head(bytes, at));
     return gs_slice_from(bytes, at);
 }
 
@@ -193,7 +187,7 @@ read_json(struct model_names *r, struct gs_slice bytes)
         (void)json_lexer_collect(&t, r->text, sizeof(r->text), &r->len);
         if (r->state != IN_NAME)
             continue;
-        pass(r, gs_slice(unsent, (size_t)(t.text.ptr - unsent)));
+        side_filter_pass(&r->filter, gs_slice(unsent, (size_t)(t.text.ptr - unsent)));
         unsent = bytes.ptr;
         if (r->len == sizeof(r->text)) {
             unsent = t.text.ptr + (r->len - len_before);
@@ -202,7 +196,7 @@ read_json(struct model_names *r, struct gs_slice bytes)
             send_name(r);
         }
     }
-    pass(r, gs_slice(unsent, (size_t)(bytes.ptr - unsent)));
+    side_filter_pass(&r->filter, gs_slice(unsent, (size_t)(bytes.ptr - unsent)));
 }
 
 /* JSON has NUL bytes only in UTF-16 and UTF-32, in which the lexer would miss the name. So each NUL
@@ -222,58 +216,14 @@ on_data(struct side *to, struct gs_slice bytes)
 }
 
 static void
-finish(struct model_names *r)
+finish(struct side *to)
 {
+    struct model_names *r = of_side(to);
+
     if (r->state == IN_NAME)
         send_unmapped(r);
     pad(r, 0);
 }
-
-static void
-on_trailers(struct side *to, struct head *t)
-{
-    finish(of_side(to));
-    side_trailers(of_side(to)->upstream, t);
-}
-
-static void
-on_end(struct side *to)
-{
-    finish(of_side(to));
-    side_end(of_side(to)->upstream);
-}
-
-static void
-on_reset(struct side *to, enum reason why)
-{
-    side_reset(of_side(to)->upstream, why);
-}
-
-static size_t
-room(struct side *to)
-{
-    return side_room(of_side(to)->upstream);
-}
-
-static void
-resume(struct side *to)
-{
-    side_resume(of_side(to)->upstream);
-}
-
-static size_t
-held(struct side *to)
-{
-    return side_held(of_side(to)->upstream);
-}
-
-static const struct side_ops ops = { .data = on_data,
-                                     .trailers = on_trailers,
-                                     .end = on_end,
-                                     .reset = on_reset,
-                                     .room = room,
-                                     .resume = resume,
-                                     .held = held };
 
 static bool
 is_utf8(struct gs_slice type)
@@ -344,8 +294,7 @@ model_names_new(const struct origin *target, struct head *h, struct gs_arena *ar
     if (!head_has_body(h) || !model_names_can_read(h))
         return NULL;
     r = gs_arena_alloc(arena, sizeof(*r));
-    *r = (struct model_names){ .side.ops = &ops,
-                               .models = gs_arena_copy(arena, models),
+    *r = (struct model_names){ .models = gs_arena_copy(arena, models),
                                .is_padded = h->framing == FRAMING_LENGTH,
                                .body = is_json ? BODY_JSON : BODY_NEW };
     while ((is_json || !r->is_padded) && gs_slice_cut(&models, '\0', &from) &&
@@ -359,12 +308,9 @@ model_names_new(const struct origin *target, struct head *h, struct gs_arena *ar
 struct side *
 model_names_wrap(struct model_names *r, struct side *upstream)
 {
-    r->upstream = upstream;
-    return &r->side;
-}
+    static const struct side_ops ops = { SIDE_FILTER_OPS, .data = on_data,
+                                         .room = side_filter_room };
 
-struct side *
-model_names_unwrap(struct side *s)
-{
-    return s->ops == &ops ? of_side(s)->upstream : s;
+    r->filter = (struct side_filter){ { &ops }, upstream, finish };
+    return &r->filter.side;
 }

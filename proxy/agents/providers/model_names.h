@@ -26,6 +26,3 @@ struct model_names *model_names_new(const struct origin *target, struct head *h,
                                     struct gs_arena *arena);
 /* Returns the side that gets the request instead of `upstream`. */
 struct side *model_names_wrap(struct model_names *r, struct side *upstream);
-/* Returns the `upstream` that was given to model_names_wrap(). If s is not a result of that
- * function, returns s. */
-struct side *model_names_unwrap(struct side *s);

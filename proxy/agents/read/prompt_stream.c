@@ -7,17 +7,10 @@
 static struct prompt_stream *
 of_side(struct side *s)
 {
-    return GS_CONTAINER(s, struct prompt_stream, side);
+    return GS_CONTAINER(s, struct prompt_stream, filter.side);
 }
 
 /* ---- output ---- */
-
-static void
-pass(struct prompt_stream *s, struct gs_slice bytes)
-{
-    if (bytes.len > 0)
-        side_data(s->upstream, bytes);
-}
 
 static struct gs_slice
 small_part(const struct prompt_stream *s, size_t from, size_t to)
@@ -30,9 +23,9 @@ static void
 begin_to_send(struct prompt_stream *s, struct gs_slice member)
 {
     if (s->has_sent_member)
-        pass(s, GS_SLICE(","));
+        side_filter_pass(&s->filter, GS_SLICE(","));
     s->has_sent_member = true;
-    pass(s, member);
+    side_filter_pass(&s->filter, member);
 }
 
 static void
@@ -87,7 +80,7 @@ add_to_member(struct prompt_stream *s, struct gs_slice bytes)
         s->small->len = s->member_at;
         s->place = STREAM_LARGE;
     }
-    pass(s, bytes);
+    side_filter_pass(&s->filter, bytes);
 }
 
 /* s->small ends with a comma, or has only the opening brace. */
@@ -140,9 +133,10 @@ end_object(struct prompt_stream *s)
     }
     if (s->options_len > 0)
         begin_to_send(s, small_part(s, s->options_at, f.at));
-    pass(s, f.asked);
+    side_filter_pass(&s->filter, f.asked);
     if (s->options_len > 0)
-        pass(s, small_part(s, f.at + f.unasked.len, s->options_at + s->options_len));
+        side_filter_pass(&s->filter,
+                         small_part(s, f.at + f.unasked.len, s->options_at + s->options_len));
     s->options_len = 0;
     s->added_bytes = (ptrdiff_t)f.asked.len - (ptrdiff_t)f.unasked.len;
 }
@@ -162,7 +156,7 @@ on_data(struct side *to, struct gs_slice bytes)
         if (s->place == STREAM_BEFORE && (t.kind != LEX_OPEN || t.text.ptr[0] != '{')) {
             s->place = STREAM_AFTER;
         } else if (s->place == STREAM_BEFORE) {
-            pass(s, gs_slice(before.ptr, before.len + 1));
+            side_filter_pass(&s->filter, gs_slice(before.ptr, before.len + 1));
             (void)gs_buf_put_str(s->small, "{");
             begin_member(s);
             bytes = rest;
@@ -188,8 +182,9 @@ on_data(struct side *to, struct gs_slice bytes)
 }
 
 static void
-finish(struct prompt_stream *s)
+finish(struct side *to)
 {
+    struct prompt_stream *s = of_side(to);
     char spaces[PROMPT_STREAM_ROOM + 1]; /* "true" is shorter than "false" */
     size_t padding = (size_t)((ptrdiff_t)PROMPT_STREAM_ROOM - s->added_bytes);
 
@@ -198,66 +193,17 @@ finish(struct prompt_stream *s)
     release_options(s);
     GS_ASSERT(padding <= sizeof(spaces));
     if (s->is_padded)
-        pass(s, gs_slice(memset(spaces, ' ', padding), padding));
+        side_filter_pass(&s->filter, gs_slice(memset(spaces, ' ', padding), padding));
     s->place = STREAM_AFTER;
     s->is_padded = false;
 }
 
-static void
-on_trailers(struct side *to, struct head *t)
-{
-    finish(of_side(to));
-    side_trailers(of_side(to)->upstream, t);
-}
-
-static void
-on_end(struct side *to)
-{
-    finish(of_side(to));
-    side_end(of_side(to)->upstream);
-}
-
-static void
-on_reset(struct side *to, enum reason why)
-{
-    side_reset(of_side(to)->upstream, why);
-}
-
-static size_t
-room(struct side *to)
-{
-    return side_room(of_side(to)->upstream);
-}
-
-static void
-resume(struct side *to)
-{
-    side_resume(of_side(to)->upstream);
-}
-
-static size_t
-held(struct side *to)
-{
-    return side_held(of_side(to)->upstream);
-}
-
-static const struct side_ops ops = { .data = on_data,
-                                     .trailers = on_trailers,
-                                     .end = on_end,
-                                     .reset = on_reset,
-                                     .room = room,
-                                     .resume = resume,
-                                     .held = held };
-
 struct side *
-prompt_stream_side(struct prompt_stream *s)
+prompt_stream_wrap(struct prompt_stream *s, struct side *upstream)
 {
-    s->side.ops = &ops;
-    return &s->side;
-}
+    static const struct side_ops ops = { SIDE_FILTER_OPS, .data = on_data,
+                                         .room = side_filter_room };
 
-struct side *
-prompt_stream_unwrap(struct side *s)
-{
-    return s->ops == &ops ? of_side(s)->upstream : s;
+    s->filter = (struct side_filter){ { &ops }, upstream, finish };
+    return &s->filter.side;
 }

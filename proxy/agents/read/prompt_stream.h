@@ -12,22 +12,21 @@
 
 #include <gossamer/base/buf.h>
 #include <gossamer/base/json_lexer.h>
-#include <gossamer/http.h>
 
 #include "proxy/agents/read/prompt_read.h"
+#include "proxy/http/side_filter.h"
 
 #define PROMPT_STREAM_ROOM (sizeof(PROMPT_OPTIONS_ASKED) - 1) /* to add to the Content-Length */
 
-struct prompt_stream { /* set the members up to `upstream`, and leave the rest 0 */
+struct prompt_stream { /* set the members up to `is_padded`, and leave the rest 0 */
     /* Called after the member "model", and again at the end of the body. Only then does the result
      * count: true makes the edit of f->asked. The facts refer to `small`. */
     bool (*on_facts)(struct prompt_stream *s, const struct prompt_facts *f, bool is_final);
     struct gs_buf *small; /* empty at first. Members that exceed its maximum are not read */
     bool may_ask;         /* if not, the body stays as it is, and f->asked is empty */
     bool is_padded;       /* the Content-Length has PROMPT_STREAM_ROOM */
-    struct side *upstream;
     /* Private to prompt_stream.c. */
-    struct side side;
+    struct side_filter filter;
     struct json_lexer lexer;
     enum { STREAM_BEFORE, STREAM_SMALL, STREAM_LARGE, STREAM_AFTER } place; /* in which member */
     bool is_nested, has_sent_member, has_model;
@@ -36,6 +35,5 @@ struct prompt_stream { /* set the members up to `upstream`, and leave the rest 0
     ptrdiff_t added_bytes;
 };
 
-struct side *prompt_stream_side(struct prompt_stream *s); /* the side that gets the body */
-/* Returns the `upstream` of a result of prompt_stream_side(), and any other side as it is. */
-struct side *prompt_stream_unwrap(struct side *s);
+/* Returns the side that gets the body. */
+struct side *prompt_stream_wrap(struct prompt_stream *s, struct side *upstream);
