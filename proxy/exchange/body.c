@@ -162,6 +162,20 @@ body_evict(struct replay *r)
         body_drop(x, BODY_NO_MEMORY);
 }
 
+bool
+body_pin(struct exchange *x)
+{
+    bool is_evictable = x->body.replay.bytes > 0;
+
+    if (x->body.state != BODY_KEPT || (is_evictable && !x->body.is_needed && exchange_is_tight(x)))
+        return false;
+    x->body.is_pinned = true;
+    if (is_evictable)
+        overload_release(x->worker, &x->body.replay);
+    exchange_charge(x);
+    return true;
+}
+
 /* Might this call of MCP or A2A have to be sent again? For example, another node may read the whole
  * request before it finds that its instance is down. */
 static bool
@@ -203,8 +217,8 @@ charge_as_kept(struct exchange *x)
         x->body.is_needed &= keeps_turn && x->body.kept.len <= x->body.upload->promised;
     keeps_turn &= x->body.is_needed; /* further uploads must not count on its memory */
     if (x->body.kept.cap <= OVERLOAD_SMALL_BYTES || x->body.kept.cap == x->body.replay.bytes ||
-        keeps_turn || overload_keep(x->worker, &x->body.replay, x->body.kept.cap) ||
-        x->body.is_needed)
+        x->body.is_pinned || keeps_turn ||
+        overload_keep(x->worker, &x->body.replay, x->body.kept.cap) || x->body.is_needed)
         exchange_charge(x);
     else
         body_drop(x, BODY_NO_MEMORY);

@@ -39,6 +39,9 @@ bool body_outline(struct exchange *x);
 /* Call it when a part of a body has arrived that will be read whole, or its end. It outlines those
  * bytes while they are still in the processor's cache. */
 void body_read_ahead(struct exchange *x);
+/* Keeps the body whatever other traffic needs, until body.is_pinned is cleared. Returns false if
+ * the body is gone, or if memory is tight and none was set aside for it. */
+bool body_pin(struct exchange *x);
 /* Frees the kept body, so the request cannot be sent again. */
 void body_drop(struct exchange *x, enum request_body why);
 /* Gives up keeping a body for a retry, because other traffic needs its memory. */

@@ -140,6 +140,7 @@ struct exchange_body {  /* The request's body, which body.c buffers. */
      * node might hand the request back (inference/wait.c). So the body is kept even if memory is
      * short, or the caller would get an error that the node has caused. */
     bool is_needed;
+    bool is_pinned; /* see body_pin() */
 };
 
 /* The state of a request's retries, which attempt.c and retries.c maintain. */

@@ -213,6 +213,22 @@ def test_the_field_is_taken_back_also_if_no_body_can_be_kept_for_a_retry(mesh):
     assert [is_asking(call) for call in app.calls] == [True, False]
 
 
+def test_a_prompt_without_a_copy_gets_the_field_only_if_its_model_has_accepted_it(mesh):
+    def serve(call):
+        is_refused = is_asking(call) and call["model"] == "old"
+        return refusal("include_usage is not allowed") if is_refused else like_openai(call)
+
+    def asked(model):
+        app.calls.clear()
+        return chat(node, model=model, messages="x" * 4_150_000).status, [is_asking(call) for call in app.calls]
+
+    app = provider(mesh, serve)
+    node = external(mesh, app, proxy={"buffer_mb": 8})
+    assert asked("m") == asked("m") == (200, [True])
+    assert asked("old") == (200, [False])
+    assert asked("old") == (200, [True, False])
+
+
 # ---- a budget fails closed ----
 
 

@@ -44,6 +44,12 @@ remember(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
     table[key % PROMPT_REJECTIONS_MAX] = key >> 32 << 32 | (uint32_t)until_s;
 }
 
+static void
+forget(_Atomic uint64_t *table, uint64_t key)
+{
+    table[key % PROMPT_REJECTIONS_MAX] = 0;
+}
+
 static bool
 recalls(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
 {
@@ -152,8 +158,8 @@ may_stream(const struct exchange *x)
            !hold_has_other_body(x) && start.len > 1 && start.ptr[1] != '\0';
 }
 
-/* If the service may reject include_usage, the prompt must be kept, or its caller would get an
- * error that the node has caused. */
+/* The model may be named last. So memory is set aside for the prompt unless the service has
+ * accepted include_usage before; see can_take_back(). */
 static void
 begin_passing(struct exchange *x)
 {
@@ -327,6 +333,7 @@ prompt_prepare(struct exchange *x)
 
     x->body.padding =
         p->passing && p->passing->may_ask && x->head.has_length ? PROMPT_STREAM_ROOM : 0;
+    x->body.is_pinned = false;
     p->is_field_blamed = false;
     p->has_asked = !p->passing && should_ask(x);
     if (p->passing)
@@ -342,6 +349,18 @@ prompt_has_asked(const struct exchange *x)
 }
 
 /* ---- a prompt that streams through ---- */
+
+/* Makes sure that the prompt can be sent again without include_usage. If it cannot, the call's
+ * tokens are estimated, and the service's next prompts get memory of their own. */
+static bool
+can_take_back(struct exchange *x)
+{
+    x->body.prompt_bytes_max = REPLAY_LARGE_BYTES_MAX;
+    if (body_pin(x))
+        return true;
+    forget(x->worker->proxy->acceptances, key_of_service(x));
+    return false;
+}
 
 /* If the response has begun before the prompt has ended, it is too late to ask. */
 static bool
@@ -359,7 +378,8 @@ on_facts(struct prompt_stream *s, const struct prompt_facts *f, bool is_final)
     set_model(x, f);
     cost_on_attempt(x);
     p->model = f->model;
-    p->has_asked = is_final && f->asked.len > 0 && should_ask(x);
+    p->has_asked =
+        is_final && f->asked.len > 0 && should_ask(x) && (has_accepted(x) || can_take_back(x));
     if (has_accepted(x) || (is_final && !p->has_asked)) {
         x->body.prompt_bytes_max = PROMPT_RESEND_BYTES;
         x->body.is_needed = false;
@@ -445,7 +465,7 @@ prompt_on_response(struct exchange *x, const struct head *h)
         remember(x, x->worker->proxy->acceptances, key_of(x));
     }
     if (x->prompt->rejected_by == x->attempt.endpoint->hash) {
-        x->worker->proxy->acceptances[key_of(x) % PROMPT_REJECTIONS_MAX] = 0;
+        forget(x->worker->proxy->acceptances, key_of(x));
         record_rejection(x, key_of(x));
     }
     return x->prompt->has_asked;
