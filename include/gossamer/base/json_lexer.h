@@ -79,7 +79,8 @@ json_lexer_pass_string(struct json_lexer *l, const char *p, const char *end)
 {
     if (end - p >= GS_VECTOR_BYTES) {
         gs_vector v = gs_vector_load(p);
-        uint64_t stops = gs_vector_bits((v == '"') | (v == '\\') | (v < ' '));
+        uint64_t stops =
+            gs_vector_bits(GS_VECTOR_IS(v, '"') | GS_VECTOR_IS(v, '\\') | GS_VECTOR_BELOW(v, ' '));
 
         if (stops != 0 && p[__builtin_ctzll(stops)] == '"')
             return p + __builtin_ctzll(stops);

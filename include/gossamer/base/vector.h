@@ -2,7 +2,7 @@
  * SSE2 on x86-64 and NEON on arm64, which every such processor has.
  *
  *     gs_vector v = gs_vector_load(p);
- *     uint64_t quotes = gs_vector_bits(v == '"');       bit i is set if p[i] is a quote
+ *     uint64_t quotes = gs_vector_bits(GS_VECTOR_IS(v, '"'));    bit i is set if p[i] is a quote
  *
  * The bytes are signed, so those from 0x80 on are less than 0. */
 #pragma once
@@ -24,6 +24,19 @@
 
 typedef signed char gs_vector __attribute__((vector_size(GS_VECTOR_BYTES)));
 
+/* The result of a comparison, which &, | and ~ combine. With AVX-512 it is a mask already, and the
+ * operators of vectors would take three instructions instead of one. */
+#if GS_VECTOR_BYTES == 64
+typedef uint64_t gs_vector_test;
+#define GS_VECTOR_IS(v, byte) _mm512_cmpeq_epi8_mask((__m512i)(v), _mm512_set1_epi8((char)(byte)))
+#define GS_VECTOR_BELOW(v, byte)                                                                   \
+    _mm512_cmplt_epi8_mask((__m512i)(v), _mm512_set1_epi8((char)(byte)))
+#else
+typedef gs_vector gs_vector_test;
+#define GS_VECTOR_IS(v, byte) ((v) == (signed char)(byte))
+#define GS_VECTOR_BELOW(v, byte) ((v) < (signed char)(byte))
+#endif
+
 static inline __attribute__((always_inline)) gs_vector
 gs_vector_load(const char *p)
 {
@@ -33,12 +46,22 @@ gs_vector_load(const char *p)
     return v;
 }
 
+/* Adds modulo 256. */
+static inline __attribute__((always_inline)) gs_vector
+gs_vector_add(gs_vector v, int n)
+{
+    typedef unsigned char unsigned_vector __attribute__((vector_size(GS_VECTOR_BYTES)));
+
+    return (gs_vector)((unsigned_vector)v + (unsigned char)n);
+}
+
 /* Returns one bit for each byte of the result of a comparison, the lowest for the first. */
 static inline __attribute__((always_inline)) uint64_t
-gs_vector_bits(gs_vector v)
+gs_vector_bits(gs_vector_test v)
 {
 #if GS_VECTOR_BYTES == 64
-    return _mm512_movepi8_mask((__m512i)v);
+    __asm__("" : "+r"(v)); /* or gcc goes on in the mask registers, which are slower */
+    return v;
 #elif GS_VECTOR_BYTES == 32
     return (unsigned)_mm256_movemask_epi8((__m256i)v);
 #elif defined(__SSE2__)

@@ -31,7 +31,11 @@
         }                                                                                          \
         mask;                                                                                      \
     })
-#define BYTE(value) ((signed char)(value))
+#define IS(byte) GS_VECTOR_IS(v, byte)
+#define BELOW(byte) GS_VECTOR_BELOW(v, byte) /* in the order 0x80 ... 0xff, 0 ... 0x7f */
+/* This moves the range to the beginning of that order. */
+#define IS_IN(v, first, last)                                                                      \
+    GS_VECTOR_BELOW(gs_vector_add(v, 0x80 - (first)), 0x81 + (last) - (first))
 
 /* ---- masks; `len` is the number of bytes in the block, and blanks follow them ---- */
 
@@ -66,10 +70,30 @@ take_due(uint8_t *due, unsigned len)
 ALWAYS_INLINE uint64_t
 find_escaped(uint64_t backslashes, unsigned len, struct json_dues *d)
 {
-    uint64_t first = take_due(&d->escaped, len), runs = backslashes & ~first;
+    uint64_t first = d->escaped, runs = backslashes & ~first;
     uint64_t even_runs = runs & ~(runs + (runs & ~(runs << 1) & EVEN_BITS));
+    uint64_t others = ~backslashes << (BLOCK - len);
 
-    return first | behind(runs & ~(even_runs ^ EVEN_BITS), 1, len, &d->escaped);
+    /* The last run alone decides this, so the next block need not wait for the rest. */
+    d->escaped =
+        (__builtin_expect(others != 0, 1) ? (unsigned)__builtin_clzll(others) : first ^ len) & 1;
+    return first | (runs & ~(even_runs ^ EVEN_BITS)) << 1;
+}
+
+/* Returns the places up to which the mask has an odd number of bits. For quotes, those are the
+ * strings. */
+ALWAYS_INLINE uint64_t
+after_odd_count(uint64_t mask)
+{
+#if GS_VECTOR_BYTES > 16
+    return (uint64_t)_mm_cvtsi128_si64(
+        _mm_clmulepi64_si128(_mm_cvtsi64_si128((long long)mask), _mm_set1_epi8(-1), 0));
+#else
+#pragma GCC unroll 6
+    for (unsigned distance = 1; distance < BLOCK; distance *= 2)
+        mask ^= mask << distance;
+    return mask;
+#endif
 }
 
 /* ---- validation; these return the bytes that are wrong ---- */
@@ -78,16 +102,15 @@ find_escaped(uint64_t backslashes, unsigned len, struct json_dues *d)
 ALWAYS_INLINE uint64_t
 check_escapes(const char *block, unsigned len, uint64_t unusual, struct json_dues *d)
 {
-    uint64_t units = unusual & WHERE(block, v == 'u'), others = unusual & ~units;
+    uint64_t units = unusual & WHERE(block, IS('u')), others = unusual & ~units;
     uint64_t digits = take_due(&d->hex, len);
 
     digits |= behind(units, 1, len, &d->hex) | behind(units, 2, len, &d->hex);
     digits |= behind(units, 3, len, &d->hex) | behind(units, 4, len, &d->hex);
     if (others != 0)
-        others &= ~WHERE(block, (v == '/') | (v == 'b') | (v == 'f') | (v == 'r') | (v == 't'));
+        others &= ~WHERE(block, IS('/') | IS('b') | IS('f') | IS('r') | IS('t'));
     if (digits != 0)
-        digits &=
-            ~WHERE(block, ((v >= '0') & (v <= '9')) | (((v | 0x20) >= 'a') & ((v | 0x20) <= 'f')));
+        digits &= ~WHERE(block, IS_IN(v, '0', '9') | IS_IN(v | 0x20, 'a', 'f'));
     return others | digits;
 }
 
@@ -102,10 +125,9 @@ may_follow(uint8_t lead, char next)
 ALWAYS_INLINE uint64_t
 check_utf8(const char *block, unsigned len, uint64_t high, struct json_dues *d)
 {
-    uint64_t tails = WHERE(block, v < BYTE(0xc0)), leads = high & ~tails;
-    uint64_t long_leads = high & WHERE(block, v >= BYTE(0xe0));
-    uint64_t rare = high & WHERE(block, (v >= BYTE(0xf0)) | (v == BYTE(0xe0)) | (v == BYTE(0xed)) |
-                                            ((v | 1) == BYTE(0xc1)));
+    uint64_t tails = WHERE(block, BELOW(0xc0)), leads = high & ~tails;
+    uint64_t long_leads = high & ~WHERE(block, BELOW(0xe0));
+    uint64_t rare = leads & WHERE(block, ~IS_IN(v, 0xc2, 0xef) | IS(0xe0) | IS(0xed));
     uint64_t due = take_due(&d->tail, len), wrong = d->lead != 0 && !may_follow(d->lead, block[0]);
 
     due |= behind(leads, 1, len, &d->tail) | behind(long_leads, 2, len, &d->tail);
@@ -127,11 +149,11 @@ check_text(const char *block, unsigned len, uint64_t escaped, uint64_t odd, stru
 {
     uint64_t wrong = 0;
 
-    escaped &= ~WHERE(block, v == 'n');
+    escaped &= ~WHERE(block, IS('n'));
     if ((escaped | d->hex) != 0)
         wrong = check_escapes(block, len, escaped, d);
     if ((odd | d->tail) != 0) {
-        uint64_t high = WHERE(block, v < 0);
+        uint64_t high = WHERE(block, BELOW(0));
 
         wrong |= (odd & ~high) | check_utf8(block, len, high, d);
     }
@@ -152,16 +174,16 @@ end_text(struct json_lexer *l, uint64_t ends, unsigned len)
 ALWAYS_INLINE unsigned
 read_text(struct json_lexer *l, const char *block, unsigned len)
 {
-    uint64_t escaped = find_escaped(WHERE(block, v == '\\'), len, &l->dues);
+    uint64_t escaped = find_escaped(WHERE(block, IS('\\')), len, &l->dues);
 
-    return end_text(l, WHERE(block, v == '"') & ~escaped, len);
+    return end_text(l, WHERE(block, IS('"')) & ~escaped, len);
 }
 
 ALWAYS_INLINE unsigned
 read_checked_text(struct json_lexer *l, const char *block, unsigned len)
 {
-    uint64_t quotes = WHERE(block, v == '"'), backslashes = WHERE(block, v == '\\');
-    uint64_t odd = WHERE(block, v < ' '); /* control characters, and all from 0x80 on */
+    uint64_t quotes = WHERE(block, IS('"')), backslashes = WHERE(block, IS('\\'));
+    uint64_t odd = WHERE(block, BELOW(' ')); /* control characters, and all from 0x80 on */
     uint64_t escaped, ends, own;
 
     if ((quotes | backslashes | odd | l->dues.escaped | l->dues.hex | l->dues.tail) == 0)
@@ -187,19 +209,15 @@ stays_open(const struct json_lexer *l, uint64_t opening, uint64_t closing)
 ALWAYS_INLINE unsigned
 read_skipped(struct json_lexer *l, const char *block, unsigned len)
 {
-    uint64_t escaped = find_escaped(WHERE(block, v == '\\'), len, &l->dues);
-    uint64_t inside = WHERE(block, v == '"') & ~escaped, opening, closing;
+    uint64_t escaped = find_escaped(WHERE(block, IS('\\')), len, &l->dues);
+    uint64_t inside = WHERE(block, IS('"')) & ~escaped, opening, closing;
 
     if (inside == 0 && l->in_string)
         return len;
-        /* A byte is inside a string if an odd number of quotes comes before it. */
-#pragma GCC unroll 6
-    for (unsigned distance = 1; distance < BLOCK; distance *= 2)
-        inside ^= inside << distance;
-    inside ^= l->in_string ? UINT64_MAX : 0;
+    inside = after_odd_count(inside) ^ (l->in_string ? UINT64_MAX : 0);
     l->in_string = inside >> (BLOCK - 1);
-    opening = WHERE(block, (v | 0x20) == '{') & ~inside; /* that is also true of '[' */
-    closing = WHERE(block, (v | 0x20) == '}') & ~inside;
+    opening = WHERE(block, GS_VECTOR_IS(v | 0x20, '{')) & ~inside; /* that is also true of '[' */
+    closing = WHERE(block, GS_VECTOR_IS(v | 0x20, '}')) & ~inside;
     if (stays_open(l, opening, closing)) {
         l->skipped += (unsigned)(__builtin_popcountll(opening) - __builtin_popcountll(closing));
         return len;
@@ -258,7 +276,7 @@ pass_words(const char *p, const char *end)
 {
     uint64_t stops = 0;
 
-    while (end - p >= BLOCK && (stops = WHERE(p, (v > '9') | (v == '"'))) == 0)
+    while (end - p >= BLOCK && (stops = WHERE(p, ~BELOW('9' + 1) | IS('"'))) == 0)
         p += BLOCK;
     return stops != 0 ? p + __builtin_ctzll(stops) : p;
 }

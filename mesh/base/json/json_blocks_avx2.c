@@ -7,9 +7,9 @@
 #define JSON_BLOCKS json_blocks_avx2
 
 #ifdef __clang__
-#pragma clang attribute push(__attribute__((target("avx2,bmi,popcnt"))), apply_to = function)
+#pragma clang attribute push(__attribute__((target("avx2,bmi,pclmul,popcnt"))), apply_to = function)
 #else
-#pragma GCC target("avx2,bmi,popcnt")
+#pragma GCC target("avx2,bmi,pclmul,popcnt")
 #endif
 
 #include "mesh/base/json/json_blocks.c" /* NOLINT(bugprone-suspicious-include): see above */

@@ -7,9 +7,10 @@
 #define JSON_BLOCKS json_blocks_avx512
 
 #ifdef __clang__
-#pragma clang attribute push(__attribute__((target("avx512bw,bmi,popcnt"))), apply_to = function)
+#pragma clang attribute push(__attribute__((target("avx512bw,bmi,pclmul,popcnt"))),                \
+                             apply_to = function)
 #else
-#pragma GCC target("avx512bw,bmi,popcnt")
+#pragma GCC target("avx512bw,bmi,pclmul,popcnt")
 #endif
 
 #include "mesh/base/json/json_blocks.c" /* NOLINT(bugprone-suspicious-include): see above */

@@ -21,11 +21,14 @@ static const struct json_blocks *
 blocks_for(ptrdiff_t bytes GS_UNUSED)
 {
 #ifdef __x86_64__
+    if (bytes < AVX2_BYTES_MIN || !__builtin_cpu_supports("bmi") ||
+        !__builtin_cpu_supports("pclmul"))
+        return &json_blocks;
     /* Processors before VBMI2 lower their clock for AVX-512. */
     if (bytes >= AVX512_BYTES_MIN && __builtin_cpu_supports("avx512bw") &&
-        __builtin_cpu_supports("avx512vbmi2") && __builtin_cpu_supports("bmi"))
+        __builtin_cpu_supports("avx512vbmi2"))
         return &json_blocks_avx512;
-    if (bytes >= AVX2_BYTES_MIN && __builtin_cpu_supports("avx2") && __builtin_cpu_supports("bmi"))
+    if (__builtin_cpu_supports("avx2"))
         return &json_blocks_avx2;
 #endif
     return &json_blocks;
