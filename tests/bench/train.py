@@ -15,11 +15,13 @@ import sys
 import threading
 import time
 
+import bodies
 import harness
+import provider
 from harness import Node, manifest, service
 
 NEAR, FAR = "127.0.1.1", "127.0.1.2"
-WEB, AGENTS = "127.0.0.1:9000", "127.0.0.1:9001"
+WEB, AGENTS = "127.0.0.1:9002", "127.0.0.1:9001"
 TOKENS = 120
 TEXT = 'The parcel of order 7 is "in transit".\nWhere is it now, and when does it reach Malmö? '
 SDK_HEADERS = {
@@ -162,6 +164,23 @@ def call_agents(node):
         post("agents", path, 1200, {"jsonrpc": "2.0", "id": 1, "method": method, "params": params})
 
 
+def call_with_large_bodies(node: Node) -> None:
+    """Prompts, embeddings and results of tools, on a node with prices, a budget and a provider that needs TLS."""
+    rows = {"rows": bodies.ROWS["rows"][:2000]}
+    calls = [
+        *(bodies.prompt(size) for size in (20_000, 200_000, 600_000)),
+        *(bodies.prompt(300_000, bodies.CHINESE, escaped=escaped) for escaped in (False, True)),
+        bodies.prompt(20_000, images=1),
+        bodies.embeddings(lambda: bodies.floats()[:256]),
+        bodies.tool(TEXT * 4000),
+        bodies.tool(compact(rows), structuredContent=rows),
+    ]
+    with contextlib.closing(http.client.HTTPConnection(node.address, timeout=30)) as connection:
+        for call in calls:
+            for _ in range(10_000_000 // call.size):
+                call.send(connection)
+
+
 def policies():
     def deny(name, rule):
         return {
@@ -202,7 +221,7 @@ def policies():
 
 def main():
     harness.start(__doc__)
-    harness.Process("backend", [harness.tool("backend.c"), "9000"]).run()
+    harness.Process("backend", [harness.tool("backend.c"), "9002"]).run()
     http.server.ThreadingHTTPServer.request_queue_size = 128
     threading.Thread(
         target=http.server.ThreadingHTTPServer(("127.0.0.1", 9001), Agents).serve_forever, daemon=True
@@ -216,6 +235,9 @@ def main():
         for node in nodes:
             call_services(node, count)
             call_agents(node)
+    provider.serve()
+    nodes.append(provider.start_node("127.0.1.3"))
+    call_with_large_bodies(nodes[-1])
     for node in nodes:  # a process writes its counters when it exits normally
         node.process.terminate()
         if node.process.wait(120) != 0:
