@@ -33,7 +33,7 @@
 static struct gs_loop *loop;
 static struct gs_timer tick;
 static struct stream *stream; /* NULL: closed */
-static int peer;
+static int peer, own;         /* `own` is the descriptor of the stream */
 static size_t room;
 static uint64_t dropped_before[DROPPED_CAUSES];
 static char bytes[LOOP_SCRATCH_BYTES];
@@ -92,7 +92,8 @@ connect_peer(void)
     assert_int_equal(listen(listener, 1), 0);
     assert_int_equal(getsockname(listener, (struct sockaddr *)&at, &(socklen_t){ sizeof(at) }), 0);
     assert_int_equal(connect(peer, (struct sockaddr *)&at, sizeof(at)), 0);
-    stream = stream_tcp_accept(loop, accept4(listener, NULL, NULL, SOCK_NONBLOCK), &ops, NULL);
+    own = accept4(listener, NULL, NULL, SOCK_NONBLOCK);
+    stream = stream_tcp_accept(loop, own, &ops, NULL);
     return close(listener);
 }
 
@@ -197,10 +198,47 @@ input_that_nobody_reads_is_limited_and_counted(void **state)
     RUN_UNTIL(kernel_bytes() >= SOCKET_RECEIVE_BYTES / 4);
     for (int i = 0; i < 2 * SOCKET_MEASURE_MS / LOOP_TICK_MS; i++)
         run_one_turn();
-    assert_in_range(kernel_bytes(), 1, 3 * SOCKET_RECEIVE_BYTES);
+    assert_in_range(kernel_bytes(), 1, SOCKET_BULK_BYTES + 2 * SOCKET_RECEIVE_BYTES);
     room = sizeof(bytes);
     stream_resume(stream);
     RUN_UNTIL(kernel_bytes() == 0);
+}
+
+/* Lets the stream read so many bytes, and returns what its receive buffer was granted. */
+static size_t
+granted_after(size_t total)
+{
+    room = sizeof(bytes);
+    stream_resume(stream);
+    for (size_t sent = 0; sent < total; sent += SOCKET_STEP_BYTES / 2) {
+        assert_int_equal(send(peer, bytes, SOCKET_STEP_BYTES / 2, 0), SOCKET_STEP_BYTES / 2);
+        do {
+            (void)gs_loop_turn(loop, false);
+        } while (recv(own, bytes, 1, MSG_PEEK) > 0);
+    }
+    return loop->blocks.socket_granted_bytes;
+}
+
+static void
+only_a_reader_that_keeps_up_gets_a_bulk_buffer(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        assert_in_range(granted_after(SOCKET_BULK_AFTER_BYTES / 2), 1, SOCKET_BULK_BYTES / 2);
+        room = 0;
+        assert_int_equal(send(peer, bytes, 1, 0), 1);
+        for (uint64_t end_ms = loop->now_ms + 2 * SOCKET_MEASURE_MS; loop->now_ms < end_ms;)
+            run_one_turn();
+    }
+    assert_true(granted_after(8 * SOCKET_BULK_AFTER_BYTES) > SOCKET_BULK_BYTES / 2);
+}
+
+static void
+bulk_buffers_leave_room_for_the_others(void **state)
+{
+    (void)state;
+    loop->blocks.promised_max = SOCKET_BULK_BYTES;
+    assert_in_range(granted_after(8 * SOCKET_BULK_AFTER_BYTES), 1, SOCKET_BULK_BYTES / 2);
 }
 
 static struct stream_remains *
@@ -511,6 +549,8 @@ main(void)
         TEST(tight_memory_is_measured_at_once),
         TEST(output_that_nobody_reads_is_limited_and_counted),
         TEST(input_that_nobody_reads_is_limited_and_counted),
+        TEST(only_a_reader_that_keeps_up_gets_a_bulk_buffer),
+        TEST(bulk_buffers_leave_room_for_the_others),
         TEST(a_closed_socket_counts_until_its_output_is_read),
         TEST(a_closed_socket_can_be_reset),
         TEST(a_burst_gets_small_buffers),

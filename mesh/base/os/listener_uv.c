@@ -66,7 +66,9 @@ gs_listen_tcp(const struct gs_addr *addr, bool share, struct gs_why *why)
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
     if (addr->family == 6) /* [::] accepts IPv4 too, whatever net.ipv6.bindv6only is */
         setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &(int){ 0 }, sizeof(int));
-    if (!gs_addr_is_loopback(addr))
+    if (gs_addr_is_loopback(addr))
+        socket_memory_on_loopback(fd);
+    else
         keep_alive(fd);
     if (share)
         gs_listen_share(fd);

@@ -9,6 +9,7 @@
 #include <linux/sockios.h>
 #include <linux/tcp.h>
 #include <netinet/in.h>
+#include <string.h>
 #include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -118,6 +119,20 @@ may_grant(const struct gs_loop *l)
     return l->blocks.socket_granted_bytes < l->blocks.promised_max;
 }
 
+static bool
+may_grant_bulk(const struct gs_loop *l)
+{
+    return l->blocks.socket_granted_bytes + SOCKET_BULK_BYTES <= l->blocks.promised_max / 2;
+}
+
+static enum socket_growth
+growth_of(const struct socket_memory *m)
+{
+    if (m->received >= SOCKET_BULK_AFTER_BYTES)
+        return SOCKET_BULK;
+    return m->received >= SOCKET_STEP_BYTES ? SOCKET_GROWN : SOCKET_NEW;
+}
+
 void
 socket_memory_on_listen(const struct gs_loop *l, int fd)
 {
@@ -133,6 +148,12 @@ socket_memory_on_connect(struct gs_loop *l, struct socket_memory *m)
         start_small(l, m->fd);
 }
 
+void
+socket_memory_on_loopback(int fd)
+{
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, "reno", strlen("reno")); /* always allowed */
+}
+
 /* We never shrink a receive buffer, because the kernel would then drop packets that fit the window
  * it has announced. */
 static void
@@ -140,8 +161,10 @@ limit_input(struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
 {
     uint32_t wanted = m->limits == BUFFERS_USUAL ? SOCKET_RECEIVE_BYTES : SOCKET_RECEIVE_BYTES / 2;
 
-    if (!m->has_grown)
+    if (m->growth == SOCKET_NEW)
         wanted = 0;
+    else if (m->growth == SOCKET_BULK && m->limits == BUFFERS_USUAL && may_grant_bulk(l))
+        wanted = SOCKET_BULK_BYTES;
     else if (!may_grant(l))
         wanted = 2 * SOCKET_START_BYTES_MIN;
     wanted = GS_MAX(wanted, receive_bytes);
@@ -158,15 +181,14 @@ static void
 set_limits(struct gs_loop *l, struct socket_memory *m, uint32_t receive_bytes)
 {
     bool tight = l->blocks.pressure != GS_PRESSURE_NONE;
-    bool has_grown = m->received >= SOCKET_STEP_BYTES;
     enum socket_limits limits = limits_of(l);
     uint32_t unsent = limits == BUFFERS_USUAL ? SOCKET_UNSENT_BYTES : STREAM_TIGHT_BYTES;
     uint32_t rtt_us;
 
-    if (m->limits == limits && m->has_grown == has_grown)
+    if (m->limits == limits && m->growth == growth_of(m))
         return;
     m->limits = limits;
-    m->has_grown = has_grown;
+    m->growth = growth_of(m);
     rtt_us = round_trip_us(m->fd);
     if (!tight && rtt_us < INT32_MAX / UNSENT_BYTES_PER_US && rtt_us * UNSENT_BYTES_PER_US > unsent)
         unsent = rtt_us * UNSENT_BYTES_PER_US;
@@ -273,7 +295,8 @@ charge(struct gs_loop *l, struct socket_memory *m, size_t bytes)
     gs_block_pool_charge(&l->blocks, &m->charged, bytes);
 }
 
-static void
+/* Returns true if input waits in the socket. */
+static bool
 measure(struct gs_loop *l, struct socket_memory *m)
 {
     uint32_t info[SK_MEMINFO_VARS] = { 0 };
@@ -283,6 +306,7 @@ measure(struct gs_loop *l, struct socket_memory *m)
     charge(l, m, (size_t)info[SK_MEMINFO_RMEM_ALLOC] + info[SK_MEMINFO_WMEM_QUEUED]);
     if (!m->is_closed)
         set_limits(l, m, info[SK_MEMINFO_RCVBUF]);
+    return info[SK_MEMINFO_RMEM_ALLOC] > 0;
 }
 
 static void
@@ -295,7 +319,8 @@ on_timer(struct gs_timer *t)
 
         if (m->is_closed)
             send_output(GS_CONTAINER(m, struct closed_socket, memory));
-        measure(l, m);
+        if (measure(l, m) && m->growth == SOCKET_GROWN)
+            m->received = SOCKET_STEP_BYTES; /* its reader does not keep up */
         if (m->is_closed)
             (void)check_closed(GS_CONTAINER(m, struct closed_socket, memory));
         else if (m->charged == 0)
@@ -318,7 +343,7 @@ socket_memory_watch(struct gs_loop *l, struct socket_memory *m)
     if (!l->blocks.on_change)
         return;
     if (m->unmeasured >= (l->blocks.pressure == GS_PRESSURE_NONE ? SOCKET_STEP_BYTES : 0))
-        measure(l, m);
+        (void)measure(l, m);
     if (gs_list_linked(&m->link))
         return;
     gs_list_push_back(&l->sockets, &m->link);
@@ -399,7 +424,7 @@ keep_closed(struct gs_loop *l, int fd, struct gs_blocks output)
     socket_memory_init(&c->memory, fd);
     c->memory.is_closed = true;
     socket_memory_watch(l, &c->memory);
-    measure(l, &c->memory);
+    (void)measure(l, &c->memory);
     if (check_closed(c))
         limit_closed(l, fd);
 }

@@ -8,7 +8,7 @@
  *
  * The kernel fills a receive buffer even while the process does not run, so the sizes of these
  * buffers are limited too. A client's socket starts small, and grows only once it has been read for
- * a while. What the sockets of a loop have beyond their start is *granted*, and has a limit.
+ * a while, and again if its reader keeps up. What the sockets of a loop have beyond their start is *granted*, and has a limit.
  *
  * On a loop without a memory limit, nothing is measured or limited. */
 #pragma once
@@ -18,6 +18,7 @@
 #include <gossamer/limits/requests.h>
 
 enum socket_limits { BUFFERS_DEFAULT, BUFFERS_TIGHT, BUFFERS_FRUGAL, BUFFERS_USUAL };
+enum socket_growth { SOCKET_NEW, SOCKET_GROWN, SOCKET_BULK };
 
 struct socket_memory {
     struct gs_list link; /* in loop.sockets, while the socket's kernel buffers may hold data */
@@ -25,10 +26,10 @@ struct socket_memory {
     uint32_t charged;
     uint32_t unmeasured; /* bytes that were read or written since the kernel was asked */
     uint32_t granted;
-    uint32_t received; /* counts only up to SOCKET_STEP_BYTES */
+    uint32_t received; /* counts only up to SOCKET_BULK_AFTER_BYTES */
     enum socket_limits limits : 8;
-    bool has_grown;      /* `limits` were set after it had received that much */
-    bool is_always_read; /* its input is always read at once, so SO_RCVBUF is not set */
+    enum socket_growth growth : 8; /* when `limits` were set */
+    bool is_always_read;           /* its input is always read at once, so SO_RCVBUF is not set */
     bool is_closed;
 };
 
@@ -36,6 +37,9 @@ void socket_memory_init(struct socket_memory *m, int fd);
 /* Call these before a connect, and with a listening socket, whose connections inherit its sizes. */
 void socket_memory_on_connect(struct gs_loop *l, struct socket_memory *m);
 void socket_memory_on_listen(const struct gs_loop *l, int fd);
+/* Call it before a connect to loopback, or a listen there. The system's congestion control may be
+ * BBR, which would hold output back, and send it from timers. */
+void socket_memory_on_loopback(int fd);
 /* Starts measuring the socket's buffers. Call it when input is left waiting in the kernel, or after
  * more than OVERLOAD_SMALL_BYTES have been read or written. */
 void socket_memory_watch(struct gs_loop *l, struct socket_memory *m);
@@ -51,7 +55,7 @@ socket_memory_moved(struct gs_loop *l, struct socket_memory *m, size_t bytes)
 static inline void
 socket_memory_received(struct gs_loop *l, struct socket_memory *m, size_t bytes)
 {
-    m->received += m->received < SOCKET_STEP_BYTES ? (uint32_t)bytes : 0;
+    m->received += m->received < SOCKET_BULK_AFTER_BYTES ? (uint32_t)bytes : 0;
     socket_memory_moved(l, m, bytes);
 }
 

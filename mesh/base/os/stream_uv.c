@@ -798,6 +798,8 @@ connect_socket(struct gs_loop *loop, int fd, const struct gs_addr *to,
         return lacks_path(errno) ? refused_stream(loop, ops, sink) : NULL;
     t = tcp_new(loop, fd, ops, sink);
     socket_memory_on_connect(loop, &t->memory);
+    if (gs_addr_is_loopback(to))
+        socket_memory_on_loopback(fd);
     t->connecting = !gs_blocked(to) &&
                     (connect(t->poll.fd, (struct sockaddr *)&sa, len) == 0 || errno == EINPROGRESS);
     if (t->connecting)
