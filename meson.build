@@ -118,7 +118,10 @@ yaml_dep = dependency('yaml-0.1', version: '>=0.2', static: portable)
 cares_dep = dependency('libcares', version: '>=1.18', static: portable)
 protobuf_dep = dependency('libprotobuf-c', version: '>=1.3', static: portable)
 jansson_dep = dependency('jansson', version: '>=2.13', static: portable)
-sqlite_dep = dependency('sqlite3', version: '>=3.34', static: portable)
+sqlite_dep = dependency('sqlite3', version: '>=3.34')
+if portable # pkg-config would add zlib, which only SQLite's shell uses
+    sqlite_dep = [cc.find_library('sqlite3', static: true, dirs: sqlite_dep.get_variable('libdir')), libm_dep]
+endif
 cjose_dep = dependency('cjose', version: '>=0.6.2', static: portable)
 
 left_out = [] # the parts whose optional dependency is missing, for the summary
