@@ -160,12 +160,13 @@ gs_buf_printf(struct gs_buf *b, const char *fmt, ...)
 gs_err
 gs_buf_vprintf(struct gs_buf *b, const char *fmt, va_list ap)
 {
+    char text[256] GS_UNINITIALIZED, *at; /* most texts fit, and so are formatted only once */
+    size_t size = b->is_secret ? 0 : sizeof(text);
     va_list again;
-    char *at;
     int n;
 
     va_copy(again, ap);
-    n = vsnprintf(NULL, 0, fmt, again);
+    n = vsnprintf(text, size, fmt, again);
     va_end(again);
     /* Fails only for an invalid format or multibyte characters, which are not used. */
     GS_ASSERT(n >= 0);
@@ -173,7 +174,10 @@ gs_buf_vprintf(struct gs_buf *b, const char *fmt, va_list ap)
     if (!at)
         return GS_E_LIMIT;
     GS_UNPOISON(at, (size_t)n + 1);
-    (void)vsnprintf(at, (size_t)n + 1, fmt, ap);
+    if ((size_t)n < size)
+        memcpy(at, text, (size_t)n + 1);
+    else
+        (void)vsnprintf(at, (size_t)n + 1, fmt, ap);
     b->len += (size_t)n;
     return GS_E_OK;
 }
