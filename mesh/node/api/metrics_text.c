@@ -1,11 +1,12 @@
 /* metrics_text.c - writes the lines of the Prometheus text format, and streams the families that
- * have series for each service. Those can be large, so they are written in parts. Between two
+ * have series for each service. Those can be large, so they are written in parts. After a few
  * parts, the control thread does other work, and the stream waits if the client is slow. */
 #include "mesh/node/api/metrics.h"
 
 #include <inttypes.h>
 
 #include <gossamer/base/alloc.h>
+#include <gossamer/base/clock.h>
 #include <gossamer/proxy.h>
 
 #include "mesh/node/api/server.h"
@@ -16,6 +17,7 @@
  * PART_NUMBERS ids (each a service, subset and direction). */
 #define PART_BYTES (64u << 10)
 #define PART_NUMBERS 2048
+#define TURN_MS 5 /* after parts for so long, the control thread does other work */
 
 void
 metrics_family(struct gs_buf *o, const char *name, const char *type, const char *help)
@@ -137,9 +139,8 @@ scrape_free(struct admin_stream *stream)
 /* Writes the next part of the response. Only indexes are kept between two parts, and no pointers,
  * so services may come and go meanwhile. */
 static void
-write_part(struct gs_timer *t)
+write_part(struct scrape *s)
 {
-    struct scrape *s = GS_CONTAINER(t, struct scrape, timer);
     const struct stat_names *names = s->node->stat_names;
 
     for (size_t i = 0; i < PART_NUMBERS && s->out.len < PART_BYTES && s->family < s->view->count;
@@ -163,8 +164,19 @@ write_part(struct gs_timer *t)
     }
     if (s->out.len > 0)
         admin_stream_write(&s->stream, gs_buf_slice(&s->out));
-    gs_buf_fini(&s->out);
-    gs_buf_init(&s->out, METRICS_BYTES_ANY);
+    gs_buf_clear(&s->out);
+}
+
+static void
+on_turn(struct gs_timer *t)
+{
+    struct scrape *s = GS_CONTAINER(t, struct scrape, timer);
+    uint64_t until_ns = gs_clock_ns() + TURN_MS * UINT64_C(1000000);
+
+    do {
+        write_part(s);
+    } while (s->family < s->view->count && admin_stream_room(&s->stream) &&
+             gs_clock_ns() < until_ns);
     if (s->family == s->view->count) {
         admin_stream_end(&s->stream);
         scrape_free(&s->stream);
@@ -200,10 +212,11 @@ metrics_stream(struct node *n, struct admin_call *c, struct gs_buf *first,
                           .row = { .node = n, .out = &s->out },
                           .out = *first,
                           .family = n->proxy ? 0 : view->count };
+    s->out.max = METRICS_BYTES_ANY;
     gs_buf_init(&s->row.labels, METRICS_BYTES_ANY);
-    gs_timer_init(&s->timer, write_part);
+    gs_timer_init(&s->timer, on_turn);
     if (admin_stream_begin(c, "text/plain; version=0.0.4; charset=utf-8", &s->stream))
-        write_part(&s->timer);
+        on_turn(&s->timer);
     else
         scrape_free(&s->stream);
 }
