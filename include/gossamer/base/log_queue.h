@@ -28,6 +28,8 @@ struct gs_log_file {
 void gs_log_queue_start(void);
 /* Write or queue one line of the program log. */
 void gs_log_queue_line(struct gs_slice line);
+/* If the program log is a regular file, waits briefly until its lines are written. */
+void gs_log_queue_settle(void);
 /* Queue whole lines of the access log. False: the queue is full, and they were dropped. */
 bool gs_log_queue_append(const struct gs_log_file *f, struct gs_slice lines);
 /* The failed writes to this destination since the last call. */

@@ -200,4 +200,6 @@ gs_log_write(struct gs_log_site *site, enum gs_log_level level, const char *even
                gs_slice(fields, n < LOG_FIELDS_SURE ? (size_t)n : LOG_FIELDS_SURE), suppressed);
     GS_ASSERT(!line.failed);
     gs_log_queue_line(gs_buf_slice(&line));
+    if (__atomic_load_n(&site->count, __ATOMIC_RELAXED) <= LOG_SITE_LINES_MAX)
+        gs_log_queue_settle(); /* a flood of lines would switch threads twice for each */
 }

@@ -163,9 +163,17 @@ gs_log_queue_line(struct gs_slice line)
     pthread_mutex_lock(&q->lock);
     if (!put(q, NULL, line, LOG_QUEUE_BYTES))
         q->lost_lines++;
-    else if (program_log == QUEUED_TO_FILE)
-        wait_for_file(q);
     pthread_mutex_unlock(&q->lock);
+}
+
+void
+gs_log_queue_settle(void)
+{
+    if (program_log != QUEUED_TO_FILE)
+        return;
+    pthread_mutex_lock(&to_stderr.lock);
+    wait_for_file(&to_stderr);
+    pthread_mutex_unlock(&to_stderr.lock);
 }
 
 bool
