@@ -72,6 +72,28 @@ referenced_objects_are_not_deleted(void **state)
 }
 
 static void
+a_rule_that_leaves_a_host_takes_its_subsets_along(void **state)
+{
+    static const char *const rules[] = {
+        DR_HEAD("web") "  host: web\n  subsets:\n" SUBSET("v1") SUBSET("v2"),
+        DR_HEAD("web") "  host: '*.default.svc.cluster.local'\n  subsets:\n" SUBSET("v1")
+            SUBSET("v2"),
+    };
+    struct world *w = *state;
+
+    set_web(w);
+    set_service(w, "default", "other", 80, (const char *const[]){ "v1" }, 1);
+    put_text(w, WEB_VS("90", "10"), once);
+    for (size_t i = 0; i < GS_COUNT(rules); i++) {
+        put_text(w, rules[i], (struct deed){ .generation = i + 1 });
+        (void)model_flush(w->model, 1000);
+#define GO "w 0:0 GS0116 requests for it get 503 from now on\n"
+        assert_int_equal(check(w, DR_HEAD("web") "  host: other\n", NULL, 0, true, GO GO), GS_E_OK);
+#undef GO
+    }
+}
+
+static void
 unknown_hosts_are_reported_with_suggestions(void **state)
 {
     static const char *const one[] = { "v1" };
@@ -248,6 +270,7 @@ main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, world_setup, world_teardown)
     const struct CMUnitTest tests[] = {
         TEST(referenced_objects_are_not_deleted),
+        TEST(a_rule_that_leaves_a_host_takes_its_subsets_along),
         TEST(unknown_hosts_are_reported_with_suggestions),
         TEST(subsets_are_checked_against_the_result_of_the_change),
         TEST(a_service_is_not_routed_to_an_empty_subset),

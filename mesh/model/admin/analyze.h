@@ -19,8 +19,9 @@ struct analyze_object {
     /* In the set after a change: 1 plus the index of the object's version in the set before it, or
      * 0 if it has none there. */
     size_t former;
-    uint64_t steps; /* roughly the work for comparing another object with this one */
-    bool report;    /* report findings about it */
+    uint64_t steps;   /* roughly the work for comparing another object with this one */
+    bool report;      /* report findings about it */
+    bool is_affected; /* in the set after a change: the change may alter its effect */
 };
 
 /* Limits the work of checking one change. Many checks compare each part of one object with all

@@ -128,13 +128,36 @@ report_needed(const struct model_change *c, const struct analyze_set *after,
                         : "change both in one apply, or use --force: requests for it then get 503");
 }
 
-/* If not, the change has no effect on the VirtualServices that it leaves alone, and the checks need
- * not read thousands of them. */
-static bool
-may_change_subsets(const struct model_change *c)
+static void
+add_rule_host(struct gs_map *hosts, const struct analyze_object *a)
 {
-    return c->delete_count > 0 ||
-           GS_ANY(i, c->object_count, c->objects[i]->kind == POLICY_DESTINATION_RULE);
+    if (a->o->kind == POLICY_DESTINATION_RULE)
+        (void)gs_map_put(hosts, a->hosts[0].ptr[0] == '*' ? GS_SLICE("*") : a->hosts[0], hosts);
+}
+
+/* Marks the objects of the change, and the routes whose subsets it may alter. The checks need not
+ * read thousands of others. */
+static void
+mark_affected(const struct model_change *c, const struct change_index *x,
+              const struct analyze_set *before, struct analyze_set *after)
+{
+    GS_MAP_LOCAL(hosts, 0);
+    bool affects_all;
+
+    GS_VEC_EACH(const struct analyze_object, a, before) {
+        if (a->o->kind == POLICY_DESTINATION_RULE &&
+            change_index_find(x, (struct model_key){ a->o->kind, a->o->ns, a->o->name }))
+            add_rule_host(&hosts, a);
+    }
+    GS_VEC_EACH(const struct analyze_object, a, after) {
+        if (a->report)
+            add_rule_host(&hosts, a);
+    }
+    affects_all = c->delete_count > 0 || gs_map_find(&hosts, GS_SLICE("*"));
+    GS_VEC_EACH(struct analyze_object, a, after)
+        a->is_affected =
+            a->report || affects_all ||
+            (hosts.count > 0 && GS_ANY(i, a->host_count, gs_map_find(&hosts, a->hosts[i])));
 }
 
 /* Reports subsets that an unchanged VirtualService needs and that the transaction removes. */
@@ -146,7 +169,7 @@ check_needed(const struct model_change *c, const struct analyze_set *before,
         size_t at;
 
         gs_pulse_beat();
-        if (a->report || a->o->kind != POLICY_VIRTUAL_SERVICE)
+        if (a->report || !a->is_affected || a->o->kind != POLICY_VIRTUAL_SERVICE)
             continue;
         if (!analyze_begin_object(after, a))
             return;
@@ -393,12 +416,11 @@ check_empty(const struct model_change *c, const struct analyze_set *before,
             const struct analyze_set *after, struct gs_problems *problems)
 {
     bool has_subsets = GS_ANY(i, c->object_count, c->objects[i]->kind == POLICY_DESTINATION_RULE);
-    bool affects_all = may_change_subsets(c);
 
     GS_VEC_EACH(const struct analyze_object, a, after) {
         const struct vs_destination *failing;
 
-        if (!a->report && !affects_all)
+        if (!a->is_affected)
             continue;
         if (!analyze_begin_object(after, a))
             return;
@@ -544,8 +566,8 @@ check_change(const struct model *m, const struct model_change *c,
     after.is_forced = c->force;
     before.work = after.work = &work;
     fill_sets(m, c, &index, &before, &after);
-    if (may_change_subsets(c))
-        check_needed(c, &before, &after, problems);
+    mark_affected(c, &index, &before, &after);
+    check_needed(c, &before, &after, problems);
     check_hosts(c, &before, &after, problems);
     check_empty(c, &before, &after, problems);
     check_deleted_routes(&index, &before, &after, problems);
