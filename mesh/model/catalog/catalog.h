@@ -566,6 +566,11 @@ object_subject(const struct object *o)
                           : (struct gs_subject){ GS_SLICE_NONE };
 }
 
+struct objects_of_kind {
+    struct object **items;
+    size_t count;
+};
+
 struct object_host { /* an active object and one of its hosts */
     struct gs_slice host;
     const struct object *o;
@@ -609,6 +614,8 @@ struct objects {
     size_t decoded_bytes;
     const struct catalog *catalog;
     uint64_t catalog_hash; /* capacity_catalog_hash(), when it was last read */
+    uint64_t unindexed;    /* a bit for each kind that has changed since objects_index() */
+    bool has_other_keys;   /* objects were added or freed since `security` was collected */
     bool changed;          /* records arrived since the last objects_activate() */
     bool must_match;       /* overrides may fit other rules now, although no object has arrived */
     bool activity;         /* the set of active objects changed since the last flush */
@@ -645,6 +652,8 @@ struct model_record object_version_record(const struct object *o, const struct o
  * may be the same. If that changes the active version, the caller must call objects_index(). */
 void objects_replace_version(struct objects *s, struct object *o, struct object_version *former,
                              struct object_version *next);
+/* Returns the objects of a kind. Their keys begin with it, so they follow each other. */
+struct objects_of_kind objects_of_kind(const struct objects *s, enum policy_kind kind);
 /* Call it after a change of s->security. */
 void objects_index_security(struct objects *s);
 bool object_is_unreadable(const struct object *o); /* its newest version, or its saved one */
@@ -839,7 +848,8 @@ struct model {
     struct hosts hosts;
     struct external external;
     uint64_t seq;
-    uint64_t now_ms; /* of the current flush */
+    uint64_t services_seq; /* `seq` of the last snapshot that has changed a service */
+    uint64_t now_ms;       /* of the current flush */
     /* The trackers of the endpoints whose requests and connections the next flush must end.
      * model_close_instance() adds them. */
     GS_VEC(uint32_t) closing;

@@ -4,6 +4,9 @@
 
 #include "mesh/model/records/host.h"
 
+#define KIND(id, number, ...) static_assert((number) < 64, "objects.unindexed has a bit for it");
+#include <gossamer/kinds.def>
+
 int
 object_precedence(const struct policy_object *a, uint64_t a_born, const struct policy_object *b,
                   uint64_t b_born)
@@ -38,13 +41,23 @@ index_add(struct object_index *i, struct gs_slice host, const struct object *o)
     *GS_VEC_PUSH(i) = (struct object_host){ host, o };
 }
 
+static bool
+is_unindexed(const struct objects *s, enum policy_kind kind)
+{
+    return s->unindexed >> kind & 1;
+}
+
 /* Rebuilds the index of one kind. An object gets an entry for each of its hosts. */
 static void
 index_kind(const struct objects *s, enum policy_kind kind, struct object_index *index)
 {
+    const struct objects_of_kind all = objects_of_kind(s, kind);
+
+    if (!is_unindexed(s, kind))
+        return;
     index->count = 0;
-    GS_VEC_EACH_POINTER(const struct object, o, s) {
-        for (size_t h = 0; o->kind == kind && o->active && h < o->active->host_count; h++)
+    GS_VEC_EACH_POINTER(const struct object, o, &all) {
+        for (size_t h = 0; o->active && h < o->active->host_count; h++)
             index_add(index, o->active->hosts[h], o);
     }
     GS_VEC_SORT(index, compare_hosts);
@@ -63,6 +76,35 @@ index_virtual_service(struct objects *s, const struct object *o)
     }
 }
 
+static void
+index_virtual_services(struct objects *s)
+{
+    const struct objects_of_kind all = objects_of_kind(s, POLICY_VIRTUAL_SERVICE);
+
+    s->virtual_services.count = s->connection_routes.count = 0;
+    GS_VEC_EACH_POINTER(const struct object, o, &all) {
+        GS_WORK_ON(object_subject(o));
+        if (o->active)
+            index_virtual_service(s, o);
+    }
+    GS_VEC_SORT(&s->virtual_services, compare_hosts);
+    GS_VEC_SORT(&s->connection_routes, compare_hosts);
+}
+
+static void
+index_maintenances(struct objects *s)
+{
+    const struct objects_of_kind all = objects_of_kind(s, POLICY_MAINTENANCE);
+
+    s->maintenances.count = 0;
+    GS_VEC_EACH_POINTER(const struct object, o, &all) {
+        GS_WORK_ON(object_subject(o));
+        if (o->active)
+            maint_add(&s->maintenances, o->active->object, &o->active->version);
+    }
+    maint_sort(&s->maintenances);
+}
+
 void
 objects_index(struct objects *s)
 {
@@ -71,17 +113,10 @@ objects_index(struct objects *s)
     index_kind(s, POLICY_RATE_LIMIT, &s->rate_limits);
     index_kind(s, POLICY_ROLLOUT, &s->rollouts);
     index_kind(s, POLICY_DESTINATION_RULE, &s->destination_rules);
-    s->virtual_services.count = s->connection_routes.count = s->maintenances.count = 0;
-    GS_VEC_EACH_POINTER(const struct object, o, s) {
-        GS_WORK_ON(object_subject(o));
-        if (o->active && o->kind == POLICY_MAINTENANCE)
-            maint_add(&s->maintenances, o->active->object, &o->active->version);
-        if (o->active && o->kind == POLICY_VIRTUAL_SERVICE)
-            index_virtual_service(s, o);
-    }
-    GS_VEC_SORT(&s->virtual_services, compare_hosts);
-    GS_VEC_SORT(&s->connection_routes, compare_hosts);
-    maint_sort(&s->maintenances);
+    if (is_unindexed(s, POLICY_VIRTUAL_SERVICE))
+        index_virtual_services(s);
+    index_maintenances(s);
+    s->unindexed = 0;
 }
 
 struct object_range

@@ -56,6 +56,7 @@ touch(struct objects *s, const struct object *o)
             memset(&s->touched, true, sizeof(s->touched));
         s->touched.has[names_shard(o->active->hosts[i])] = true;
     }
+    s->unindexed |= UINT64_C(1) << o->kind;
     if (o->kind == POLICY_SERVICE_ENTRY)
         s->touched_entries = true;
     if (o->kind == POLICY_MAINTENANCE || policy_kind_is_security(o->kind))
@@ -84,6 +85,18 @@ objects_find(const struct objects *s, struct gs_slice key)
     return at < s->count && gs_slice_eq(s->items[at]->key, key) ? s->items[at] : NULL;
 }
 
+struct objects_of_kind
+objects_of_kind(const struct objects *s, enum policy_kind kind)
+{
+    char text[POLICY_KEY_TEXT];
+    size_t len = (size_t)snprintf(text, sizeof(text), "%s/", policy_kind_name(kind));
+    size_t first = objects_lower_bound(s, gs_slice(text, len));
+
+    text[len - 1]++; /* the first text that is above all those keys */
+    return (struct objects_of_kind){ s->count > 0 ? s->items + first : NULL,
+                                     objects_lower_bound(s, gs_slice(text, len)) - first };
+}
+
 struct object *
 objects_named(const struct objects *s, enum policy_kind kind, struct gs_slice ns,
               struct gs_slice name)
@@ -98,12 +111,12 @@ static gs_err
 object_get(struct model *m, struct gs_slice key, struct object **out, struct gs_why *why)
 {
     struct objects *s = &m->objects;
-    struct object *o = objects_find(s, key);
     size_t at = objects_lower_bound(s, key);
+    struct object *o;
     gs_err e;
 
-    if (o) {
-        *out = o;
+    if (at < s->count && gs_slice_eq(s->items[at]->key, key)) {
+        *out = s->items[at];
         return GS_E_OK;
     }
     o = gs_zalloc(sizeof(*o) + key.len + 1);
@@ -117,6 +130,7 @@ object_get(struct model *m, struct gs_slice key, struct object **out, struct gs_
         return e;
     }
     *GS_VEC_INSERT(s, at) = *out = o;
+    s->has_other_keys = true;
     return GS_E_OK;
 }
 
@@ -512,8 +526,9 @@ forget_transactions(struct objects *s)
 static void
 set_pending(struct object *o, const char *why)
 {
-    if (o->state != MODEL_PENDING || strcmp(o->why, why) != 0)
-        LOG_INFO("policy.pending", "object=%.*s why=\"%s\"", GS_SLICE_FMT(o->key), why);
+    if (o->state == MODEL_PENDING && strcmp(o->why, why) == 0)
+        return;
+    LOG_INFO("policy.pending", "object=%.*s why=\"%s\"", GS_SLICE_FMT(o->key), why);
     o->state = MODEL_PENDING;
     (void)snprintf(o->why, sizeof(o->why), "%s", why);
 }
@@ -573,16 +588,13 @@ must_wait(const struct objects *s, const struct object *o, struct gs_why *why)
 static uint32_t
 activate_kind(struct objects *s, enum policy_kind kind, uint64_t now_ms)
 {
-    struct gs_slice prefix = gs_slice_str(policy_kind_name(kind));
+    const struct objects_of_kind all = objects_of_kind(s, kind);
     uint32_t changed = 0;
 
-    /* A key begins with its kind, so the objects of one kind follow each other. */
-    for (size_t i = objects_lower_bound(s, prefix);
-         i < s->count && gs_slice_starts(s->items[i]->key, prefix); i++) {
-        struct object *o = s->items[i];
+    GS_VEC_EACH_POINTER(struct object, o, &all) {
         struct gs_why why;
 
-        if (o->kind != kind || !o->latest)
+        if (!o->latest)
             continue;
         GS_WORK_ON({ o->key, NULL, o->latest->content });
         if (!is_current(o) && must_wait(s, o, &why)) {
@@ -702,6 +714,7 @@ prune_deleted(struct objects *s)
     }
     GS_ASSERT(kept <= s->count);
     s->count = kept;
+    s->has_other_keys = true;
 }
 
 bool
@@ -731,6 +744,9 @@ objects_index_security(struct objects *s)
 static void
 collect_security(struct objects *s)
 {
+    if (!s->has_other_keys && !s->touched_instances)
+        return;
+    s->has_other_keys = false;
     s->security.count = 0;
     GS_VEC_EACH_POINTER(struct object, o, s) {
         if (policy_kind_is_security(o->kind) || object_is_quarantined(o))

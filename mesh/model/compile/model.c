@@ -177,7 +177,7 @@ struct model_flush_result
 model_flush(struct model *m, uint64_t now_ms)
 {
     struct model_flush_result f = { .activated = 0 };
-    bool lacked_entry = m->lacks_entry;
+    bool lacked_entry = m->lacks_entry, has_other_services;
     struct price_table *prices = NULL;
     struct unlisted *unlisted;
 
@@ -197,6 +197,7 @@ model_flush(struct model *m, uint64_t now_ms)
         return f;
     gather_touched(m);
     f.rebuilt = rebuild(m, now_ms);
+    has_other_services = f.rebuilt > 0 || m->catalog.changed;
     if (m->objects.activity || m->catalog.changed)
         f.rebuilt += hosts_update(m);
     unlisted = unlisted_build(m);
@@ -208,6 +209,8 @@ model_flush(struct model *m, uint64_t now_ms)
     if (f.rebuilt > 0 || m->catalog.changed || m->hosts.changed || unlisted || prices ||
         m->lacks_entry != lacked_entry)
         f.seq = m->seq = publish(m, unlisted, prices);
+    if (has_other_services)
+        m->services_seq = m->seq;
     m->objects.activity = m->catalog.changed = m->catalog.dirty = m->hosts.changed = false;
     m->objects.touched_instances = m->objects.touched_entries = false;
     m->objects.touched = m->catalog.touched = (struct names_shards){ 0 };

@@ -239,8 +239,8 @@ rulesets_services(const struct model *m, const struct policy_object *o)
     struct selection_keys keys = { 0 };
     struct selection found;
 
-    if (all->seq != m->seq) {
-        all->seq = m->seq;
+    if (all->seq != m->services_seq) {
+        all->seq = m->services_seq;
         all->index.count = 0;
         SNAPSHOT_EACH_SERVICE(s, root) {
             gs_pulse_beat();
