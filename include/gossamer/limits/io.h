@@ -67,11 +67,12 @@
 /* The receive buffer of a socket whose peer is near (see SOCKET_NEAR_US). It holds as much as one
  * read takes. */
 #define SOCKET_RECEIVE_BYTES (256 * 1024)
-/* That buffer grows to this size once the socket was read at full speed for SOCKET_BULK_AFTER_BYTES.
- * A sender can then write a large body at once. All such buffers get at most 1/8 of the memory
- * limit. */
+/* The receive buffer of a near peer's socket that was read at full speed for
+ * SOCKET_BULK_AFTER_BYTES. Its sender can write a large body at once. Together, such buffers get at
+ * most 1/8 of the memory limit, and each at most twice net.core.rmem_max. */
 #define SOCKET_BULK_BYTES (2u << 20)
-/* This is more than the buffers behind a socket take if nobody reads them. */
+/* What a socket must have read before it gets SOCKET_BULK_BYTES. The buffers behind it take less if
+ * nobody reads them. */
 #define SOCKET_BULK_AFTER_BYTES (768 * 1024)
 /* A client's socket starts with a receive buffer of this part of the memory limit, so that a burst
  * fits even if the node reads nothing. */

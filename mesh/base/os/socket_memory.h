@@ -8,7 +8,8 @@
  *
  * The kernel fills a receive buffer even while the process does not run, so the sizes of these
  * buffers are limited too. A client's socket starts small, and grows only once it has been read for
- * a while, and again if its reader keeps up. What the sockets of a loop have beyond their start is *granted*, and has a limit.
+ * a while, and again if its reader keeps up. What the sockets of a loop have beyond their start is
+ * *granted*, and has a limit.
  *
  * On a loop without a memory limit, nothing is measured or limited. */
 #pragma once
