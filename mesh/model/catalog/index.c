@@ -2,10 +2,30 @@
  * objects of one host are in order of precedence. */
 #include "mesh/model/catalog/catalog.h"
 
+#include <stdio.h>
+
 #include "mesh/model/records/host.h"
 
 #define KIND(id, number, ...) static_assert((number) < 64, "objects.unindexed has a bit for it");
 #include <gossamer/kinds.def>
+
+size_t
+objects_lower_bound(const struct objects *s, struct gs_slice key)
+{
+    return GS_VEC_LOWER_BOUND(s, o, gs_slice_cmp((*o)->key, key) < 0);
+}
+
+struct objects_of_kind
+objects_of_kind(const struct objects *s, enum policy_kind kind)
+{
+    char text[POLICY_KEY_TEXT];
+    size_t len = (size_t)snprintf(text, sizeof(text), "%s/", policy_kind_name(kind));
+    size_t first = objects_lower_bound(s, gs_slice(text, len));
+
+    text[len - 1]++; /* the first text that is above all those keys */
+    return (struct objects_of_kind){ s->count > 0 ? s->items + first : NULL,
+                                     objects_lower_bound(s, gs_slice(text, len)) - first };
+}
 
 int
 object_precedence(const struct policy_object *a, uint64_t a_born, const struct policy_object *b,

@@ -71,30 +71,12 @@ object_free(struct object *o)
     gs_free(o);
 }
 
-size_t
-objects_lower_bound(const struct objects *s, struct gs_slice key)
-{
-    return GS_VEC_LOWER_BOUND(s, o, gs_slice_cmp((*o)->key, key) < 0);
-}
-
 struct object *
 objects_find(const struct objects *s, struct gs_slice key)
 {
     size_t at = objects_lower_bound(s, key);
 
     return at < s->count && gs_slice_eq(s->items[at]->key, key) ? s->items[at] : NULL;
-}
-
-struct objects_of_kind
-objects_of_kind(const struct objects *s, enum policy_kind kind)
-{
-    char text[POLICY_KEY_TEXT];
-    size_t len = (size_t)snprintf(text, sizeof(text), "%s/", policy_kind_name(kind));
-    size_t first = objects_lower_bound(s, gs_slice(text, len));
-
-    text[len - 1]++; /* the first text that is above all those keys */
-    return (struct objects_of_kind){ s->count > 0 ? s->items + first : NULL,
-                                     objects_lower_bound(s, gs_slice(text, len)) - first };
 }
 
 struct object *
