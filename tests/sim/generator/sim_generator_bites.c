@@ -230,7 +230,8 @@ features_for_quoted_keys(void)
            grammar_feature(GS_SLICE("chat"));
 }
 
-/* A kill loses tokens only if its holder has just served a model call. */
+/* The bill covers only the model calls of a service that has been shared all along, and a kill
+ * loses tokens only if its holder has just served one. Few seeds have that among all features. */
 static uint64_t
 features_for_kills(void)
 {
@@ -238,33 +239,65 @@ features_for_kills(void)
            grammar_feature(GS_SLICE("kills")) | grammar_feature(GS_SLICE("chat"));
 }
 
+static uint64_t
+features_left_out(const struct bite *b)
+{
+    uint64_t kills = grammar_feature(GS_SLICE("kills"));
+
+    if (b->mutation == BILLS_NEVER || b->mutation == BILLS_TWICE)
+        return ~features_for_kills() | kills;
+    if (b->oracle == ORACLE_BILL)
+        return ~features_for_kills();
+    if (b->mutation == SHOWS_KEYS)
+        return ~features_for_quoted_keys();
+    return grammar_feature(GS_SLICE("large_bodies")) | kills;
+}
+
+static bool
+shows(const struct outcome *o, const struct bite *b)
+{
+    return strstr(o->failures[b->oracle], b->says) != NULL;
+}
+
 static bool
 fails(const struct bite *b, uint64_t seed)
 {
-    uint64_t without = grammar_feature(GS_SLICE("large_bodies"));
+    bite = b;
+    generator_run(&(struct options){ seed, features_left_out(b) }, &outcome);
+    bite = &sound;
+    return shows(&outcome, b);
+}
 
-    if (b->oracle == ORACLE_BILL) /* it judges only a service that has been shared all along */
-        without |= grammar_feature(GS_SLICE("kind_changes"));
-    if (b->mutation != SAVES_LATE && b->mutation != LOADS_TWICE)
-        without |= grammar_feature(GS_SLICE("kills"));
-    if (b->mutation == SHOWS_KEYS)
-        without = ~features_for_quoted_keys();
-    if (b->mutation == HIDES_GAPS)
-        without = ~features_for_kills();
-    generator_run(&(struct options){ seed, without }, &outcome);
-    return strstr(outcome.failures[b->oracle], b->says) != NULL;
+/* Most mutations are found with the same few seeds, so each run without one is made once. */
+static const struct outcome *
+sound_outcome(uint64_t seed, uint64_t without)
+{
+    static struct {
+        struct options options;
+        struct outcome outcome;
+    } known[GS_COUNT(bites)];
+    static size_t count;
+
+    for (size_t i = 0; i < count; i++) {
+        if (known[i].options.seed == seed && known[i].options.without == without)
+            return &known[i].outcome;
+    }
+    known[count].options = (struct options){ seed, without };
+    generator_run(&known[count].options, &known[count].outcome);
+    return &known[count++].outcome;
 }
 
 static void
 bites_and_only_then(void **state)
 {
+    const struct bite *b = *state;
     uint64_t seed = 1;
 
-    for (bite = *state; seed <= SEEDS && !fails(bite, seed);)
+    while (seed <= SEEDS && !fails(b, seed))
         seed++;
-    bite = &sound;
+    print_message("found with seed %u\n", (unsigned)seed);
     assert_true(seed <= SEEDS);
-    assert_false(fails(*state, seed));
+    assert_false(shows(sound_outcome(seed, features_left_out(b)), b));
 }
 
 static void
