@@ -55,4 +55,4 @@ jobs:
           name: logs of ${{ matrix.stages }}
           path: |
             build-ci/*.log
-            build-asan/crashes/
+            build-fuzz/crashes/

@@ -506,7 +506,7 @@ def test_the_jobs_on_github_cover_all_stages_of_ci():
     _, after_a_merge = re.findall(r"'(\[.*?\])'", (ROOT / ".github/workflows/ci.yml").read_text(), re.S)
     weekly = set(re.findall(r"run: \.ci/run (\w+)", (ROOT / ".github/workflows/distributions.yml").read_text()))
     merged = set(" ".join(json.loads(after_a_merge)).split())
-    assert merged | weekly == {"test", *stages} - {"asan_build", "tsan_build"}
+    assert merged | weekly == {"test", *stages} - {"asan_build", "fuzz_build", "tsan_build"}
     assert not merged & weekly, "other distributions must not decide a merge"
 
 
