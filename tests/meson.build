@@ -16,18 +16,20 @@ clock_shift = shared_module('clock_shift', 'clock/shift.c',
 # Preloaded by the tests of the sandbox.
 escape = shared_module('escape', 'escape/escape.c', override_options: ['b_sanitize=none', 'b_lundef=true'])
 
-# Files of tests/net in groups that run beside each other.
+# Files of tests/net in groups that run beside each other. They all start at once, and none should take
+# longer than net_pods. With another group, raise the number of tests in cmd_test() of ./run.
 net_groups = {
-    'net_verbs': ['admin', 'authorization', 'commands', 'documentation', 'external', 'guests', 'holders',
+    'net_verbs': ['admin', 'authorization', 'commands', 'external', 'guests', 'holders',
                   'identity', 'keys', 'providers', 'output', 'routing', 'tcp', 'servers', 'dashboard', 'viewers'],
     'net_nodes': ['between_nodes', 'failures', 'http', 'lifecycle', 'logging', 'instances',
                   'agents', 'usage', 'cost', 'rates', 'targets', 'inference'],
     'net_members': ['members', 'monitoring', 'observing', 'takeover', 'tracing', 'tokens',
-                    'wire_attacks', 'messages', 'protocol', 'reference'],
+                    'wire_attacks', 'messages', 'protocol', 'reference', 'quarantine', 'sites'],
+    'net_guides': ['documentation', 'git', 'rollouts'],
     'net_capture': ['budgets', 'capture', 'invites', 'networks'],
     'net_apis': ['apis', 'backup', 'install', 'journal', 'mistakes', 'overview', 'reservations', 'vendors'],
     'net_pods': ['pods'],
-    'net_kubernetes': ['kubernetes', 'git', 'quarantine', 'rollouts', 'sandbox', 'sites', 'wiping'],
+    'net_kubernetes': ['kubernetes', 'sandbox', 'wiping'],
 }
 
 if is_variable('gossamer')

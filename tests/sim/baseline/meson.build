@@ -23,7 +23,7 @@ test('sim_baseline', sim_baseline,
 test('sim_baseline_finds', sim_baseline,
     args: ['--finds', '--seeds', '3'],
     suite: ['sim', 'finds'],
-    priority: 1, # it takes over a minute, so it must not start last
+    priority: 3, # it takes over a minute, so it starts first
     timeout: 600)
 
 test('sim_baseline_search_bites',

@@ -127,7 +127,7 @@ if cmocka_dep.found()
         timeout: 600)
     # In one process, it would run alone for minutes after all other tests have ended.
     sim_node = executable('sim_node', 'sim_node.c', dependencies: [node_dep, cases_dep])
-    foreach part : ['1', '2', '3']
-        test('sim_node_' + part, sim_node, args: [part, '3'], suite: 'sim', priority: 1, timeout: 900)
+    foreach part : ['1', '2', '3', '4', '5', '6']
+        test('sim_node_' + part, sim_node, args: [part, '6'], suite: 'sim', priority: 1, timeout: 900)
     endforeach
 endif
