@@ -1,6 +1,7 @@
 # Suites: unit (cmocka), sim, net (pytest against the real binary), fuzz (corpus replay), lint.
 # Parts of them: threads (unit tests that start some), oracles (tests of the simulators and of lint
-# themselves, which `./run test` runs only if it is asked to, and CI always).
+# themselves, which `./run test` runs only if it is asked to, and CI always), seeds (further seeds
+# of a simulator, which `./run test` runs only with GOSSAMER_THOROUGH).
 # A test that cannot run here exits 77, which is a skip. tests/summary.py counts the cases inside.
 python = find_program(get_option('python'), 'python3')
 

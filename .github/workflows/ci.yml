@@ -26,8 +26,8 @@ jobs:
         stages: >-
           ${{ fromJSON(github.event_name == 'pull_request'
           && '["test lint", "asan", "fuzz"]'
-          || '["test oracles", "asan", "asan_finds", "fuzz", "tsan", "kubernetes lint",
-          "sim analyzer", "promtool h2spec browser soak", "packages", "debian12", "debian13"]') }}
+          || '["test oracles", "asan", "asan_long", "fuzz", "tsan", "kubernetes lint",
+          "sim sim_long analyzer", "promtool h2spec browser soak", "packages", "debian12", "debian13"]') }}
     runs-on: ubuntu-latest
     timeout-minutes: 95 # .ci/run stops by itself after 90 minutes
     container:

@@ -35,7 +35,7 @@ executable('sim', 'sim.c', dependencies: [simulator_dep, path_dep, node_dep])
 
 sim_tests = {
     'bites': [[]],
-    'chaos': [['1', '8']], # first seed, how many; CI runs more of them
+    'chaos': [['1', '2'], ['3', '6']], # first seed, how many; CI runs more of them
     'replay': [[]],
     'scenarios': [[]],
 }
@@ -70,10 +70,11 @@ foreach name, runs : sim_tests
     program = executable('sim_' + name, 'sim_@0@.c'.format(name),
         dependencies: [simulator_dep, cmocka_dep],
         link_args: name == 'bites' ? wraps : [])
+    suites = name in ['bites', 'replay'] ? ['sim', 'oracles'] : ['sim']
     foreach arguments : runs
         test('_'.join(['sim', name] + arguments), program,
             args: arguments,
-            suite: name in ['bites', 'replay'] ? ['sim', 'oracles'] : 'sim',
+            suite: arguments == runs[0] ? suites : suites + 'seeds',
             priority: 1, # long tests start first, so that no processor is idle at the end
             timeout: 600)
     endforeach

@@ -4,7 +4,7 @@
 
 #include "tests/sim/cases.h"
 
-#define SEEDS 3 /* with GOSSAMER_THOROUGH=1, as in CI */
+#define SEEDS 3 /* with GOSSAMER_THOROUGH, as in CI */
 
 static const struct {
     const char *name;

@@ -32,7 +32,9 @@ month_releases_lib = static_library('month_releases', 'month_files.c', 'month_re
 month_releases = executable('sim_month_releases', 'sim_month_releases.c',
     link_with: month_releases_lib,
     dependencies: node_dep)
-test('sim_month_releases', month_releases, args: ['--seeds', '4'], suite: 'sim', timeout: 600)
+test('sim_month_releases', month_releases, suite: 'sim', timeout: 600)
+test('sim_month_releases_seeds', month_releases, args: ['--seed', '2', '--seeds', '3'],
+    suite: ['sim', 'seeds'], timeout: 600)
 # In this month, a new selector starts a run just before the deciding node has all counts.
 test('sim_month_selector', month_releases, args: ['--seed', '79'], suite: 'sim', timeout: 600)
 
@@ -51,12 +53,11 @@ if cmocka_dep.found()
         timeout: 600)
 endif
 
-# CI also runs these seeds with sanitizers, and the following ones without.
-test('sim_generator',
-    executable('sim_generator', 'sim_generator.c', dependencies: generator_dep),
-    args: ['--seeds', '6'],
-    suite: 'sim',
-    timeout: 600)
+# CI also runs these seeds with sanitizers, the later three only in full, and further ones without.
+sim_generator = executable('sim_generator', 'sim_generator.c', dependencies: generator_dep)
+test('sim_generator', sim_generator, args: ['--seeds', '3'], suite: 'sim', timeout: 600)
+test('sim_generator_seeds', sim_generator, args: ['--seed', '4', '--seeds', '3'],
+    suite: ['sim', 'seeds'], timeout: 600)
 
 test('sim_generator_fields',
     executable('sim_generator_fields', 'sim_generator_fields.c',
@@ -95,13 +96,12 @@ endif
 month_security_lib = static_library('month_security',
     files('month_security.c', 'month_security_world.c'),
     dependencies: node_dep)
-test('sim_month_security',
-    executable('sim_month_security', 'sim_month_security.c',
-        link_with: month_security_lib,
-        dependencies: node_dep),
-    args: ['--seeds', '5'],
-    suite: 'sim',
-    timeout: 600)
+month_security = executable('sim_month_security', 'sim_month_security.c',
+    link_with: month_security_lib,
+    dependencies: node_dep)
+test('sim_month_security', month_security, suite: 'sim', timeout: 600)
+test('sim_month_security_seeds', month_security, args: ['--seed', '2', '--seeds', '4'],
+    suite: ['sim', 'seeds'], timeout: 600)
 
 if cmocka_dep.found()
     test('sim_month_security_bites',

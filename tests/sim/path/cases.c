@@ -1,5 +1,6 @@
-/* cases.c - runs scenarios as cmocka tests. With GOSSAMER_THOROUGH=1, as in CI, each runs with all
- * its seeds, and short ones run twice and must have the same hash. */
+/* cases.c - runs scenarios as cmocka tests. With GOSSAMER_THOROUGH=1, each runs with all its
+ * seeds, and short ones and chaos run twice and must have the same hash. With the value `seeds`,
+ * only chaos runs twice. */
 #include "tests/sim/path/cases.h"
 
 #include <inttypes.h>
@@ -20,6 +21,18 @@ static struct CMUnitTest tests[CASES_MAX];
 static char names[CASES_MAX][PATH_NAME_MAX];
 static size_t test_count;
 
+static bool
+runs_twice(const struct path_run *r, const struct path_result *first)
+{
+    const char *thorough = getenv("GOSSAMER_THOROUGH");
+
+    if (!thorough || r->seed > 1)
+        return false;
+    if (strstr(r->scenario->name, "chaos"))
+        return true; /* it uses most of what the long ones use */
+    return first->lines <= SHORT_LINES && strcmp(thorough, "seeds") != 0;
+}
+
 static void
 run_case(void **state)
 {
@@ -32,10 +45,8 @@ run_case(void **state)
         print_error("%s\nagain: ./run sim --scenario %s --seed %" PRIu64 " --trace\n", first.why,
                     path_name(r, name), r->seed);
     assert_false(first.failed);
-    if (!getenv("GOSSAMER_THOROUGH"))
+    if (!runs_twice(r, &first))
         return;
-    if (r->seed > 1 || (first.lines > SHORT_LINES && !strstr(r->scenario->name, "chaos")))
-        return; /* chaos uses most of what the long ones use */
     again = path_run(r, NULL);
     assert_int_equal(first.hash, again.hash);
     assert_int_equal(first.lines, again.lines);
