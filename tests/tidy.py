@@ -8,6 +8,7 @@ A finding reads `file:line: rule: what to do`. Groups, layers and library homes 
 To move a border, edit the table and give the reason in the commit.
 """
 
+import bisect
 import fnmatch
 import glob
 import os
@@ -250,7 +251,7 @@ def blanked(text, kinds):
     def blank(m):
         if m.lastgroup not in kinds:
             return m.group()
-        return re.sub(r"[^\n]", " ", m.group())
+        return "\n".join(" " * len(line) for line in m.group().split("\n"))
 
     return LEXEMES.sub(blank, text)
 
@@ -501,7 +502,7 @@ def check_agents(tree):
             if is_private(tree.resolve(f.path, include) or ""):
                 yield Finding(f.path, line, "agents", "include proxy/agents/agents.h instead")
         own = {fn.name for fn in functions(f.code)}  # a static function may have the same name
-        for line, name in calls(f.code, private - own) if private - own else ():
+        for line, name in calls(f.code, private - own):
             yield Finding(f.path, line, "agents", "reach %s() through a hook of agents.h" % name)
 
 
@@ -529,7 +530,8 @@ def check_homes(f):
 
 def calls(code, words):
     """Calls of these functions; members of the same name (x->free(x)) are not counted."""
-    for m in re.finditer(r"(?<![\w.])(?<!->)(%s)\s*\(" % "|".join(words), code):
+    words = [word for word in words if word in code]  # far quicker than the pattern
+    for m in re.finditer(r"(?<![\w.])(?<!->)(%s)\s*\(" % "|".join(words), code) if words else ():
         yield line_of(code, m.start()), m.group(1)
 
 
@@ -590,7 +592,7 @@ def check_sizes(f, notes):
             f.path, f.code_lines[-1], "file-size", "%d lines of code: split the file by duty" % len(f.code_lines)
         )
     for fn in functions(f.code):
-        lines = sum(fn.first <= number <= fn.last for number in f.code_lines)
+        lines = bisect.bisect_right(f.code_lines, fn.last) - bisect.bisect_left(f.code_lines, fn.first)
         if fn.shape:
             yield Finding(f.path, fn.first, "function-shape", "%s(): %s" % (fn.name, fn.shape))
         if lines >= FUNCTION_MAX:
