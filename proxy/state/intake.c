@@ -45,7 +45,7 @@ may_admit(struct worker *w, const struct intake_ticket *t)
         return true;
     for (uint32_t i = 0; i < w->opts->workers; i++)
         admitted += w->proxy->workers[i]->intake.admitted_bytes;
-    if (used > limit / 8 * 3 && admitted > 0 && admitted + t->bytes > limit / 8)
+    if (used > limit / 4 && admitted > 0 && admitted + t->bytes > limit / 8)
         return false;
     return !needier_worker(w);
 }

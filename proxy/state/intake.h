@@ -7,7 +7,7 @@
  * It leaves when that memory is free again, or if it is too slow to use it. The first upload in
  * turn is admitted if one of these holds, where the fractions are those of the memory limit:
  *
- *     the use stays below 3/8                 the rest is for other traffic, and for the sockets
+ *     the use stays below 1/4                 the rest is for other traffic, and for the sockets
  *                                             of the uploads that have yet to come
  *     it stays below 1/2, and the caller has  so one caller's burst does not hold up another
  *     no admitted upload

@@ -7,7 +7,7 @@
  *
  *       above 1/8   frugal: buffers get smaller, so that the first requests of a burst leave
  *                   memory for the later ones
- *       above 3/8   large uploads wait for their turn (intake.h)
+ *       above 1/4   large uploads wait for their turn (intake.h)
  *       above 1/2   tight: small reads and windows; no requests are mirrored, and peers that are
  *                   not members of the mesh may open no new streams
  *       above 3/4   connections and streams that have stalled are closed, until the use is down to

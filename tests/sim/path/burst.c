@@ -70,6 +70,11 @@ streamed_bodies_wait(struct mesh *m)
 
     for (size_t i = 0; i < GS_COUNT(calls); i++)
         calls[i] = ask_start(m, &(struct ask){ "POST", .body = 300000, .how = "slow_read:50" });
+    /* The rest is for the sockets of uploads that come later, however many those are. */
+    for (int ms = 0; ms < 100; ms++) {
+        mesh_run(m, MS);
+        expect(m, worker_of(m, 0)->intake.admitted_bytes <= overload_limit(worker_of(m, 0)) / 4);
+    }
     expect_all_succeed(m, calls, GS_COUNT(calls));
 }
 
