@@ -230,13 +230,13 @@ proxy_sources = files(
     'upstream/knock.c',
     'upstream/latency.c',
     'upstream/mesh_out.c',
-    'upstream/outlier.c',
+    'balance/outlier.c',
     'upstream/pace.c',
     'upstream/pick.c',
     'upstream/pool.c',
     'upstream/reach.c',
-    'upstream/retry.c',
-    'upstream/silence.c',
+    'balance/retry.c',
+    'balance/silence.c',
     'upstream/upstream.c',
 )
 

@@ -569,7 +569,7 @@ struct route_rule {
     /* The time limit from the request head to the end of the response, over all attempts; 0:
      * none. */
     uint64_t timeout_ms;
-    const struct retry_policy *retries;  /* NULL: the default (proxy/upstream/retry.h) */
+    const struct retry_policy *retries;  /* NULL: the default (proxy/balance/retry.h) */
     const struct route_actions *actions; /* NULL: none */
     const struct route_rollout *rollout; /* NULL: none */
 };

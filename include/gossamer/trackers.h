@@ -24,7 +24,7 @@ struct tracker {                 /* one cache line; any worker accesses it, with
     _Atomic uint32_t active;     /* requests in flight to this endpoint, from all workers */
     _Atomic uint32_t pending;    /* requests that wait for a connection to it */
     _Atomic uint32_t pooled;     /* idle connections in pools */
-    /* Consecutive failures, by kind (proxy/upstream/outlier.c); 0: the last request succeeded. */
+    /* Consecutive failures, by kind (proxy/balance/outlier.c); 0: the last request succeeded. */
     _Atomic uint64_t faults;
     _Atomic uint64_t ejection; /* 0: not ejected; otherwise see ejection_word() */
     _Atomic uint64_t readmitted_ms;

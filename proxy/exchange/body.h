@@ -3,7 +3,7 @@
 
 #include <gossamer/base/buf.h>
 
-#include "proxy/upstream/retry.h"
+#include "proxy/balance/retry.h"
 
 struct exchange;
 struct replay;

@@ -19,8 +19,8 @@
 #include "proxy/state/intake.h"
 #include "proxy/state/overload.h"
 #include "proxy/state/shared.h"
-#include "proxy/upstream/outlier.h"
-#include "proxy/upstream/retry.h"
+#include "proxy/balance/outlier.h"
+#include "proxy/balance/retry.h"
 #include "proxy/upstream/usage.h"
 
 struct access_log;

@@ -13,7 +13,7 @@
 #include "proxy/state/invited.h"
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
-#include "proxy/upstream/silence.h"
+#include "proxy/balance/silence.h"
 #include "proxy/upstream/pace.h"
 
 /* The finished trace spans of all workers, which wait to be exported. See

@@ -4,7 +4,7 @@
 
 #include <math.h>
 
-#include "proxy/upstream/outlier.h"
+#include "proxy/balance/outlier.h"
 #include "proxy/upstream/pace.h"
 
 #define SAMPLES 8       /* a share covers about this many calls */

@@ -1,7 +1,7 @@
 /* test_http_route.c - HTTPRoutes and GRPCRoutes, from the manifest to the messages. */
 #include "tests/unit/messages.h"
 
-#include "proxy/upstream/retry.h"
+#include "proxy/balance/retry.h"
 
 #define PARENT(more) "parentRefs: [{ kind: Service, name: web, namespace: default" more " }], "
 #define NAMED(name, rules) HTTP_ROUTE(name, PARENT("") "rules: [" rules "]")

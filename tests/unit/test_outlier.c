@@ -11,7 +11,7 @@
 #include <gossamer/base/rng.h>
 #include <gossamer/limits/requests.h>
 
-#include "proxy/upstream/outlier.h"
+#include "proxy/balance/outlier.h"
 
 #define ENDPOINTS_MAX 16
 #define START_MS UINT64_C(5000000)

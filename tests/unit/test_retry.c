@@ -9,7 +9,7 @@
 #include <gossamer/limits/requests.h>
 
 #include "proxy/upstream/cooling.h"
-#include "proxy/upstream/retry.h"
+#include "proxy/balance/retry.h"
 
 #define FLOOR_MS (1000 / RETRY_BUDGET_FLOOR_PER_S)
 #define LONG_MS UINT64_C(1000000) /* longer than the budget is saved */

@@ -4,7 +4,7 @@
 
 #include <gossamer/head.h>
 
-#include "proxy/upstream/retry.h"
+#include "proxy/balance/retry.h"
 
 static const struct route_rule *
 build_rule(struct world *w, const char *fields)

@@ -1,6 +1,6 @@
 /* silence.c - detects endpoints that send no content. The table is a set-associative cache without
  * a lock. An evicted record, or two updates at once, cost at most a few more silent calls. */
-#include "proxy/upstream/silence.h"
+#include "proxy/balance/silence.h"
 
 #include <stddef.h>
 

@@ -1,5 +1,5 @@
 /* retry.c - whether a request is sent again, and the retry budget of a service. */
-#include "proxy/upstream/retry.h"
+#include "proxy/balance/retry.h"
 
 #include <gossamer/limits/requests.h>
 

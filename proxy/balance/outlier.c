@@ -7,7 +7,7 @@
  *   - The last usable endpoint of a subset is never ejected, whatever the configured limit on
  *     ejections, because its requests would have no better place to go.
  *   - Nor is an endpoint ejected if the others fail about as often. */
-#include "proxy/upstream/outlier.h"
+#include "proxy/balance/outlier.h"
 
 #include <gossamer/limits/requests.h>
 
