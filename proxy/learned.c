@@ -16,38 +16,31 @@
 #include <gossamer/limits/services.h>
 
 #include "proxy/agents/calls/call.h"
+#include "proxy/balance/record.h"
 #include "proxy/route/rate.h"
-#include "proxy/upstream/balance.h"
+#include "proxy/state/local.h"
 #include "proxy/upstream/dial_cache.h"
-#include "proxy/upstream/judgement.h"
 
 enum kind {
     RATE_SECRET = 1, /* for this kind and the next three, the key is an index into a table */
     RATE_BUCKET = 2,
     COOLING = 3,
     STICKY = 4,
-    FAULTS = 5, /* for this kind and the next three, the key is tracker_evidence.id */
+    FAULTS = 5, /* for this kind and the next two, the key is tracker_evidence.id */
     OUTSIDE = 6,
     BALANCE = 7,
-    RATES = 8, /* An endpoint's error rates, in units of 1 / RATE_UNITS. */
     NAMES_SEED = 9,
     NAME_ADDRESS = 10, /* the key is shared_name.hash; the values are the family and the address */
     HANDLE = 11, /* Which instance has a task or conversation of an agent; see put_handle(). */
     /* What was learned about a service's protocols. The first value is a word of proxy.traits. */
     TRAITS = 12,
-    /* An endpoint's shares of failed and late calls, and the milliseconds of a calm call. The key
-     * and the units are those of RATES. */
-    JUDGEMENT = 13,
-    /* The rest of what judgement.h has recorded about an endpoint, with the same key. */
-    COLLAPSE = 14,
-    STRAIN = 15,
-    PACE = 16,          /* see pace_item() */
-    KIND_PACE = 17,     /* the same for one kind of call; the key is that of pace.h */
+    /* 8 and 13 to 15 had other meanings. */
+    LATENCY = 16,       /* see latency_item(); the key is tracker_evidence.id */
+    KIND_LATENCY = 17,  /* the same for one kind of call; the key is that of latency.h */
     LONG_ANSWER = 18,   /* an item of proxy.long_answers and of last_answers_ms, by its index */
     BUDGET_SOURCE = 19, /* see spending_succeed() */
+    RECORD = 20,        /* a struct packed_record; the key is tracker_evidence.id */
 };
-
-#define RATE_UNITS 1e6
 
 struct item {
     uint64_t kind, key, values[3];
@@ -60,36 +53,67 @@ put(struct gs_buf *out, struct item i)
         (void)gs_buf_put(out, &i, sizeof(i));
 }
 
-struct packed_pace {
+struct packed_latency {
     uint64_t at_ms;
-    float calm_ms, mean_ms, variance, weight;
+    float baseline_ms, mean_ms, variance, weight;
 };
 
-/* A new process would otherwise learn the pace from its first answers. During an overload, it would
- * then take the queue for normal. */
+/* A new process would otherwise learn the baseline from its first answers. During an overload, it
+ * would then take the queue for normal. */
 static struct item
-pace_item(enum kind kind, uint64_t key, const struct pace_record *r)
+latency_item(enum kind kind, uint64_t key, const struct latency_record *r)
 {
-    struct packed_pace p = { r->at_ms, (float)r->calm_ms, r->mean_ms, r->variance, r->weight };
+    struct packed_latency p = { r->at_ms, (float)r->baseline_ms, r->mean_ms, r->variance,
+                                r->weight };
     struct item i = { kind, key };
 
-    _Static_assert(sizeof(p) == sizeof(i.values), "a pace fills an item");
+    _Static_assert(sizeof(p) == sizeof(i.values), "a latency fills an item");
     memcpy(i.values, &p, sizeof(p));
     return i;
 }
 
 static void
-import_pace(struct pace_record *r, const struct item *i)
+import_latency(struct latency_record *r, const struct item *i)
 {
-    struct packed_pace p;
+    struct packed_latency p;
 
     memcpy(&p, i->values, sizeof(p));
     r->at_ms = p.at_ms;
-    r->calm_ms = p.calm_ms;
+    r->baseline_ms = p.baseline_ms;
     r->mean_ms = p.mean_ms;
     r->last_ms = p.mean_ms;
     r->variance = p.variance;
     r->weight = p.weight;
+}
+
+struct packed_record {
+    struct error_rates rates;
+    float delay;
+    uint32_t limit;
+};
+
+static struct item
+record_item(const struct balancer *b, const struct endpoint *e)
+{
+    const struct tracker_evidence *more = balancer_evidence(b, e);
+    struct packed_record p = { record_rates(b, e), more->record.delay, more->record.limit };
+    struct item i = { RECORD, more->id };
+
+    _Static_assert(sizeof(p) == sizeof(i.values), "a record fills an item");
+    memcpy(i.values, &p, sizeof(p));
+    return i;
+}
+
+/* The saturation is left out, because the calls in flight stay with the old process. */
+static void
+import_record(struct balance_record *r, const struct item *i)
+{
+    struct packed_record p;
+
+    memcpy(&p, i->values, sizeof(p));
+    record_set_rates(r, p.rates, gs_clock_ns() / 1000000);
+    r->delay = p.delay;
+    r->limit = p.limit;
 }
 
 static void
@@ -99,10 +123,8 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
     for (const struct endpoint *e = s->endpoints; e < s->endpoints + s->endpoint_count; e++) {
         const struct tracker *tracker = trackers_at(trackers, e->tracker);
         const struct tracker_evidence *more = trackers_evidence(trackers, e->tracker);
-        struct balance_rates rates = balance_rates(p, tracker, e, now_ms);
-        const struct judgement_record *r = &more->judgement;
-        struct judgement_shares shares = judgement_shares(r, now_ms);
 
+        put(out, latency_item(LATENCY, more->id, &more->record.latency));
         put(out, (struct item){ FAULTS,
                                 more->id,
                                 { tracker->faults, tracker->ejections, tracker->readmitted_ms } });
@@ -112,22 +134,9 @@ export_service(struct proxy *p, const struct trackers *trackers, const struct se
                      { more->cooling_until_ms, more->connect_failure, more->hidden_failure } });
         put(out, (struct item){ BALANCE,
                                 more->id,
-                                { proxy_ewma_us(p, e->tracker), tracker->succeeded_ms,
-                                  balance_healthy_since_ms(p, e) } });
-        put(out, (struct item){ RATES,
-                                more->id,
-                                { (uint64_t)(rates.errors * RATE_UNITS),
-                                  (uint64_t)(rates.failures * RATE_UNITS),
-                                  (uint64_t)(rates.lasting * RATE_UNITS) } });
-        put(out, (struct item){ JUDGEMENT,
-                                more->id,
-                                { (uint64_t)(shares.failing * RATE_UNITS),
-                                  (uint64_t)(shares.late * RATE_UNITS),
-                                  (uint64_t)(more->pace.calm_ms * RATE_UNITS) } });
-        put(out, (struct item){
-                     COLLAPSE, more->id, { r->collapsed_ms, r->patience_ms, r->lost_call_ms } });
-        put(out, (struct item){ STRAIN, more->id, { r->strained_ms, r->proven_load } });
-        put(out, pace_item(PACE, more->id, &more->pace));
+                                { (uint64_t)(1000 * more->record.latency.first_ms),
+                                  tracker->succeeded_ms, balancer_healthy_since_ms(p->ages, e) } });
+        put(out, record_item(&(struct balancer){ trackers, .now_ms = now_ms }, e));
     }
 }
 
@@ -176,8 +185,8 @@ proxy_export(struct proxy *p, uint64_t now_ms, struct gs_buf *out)
         put(out, bucket);
     for (uint64_t i = 0; i < COOLINGS_MAX; i++)
         put(out, (struct item){ COOLING, i, { p->coolings.words[i] } });
-    GS_EACH(const struct pace_kind, k, p->paces.items, TROUBLE_KINDS_MAX)
-        put(out, pace_item(KIND_PACE, k->key, &k->record));
+    GS_EACH(const struct latency_kind, k, p->latencies.items, LATENCY_KINDS_MAX)
+        put(out, latency_item(KIND_LATENCY, k->key, &k->record));
     for (uint64_t i = 0; i < OVERDUE_KINDS_MAX; i++)
         put(out, (struct item){ LONG_ANSWER, i, { p->long_answers[i], p->last_answers_ms[i] } });
     for (uint64_t i = 0; i < STICKY_CLIENTS_MAX; i++)
@@ -264,8 +273,6 @@ import_long_answer(struct proxy *p, const struct item *i)
 static void
 import_balance(struct proxy *p, const struct endpoint *e, const struct item *i)
 {
-    for (uint32_t k = 0; k < p->opts.workers && i->values[0] > 0; k++)
-        balance_observe(p->workers[k], e, i->values[0] * 1000);
     if (i->values[2] == 0)
         return;
     if (!p->ages)
@@ -286,37 +293,16 @@ import_endpoint(struct proxy *p, const struct trackers *trackers, const struct e
         tracker->readmitted_ms = i->values[2];
     } else if (i->kind == OUTSIDE) {
         more->cooling_until_ms = i->values[0];
-        tracker->cooling = i->values[0] > 0;
         more->connect_failure = i->values[1] < REASON_COUNT ? (uint8_t)i->values[1] : 0;
         more->hidden_failure = i->values[2] < REASON_COUNT ? (uint8_t)i->values[2] : 0;
     } else if (i->kind == BALANCE) {
+        more->record.latency.first_ms = (float)i->values[0] / 1000;
         tracker->succeeded_ms = i->values[1];
         import_balance(p, e, i);
-    } else if (i->kind == RATES) {
-        struct balance_rates rates = { (double)i->values[0] / RATE_UNITS,
-                                       (double)i->values[1] / RATE_UNITS,
-                                       (double)i->values[2] / RATE_UNITS };
-
-        for (uint32_t k = 0; k < p->opts.workers; k++)
-            balance_set_rates(p->workers[k], e, rates);
-    } else if (i->kind == JUDGEMENT) {
-        uint64_t now_ms = gs_clock_ns() / 1000000;
-        struct judgement_shares shares = { (float)((double)i->values[0] / RATE_UNITS),
-                                           (float)((double)i->values[1] / RATE_UNITS) };
-
-        judgement_set(&more->judgement, shares, now_ms);
-        more->pace.calm_ms = (double)i->values[2] / RATE_UNITS;
-        more->pace.mean_ms = (float)((double)i->values[2] / RATE_UNITS);
-        more->pace.at_ms = now_ms;
-    } else if (i->kind == COLLAPSE) {
-        more->judgement.collapsed_ms = i->values[0];
-        more->judgement.patience_ms = i->values[1];
-        more->judgement.lost_call_ms = i->values[2];
-    } else if (i->kind == STRAIN) {
-        more->judgement.strained_ms = i->values[0];
-        more->judgement.proven_load = (uint32_t)i->values[1];
-    } else if (i->kind == PACE) {
-        import_pace(&more->pace, i);
+    } else if (i->kind == RECORD) {
+        import_record(&more->record, i);
+    } else if (i->kind == LATENCY) {
+        import_latency(&more->record.latency, i);
     }
 }
 
@@ -343,7 +329,7 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
     }
     GS_VEC_SORT(&all, compare_endpoints);
     for (; bytes.len >= sizeof(i); bytes = gs_slice_from(bytes, sizeof(i))) {
-        struct pace_record *pace;
+        struct latency_record *kind;
         size_t at;
 
         memcpy(&i, bytes.ptr, sizeof(i));
@@ -358,8 +344,8 @@ proxy_import(struct proxy *p, struct gs_slice bytes)
             p->coolings.words[i.key] = i.values[0];
         else if (i.kind == STICKY && i.key < STICKY_CLIENTS_MAX)
             p->sticky[i.key] = i.values[0];
-        else if (i.kind == KIND_PACE && (pace = pace_claim_kind(&p->paces, i.key, 0)))
-            import_pace(pace, &i);
+        else if (i.kind == KIND_LATENCY && (kind = latency_claim_kind(&p->latencies, i.key, 0)))
+            import_latency(kind, &i);
         else if (i.kind == LONG_ANSWER && i.key < OVERDUE_KINDS_MAX)
             import_long_answer(p, &i);
         else if (i.kind == NAMES_SEED)

@@ -27,7 +27,6 @@
 static void
 free_parts(struct proxy *p)
 {
-    gs_free(p->retry_floors);
     fair_free(p->usages, STAT_CELLS_MAX);
     gs_free(p->usages);
     rate_free(p->rates);
@@ -125,7 +124,6 @@ proxy_new(const struct proxy_options *o)
     p->names_seed = o->seed;
     p->outbound = gs_calloc(o->outbound_count, sizeof(*p->outbound));
     inbox_init(&p->leaving);
-    p->retry_floors = gs_calloc(SERVICES_MAX, sizeof(*p->retry_floors));
     p->rates = rate_new(o->seed);
     p->inherited = stat_table_new();
     p->sticky = gs_calloc(STICKY_CLIENTS_MAX, sizeof(*p->sticky));
@@ -448,20 +446,6 @@ proxy_counters(const struct proxy *p, struct proxy_counters *out)
     *out = (struct proxy_counters){ .rate_overflows = p ? rate_overflows(p->rates) : 0 };
     for (uint32_t i = 0; p && i < p->opts.workers; i++)
         add_counters(out, &p->workers[i]->counters);
-}
-
-uint64_t
-proxy_ewma_us(const struct proxy *p, uint32_t tracker)
-{
-    uint64_t max_us = 0;
-
-    for (uint32_t i = 0; p && i < p->opts.workers; i++) {
-        const struct endpoint_state *at = proxy_endpoint(p, i, tracker);
-        uint64_t us = at ? read_counter(&at->ewma_us) : 0;
-
-        max_us = GS_MAX(max_us, us);
-    }
-    return max_us;
 }
 
 struct proxy_outcomes

@@ -102,6 +102,7 @@ BOTH_SIDES = ("mesh/node/node.c",)
 # proxy/exchange calls only the public parts of this folder, and the steps that steps.def names.
 AGENTS = "proxy/agents/"
 AGENTS_PUBLIC = ("proxy/agents/agents.h", "proxy/agents/read/")
+BALANCE = "proxy/balance/"
 
 # Library, its headers, its homes. libuv's types may also stand in the private headers *_uv.h.
 LIBRARIES = (
@@ -202,6 +203,7 @@ RULES = {
     "layer": "a layer includes only what lies below it",
     "both-sides": "only mesh/node/node.c uses both gossip and proxy",
     "agents": "an exchange reaches proxy/agents only through agents.h, steps.def and the readers",
+    "pure": "proxy/balance includes no other folder of proxy/",
     "home": "a library is used in its home files only",
     "library": "every library has home files",
     "banned": "functions with a better replacement",
@@ -506,6 +508,14 @@ def check_agents(tree):
             yield Finding(f.path, line, "agents", "reach %s() through a hook of agents.h" % name)
 
 
+def check_pure(tree):
+    for f in tree.c.values():
+        for line, include in f.includes if f.path.startswith(BALANCE) else ():
+            path = tree.resolve(f.path, include) or ""
+            if path.startswith("proxy/") and not path.startswith(BALANCE):
+                yield Finding(f.path, line, "pure", "pass what you need as a fact; see balancer.h")
+
+
 def check_homes(f):
     tests = f.path.startswith("tests/")
     for line, include in f.includes:
@@ -765,6 +775,7 @@ def check(tree, notes):
         found += check_sizes(f, notes)
     found += check_groups(tree)
     found += check_agents(tree)
+    found += check_pure(tree)
     found += check_folders(tree)
     found += check_references(tree)
     found += check_pages(tree)
@@ -819,6 +830,8 @@ GOOD = {
     "proxy/agents/llm.c": "int\nllm_count(void)\n{\n}\n",
     "proxy/exchange/README.md": "begin.c\n",
     "proxy/exchange/begin.c": '#include "proxy/agents/agents.h"\n',
+    "proxy/balance/README.md": "pick.c\n",
+    "proxy/balance/pick.c": "#include <gossamer/snapshot.h>\n",
     "proxy/pool.h": "#pragma once\n/* %s */\n" % ("─" * (WIDTH_MAX - 6)),
     "proxy/pool.c": '#include "proxy/pool.h"\n'
     '/* strcpy(a, b) in words, http://example.org // and system("x") */\n'
@@ -933,6 +946,8 @@ def cases():
 
     yield case("agents", "proxy/exchange/begin.c", '#include "proxy/agents/call.h"\n')
     yield case("agents", "proxy/exchange/begin.c", "int x = llm_count();\n")
+
+    yield case("pure", "proxy/balance/pick.c", '#include "proxy/agents/call.h"\n')
 
     yield case("both-sides", "mesh/main.c", "#include <gossamer/gossip.h>\n")
     yield case("both-sides", "mesh/main.c", "#include <gossamer/gossip_loop.h>\n")

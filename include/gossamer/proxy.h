@@ -200,8 +200,6 @@ struct proxy_counters { /* sums over all workers */
     uint64_t loop_lag_us; /* longest timer delay of the workers since the last call */
 };
 void proxy_counters(const struct proxy *p, struct proxy_counters *out);
-/* Average latency (EWMA) of an endpoint over the workers that use it, in us; 0 if none does. */
-uint64_t proxy_ewma_us(const struct proxy *p, uint32_t tracker);
 
 struct instance_load { /* of an instance on this node, from all callers together */
     uint32_t in_flight, waiting;

@@ -251,7 +251,7 @@ struct connection_policy {
 
 enum balance_kind {
     /* The default. It prefers endpoints with low latency and few requests in flight
-     * (proxy/upstream/balance.c). */
+     * (proxy/balance/pick.c). */
     BALANCE_LATENCY,
     BALANCE_LEAST_REQUEST,
     BALANCE_ROUND_ROBIN,
@@ -296,7 +296,7 @@ struct balance_policy { /* loadBalancer of a DestinationRule */
     const struct endpoint_group *groups; /* the preferred one first */
     uint32_t group_count;
     /* All groups of the first priority together, without a table. Their endpoints are compared with
-     * each other (proxy/upstream/judgement.h), and share the calls if the near ones have no
+     * each other (proxy/balance/peers.h), and share the calls if the near ones have no
      * room. */
     struct endpoint_group peers;
     bool distributes; /* requests are spread over the groups by weight, not sent to the first */

@@ -40,55 +40,64 @@ struct tracker {                 /* one cache line; any worker accesses it, with
     /* snapshot_drain_active() sets this flag so that the control thread is woken when the next
      * request to the endpoint ends. */
     _Atomic bool watched;
-    /* The endpoint may have asked with Retry-After for a pause (a cool-down) in the requests with
-     * some credential, such as one API key. proxy/upstream/cooling.c has the details. */
-    _Atomic bool cooling;
 } __attribute__((aligned(64)));
 _Static_assert(sizeof(struct tracker) == 64, "a tracker is one cache line");
 
-/* An endpoint's recent latencies; see proxy/upstream/latency.h. Initially all zero. */
+/* How long calls take; see proxy/balance/latency.h. Initially all zero. */
 struct latency_record {
-    _Atomic uint64_t at_ms;             /* of the last sample */
-    _Atomic float weight;               /* about how many samples the averages cover */
-    _Atomic float age_ms;               /* the mean age of those samples, at at_ms */
-    _Atomic float mean, variance, last; /* of the logarithm of the latency in ns */
-    _Atomic float mean_wait; /* like `mean`, but a stream counts only until its first content */
-};
-
-/* How long whole calls take at an endpoint; see proxy/upstream/pace.h. Initially all zero. */
-struct pace_record {
-    _Atomic uint64_t at_ms; /* when the last call was answered */
-    _Atomic float weight;   /* about how many calls the mean covers */
+    _Atomic uint64_t at_ms; /* of the last sample */
+    _Atomic float weight;   /* about how many samples the means cover */
+    _Atomic float age_ms;   /* the mean age of those samples, at at_ms */
     _Atomic float mean_ms, variance, last_ms;
+    _Atomic float first_ms; /* like mean_ms, but a stream counts only until its first content */
     /* The mean without a queue, or 0 if it is unknown. It rises in steps too small for a float. */
-    _Atomic double calm_ms;
+    _Atomic double baseline_ms;
+    _Atomic uint64_t lowered_ms; /* when it was last set to a new minimum */
 };
 
-/* The shares of an endpoint's recent calls that have failed or were late; see
- * proxy/upstream/judgement.h. Initially all zero. */
-struct judgement_record {
-    _Atomic uint64_t at_ms; /* of the last sample; judgement_shares() lets them fade from then on */
-    _Atomic float failing, late, refused;
-    _Atomic float late_calm_ms;   /* how long calls like the last late one take when it is calm */
-    _Atomic uint64_t strained_ms; /* when the endpoint last seemed to lack room; 0: never */
-    /* When a caller last gave up while the endpoint was late and answered nobody, and after how
-     * long. */
-    _Atomic uint64_t collapsed_ms, patience_ms;
-    _Atomic uint64_t lost_call_ms; /* when the first of the calls began that were lost lately */
-    /* When the endpoint began to close the connections of late calls; 0: never. */
-    _Atomic uint64_t closed_late_ms;
-    _Atomic uint64_t down_ms; /* when nearly all its calls last failed; 0: never */
-    /* The highest load at which a call has begun, and was then answered on time. */
-    _Atomic uint32_t proven_load;
+/* Each sample includes this, so that a hop in the network counts little when two are compared. */
+#define LATENCY_HOP_MS 2
+
+/* Returns the usual wait for the first content, rounded to microseconds, or 0 if it is unknown. */
+static inline double
+latency_shown_ms(const struct latency_record *r)
+{
+    double us = 1000 * ((double)r->first_ms - LATENCY_HOP_MS);
+
+    return r->weight > 0 ? (double)(uint64_t)GS_MAX(us, 1.0) / 1000 : 0;
+}
+
+/* The result of an attempt. */
+enum balance_result {
+    BALANCE_CLIENT_ERROR, /* the request or the endpoint may have caused it, as with most 4xx */
+    BALANCE_REJECTED,     /* an instance has responded with 429 */
+    BALANCE_FAILURE,
+    BALANCE_ERRORS, /* the number of the results above */
+    BALANCE_SUCCESS = BALANCE_ERRORS,
+    BALANCE_UNKNOWN,
+};
+
+/* What the balancer knows about an endpoint; see proxy/balance/record.h. Initially all zero. */
+struct balance_record {
+    struct latency_record latency;
+    _Atomic uint64_t rated_ms; /* when the rates were set; they fade from then on */
+    _Atomic float rates[BALANCE_ERRORS], lasting_rate;
+    _Atomic bool has_errors;      /* one of the rates is above 0 */
+    _Atomic bool has_just_failed; /* the last attempt that they count was a failure */
+    _Atomic uint32_t limit;       /* of the load; 0: the initial one */
+    _Atomic float delay;          /* the recent latency, in baselines */
+    _Atomic float saturation;     /* as of passed_ms */
+    /* The baseline of the last call that was delayed, and until when its queue may last. */
+    _Atomic float queued_baseline_ms;
+    _Atomic uint64_t queued_until_ms;
+    _Atomic uint64_t passed_ms;
 };
 
 /* The rest of an endpoint's state. It is kept apart from struct tracker, because most requests only
  * read it. */
 struct tracker_evidence {
     uint64_t id; /* hash of the endpoint's key; the same on all nodes */
-    struct latency_record latency;
-    struct pace_record pace;
-    struct judgement_record judgement;
+    struct balance_record record;
     _Atomic uint64_t asked_ms; /* when this node last picked it for a request */
     /* Corrections of its load (proxy/agents/calls/work.h): the tasks that run there without an open
      * request, as a union task_counts, and the open requests that only listen. */
@@ -110,6 +119,7 @@ struct tracker_evidence {
     /* The calls in a row that it has won in an auction and then refused, and the auctions that it
      * still has to sit out for that (proxy/agents/inference/auction.c). */
     _Atomic uint8_t refusals, auctions_to_skip;
+    _Atomic uint64_t early_trial_ms; /* when a pick may next test it before its ejection is over */
     /* If other nodes report that an ejected endpoint works again, this node allows a trial request
      * early. Until this time, their reports cannot cause another one. Control thread. */
     uint64_t next_trial_ms;

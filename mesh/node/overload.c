@@ -140,14 +140,19 @@ add_open(void *overload, const struct sample *s)
     }
 }
 
+static const struct latency_record *
+latency_of(const struct node *n, const struct endpoint *e)
+{
+    return &trackers_evidence(n->trackers, e->tracker)->record.latency;
+}
+
 /* Only such a subset can have become slow, so the history of the others need not be read. A few
  * long calls among many quick ones show in the variance. */
 static bool
 has_long_calls(const struct node *n, const struct subset *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {
-        const struct pace_record *p =
-            &trackers_evidence(n->trackers, s->endpoints[i]->tracker)->pace;
+        const struct latency_record *p = latency_of(n, s->endpoints[i]);
         double mean_ms = p->mean_ms;
 
         if (mean_ms > 0 && p->at_ms + (SPAN + 1) * HISTORY_FINE_S * 1000 >= n->loop->now_ms &&
@@ -160,8 +165,8 @@ has_long_calls(const struct node *n, const struct subset *s)
 static void
 look_at(struct node *n, const struct service *service, const struct subset *s)
 {
-    enum judgement judged = judgement_of(n->trackers, s, n->loop->now_ms);
-    bool refuses_calls = judgement_refuses_calls(n->trackers, s, n->loop->now_ms);
+    enum judgement judged = judgement_of(snapshot_current(n->hub), s, n->loop->now_ms);
+    bool refuses_calls = judgement_refuses_calls(snapshot_current(n->hub), s, n->loop->now_ms);
     bool is_long = has_long_calls(n, s);
     const struct history_key key = { { service->ns, service->name, s->name },
                                      service->port,
@@ -185,7 +190,7 @@ look_at(struct node *n, const struct service *service, const struct subset *s)
     (void)snprintf(t->subset, NAME_TEXT, "%.*s", GS_SLICE_FMT(s->name));
     t->now = (struct sighting){ s, judged, refuses_calls, is_long, .callers = "," };
     for (uint32_t i = 0; i < s->count; i++) {
-        double calm_s = judgement_pace(n->trackers, s->endpoints[i]).calm_s;
+        double calm_s = latency_of(n, s->endpoints[i])->baseline_ms / 1e3;
 
         if (calm_s > 0 && (t->now.calm_s == 0 || calm_s < t->now.calm_s))
             t->now.calm_s = calm_s;
@@ -225,14 +230,15 @@ count_instances(const struct node *n, const struct subset *s)
 
     for (uint32_t i = 0; i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
-        struct judgement_shares shares = judgement_shares(
-            &trackers_evidence(n->trackers, e->tracker)->judgement, n->loop->now_ms);
-        struct judgement_pace pace = judgement_pace(n->trackers, e);
-        bool fails = shares.failing >= JUDGEMENT_BAD && shares.late < JUDGEMENT_BAD;
+        struct judgement_shares shares =
+            judgement_shares(snapshot_current(n->hub), e, n->loop->now_ms);
+        const struct latency_record *latency = latency_of(n, e);
+        bool fails = shares.failing >= JUDGEMENT_BAD && shares.saturation < JUDGEMENT_BAD;
 
         all.failing = fails ? e : all.failing;
         all.working += !fails;
-        all.slowed += !fails && pace.calm_s > 0 && pace.last_s > SLOWER * pace.calm_s;
+        all.slowed +=
+            !fails && latency->baseline_ms > 0 && latency->last_ms > SLOWER * latency->baseline_ms;
         all.have_slots |= e->serving.slots > 0;
     }
     return all;

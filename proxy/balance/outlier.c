@@ -11,7 +11,7 @@
 
 #include <gossamer/limits/requests.h>
 
-#include "proxy/upstream/judgement.h"
+#include "proxy/balance/peers.h"
 
 const char *
 outlier_fault_text(enum outlier_fault f)
@@ -87,6 +87,14 @@ outlier_over_threshold(const struct outlier_policy *policy, const struct tracker
     return exceeds_threshold(policy, atomic_load_explicit(&s->faults, memory_order_relaxed));
 }
 
+uint32_t
+outlier_faults_in_a_row(const struct tracker *s)
+{
+    uint64_t faults = s->faults;
+
+    return GS_MAX(count_of(faults, OUTLIER_5XX), count_of(faults, OUTLIER_LOCAL));
+}
+
 bool
 outlier_is_disabled(const struct outlier_policy *policy)
 {
@@ -137,7 +145,7 @@ remaining_ejections(const struct outlier_policy *policy, const struct tracker *s
  * usable endpoint is never ejected. Unreachable endpoints count neither as ejected nor as
  * usable. */
 static bool
-may_eject(const struct outlier_context *p, const struct outlier_policy *policy)
+may_eject(const struct balancer *p, const struct outlier_policy *policy)
 {
     uint32_t most = (uint32_t)((uint64_t)p->subset->count * policy->max_percent / 100);
     uint32_t ejected = 0, usable = 0;
@@ -154,16 +162,10 @@ may_eject(const struct outlier_context *p, const struct outlier_policy *policy)
     return ejected < (most < 1 ? 1 : most) && usable > 1;
 }
 
-static bool
-is_like_peers(const struct outlier_context *p, const struct endpoint *e)
-{
-    return !p->ignores_peers && judgement_is_like_peers(p->trackers, p->subset, e, p->now_ms);
-}
-
 /* Ejects the endpoint if the limit allows it. Only one worker does so at a time, because two could
  * exceed the limit together. A worker never waits for the lock; the next fault tries again. */
 enum outlier_result
-outlier_eject(const struct outlier_context *p, const struct endpoint *e)
+outlier_eject(const struct balancer *p, const struct endpoint *e)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
     struct tracker *s = trackers_at(p->trackers, e->tracker);
@@ -171,7 +173,7 @@ outlier_eject(const struct outlier_context *p, const struct endpoint *e)
     uint64_t used = 0;
     uint32_t n;
 
-    if (is_like_peers(p, e))
+    if (peers_fail_alike(p, e))
         return OUTLIER_WITHHELD;
     if (atomic_exchange_explicit(p->lock, true, memory_order_acquire))
         return OUTLIER_AT_LIMIT;
@@ -192,7 +194,7 @@ outlier_eject(const struct outlier_context *p, const struct endpoint *e)
 }
 
 enum outlier_result
-outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum outlier_fault f)
+outlier_fault(const struct balancer *p, const struct endpoint *e, enum outlier_fault f)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
     struct tracker *s = trackers_at(p->trackers, e->tracker);
@@ -211,28 +213,19 @@ outlier_fault(const struct outlier_context *p, const struct endpoint *e, enum ou
 }
 
 /* An endpoint that returns keeps its error rates, because quick errors would otherwise attract
- * calls.
- *
- * An endpoint that fails far more often than its peers stays out. But they may be refusing calls
- * for lack of its help, so its next trial waits neither for minutes, nor for one that hangs. */
+ * calls. */
 uint32_t
-outlier_review(const struct outlier_context *p)
+outlier_review(const struct balancer *p)
 {
     uint32_t ended = 0;
 
-    for (uint32_t i = 0; !p->ignores_peers && i < p->subset->count; i++) {
+    for (uint32_t i = 0; i < p->subset->count; i++) {
         const struct endpoint *e = p->subset->endpoints[i];
         struct tracker *s = trackers_at(p->trackers, e->tracker);
         uint64_t was = atomic_load_explicit(&s->ejection, memory_order_relaxed);
-        uint64_t soon =
-            ejection_word(p->now_ms + TROUBLE_TRIAL_MS, was & EJECTION_TRIED ?: EJECTION_OUT);
 
-        if (was == 0 || !judgement_covers(e) ||
-            !judgement_peers_reach(p->trackers, p->subset, e, PEERS_FAIL, p->now_ms))
-            continue;
-        if (!is_like_peers(p, e)) {
-            (void)atomic_compare_exchange_strong(&s->ejection, &was, GS_MIN(was, soon));
-        } else if (atomic_compare_exchange_strong(&s->ejection, &was, 0)) {
+        if (was != 0 && peers_fail_alike(p, e) &&
+            atomic_compare_exchange_strong(&s->ejection, &was, 0)) {
             atomic_store_explicit(&s->ejections, 0, memory_order_relaxed);
             ended++;
         }
@@ -255,7 +248,7 @@ outlier_counts(const struct subset *subset, const struct tracker *s, enum outlie
 }
 
 bool
-outlier_agrees(const struct outlier_context *p, const struct tracker *s, const struct reported *r)
+outlier_agrees(const struct balancer *p, const struct tracker *s, const struct reported *r)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
     uint64_t own = atomic_load_explicit(&s->faults, memory_order_relaxed);
@@ -274,7 +267,7 @@ outlier_agrees(const struct outlier_context *p, const struct tracker *s, const s
 /* ---- trials ---- */
 
 bool
-outlier_trial_start(const struct outlier_context *p, struct tracker *s, bool early,
+outlier_trial_start(const struct balancer *p, struct tracker *s, bool early,
                     struct outlier_trial *trial)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
@@ -324,8 +317,8 @@ outlier_trial_succeeded(struct tracker *s, struct outlier_trial *trial, uint64_t
 }
 
 bool
-outlier_trial_failed(const struct outlier_context *p, struct tracker *s,
-                     struct outlier_trial *trial, enum outlier_fault f)
+outlier_trial_failed(const struct balancer *p, struct tracker *s, struct outlier_trial *trial,
+                     enum outlier_fault f)
 {
     const struct outlier_policy *policy = outlier_policy_of(p->subset);
     uint32_t n = atomic_load_explicit(&s->ejections, memory_order_relaxed);

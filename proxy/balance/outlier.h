@@ -12,6 +12,8 @@
 
 #include <gossamer/observe.h>
 
+#include "proxy/balance/balancer.h"
+
 enum outlier_fault {
     OUTLIER_5XX,     /* a response with a status of 500 or more, except 502 to 504 */
     OUTLIER_GATEWAY, /* 502, 503, 504, or an invalid response */
@@ -20,23 +22,15 @@ enum outlier_fault {
 };
 const char *outlier_fault_text(enum outlier_fault f);
 
-struct outlier_context {
-    const struct trackers *trackers;
-    const struct subset *subset;
-    _Atomic bool *lock; /* held by the worker that is ejecting an endpoint; one per node */
-    uint64_t now_ms;
-    bool ignores_peers; /* eject an endpoint even if its peers fail as often */
-};
-
 enum outlier_result {
     OUTLIER_COUNTED,
     OUTLIER_EJECTED,  /* the endpoint is now ejected */
     OUTLIER_AT_LIMIT, /* not ejected, because too many others are */
-    OUTLIER_WITHHELD, /* not ejected, because its peers fail about as often (judgement.h) */
+    OUTLIER_WITHHELD, /* not ejected, because its peers fail about as often (peers.h) */
 };
 
 /* Count a fault of an endpoint of the subset, and eject the endpoint if there were too many. */
-enum outlier_result outlier_fault(const struct outlier_context *p, const struct endpoint *e,
+enum outlier_result outlier_fault(const struct balancer *p, const struct endpoint *e,
                                   enum outlier_fault f);
 
 /* Resets the counts of faults after a good response. Returns true if there were any. */
@@ -55,6 +49,7 @@ outlier_is_ejected(const struct tracker *s)
     return atomic_load_explicit(&s->ejection, memory_order_relaxed) != 0;
 }
 
+uint32_t outlier_faults_in_a_row(const struct tracker *s);
 /* Are there enough faults for an ejection? True for an endpoint that stays in use only because of
  * the ejection limit. */
 bool outlier_over_threshold(const struct outlier_policy *policy, const struct tracker *s);
@@ -89,13 +84,12 @@ void outlier_counts(const struct subset *subset, const struct tracker *s, enum o
                     uint8_t out[OUTLIER_FAULTS]);
 /* Returns true if the faults that this node has counted, together with those that other nodes have
  * reported in `r`, call for an ejection, and the limit on ejections allows one. */
-bool outlier_agrees(const struct outlier_context *p, const struct tracker *s,
-                    const struct reported *r);
-enum outlier_result outlier_eject(const struct outlier_context *p, const struct endpoint *e);
+bool outlier_agrees(const struct balancer *p, const struct tracker *s, const struct reported *r);
+enum outlier_result outlier_eject(const struct balancer *p, const struct endpoint *e);
 /* The first instance to meet a fault that all share looks like an outlier. So call this after a
  * fault, to end the ejections of the endpoints that are now like their peers. Returns how many it
  * has ended. */
-uint32_t outlier_review(const struct outlier_context *p);
+uint32_t outlier_review(const struct balancer *p);
 
 /* ---- trials: one request to an ejected endpoint ---- */
 
@@ -107,7 +101,7 @@ struct outlier_trial { /* part of a request; all zero: the request is not a tria
 /* Starts a trial. Returns false if the ejection time is not over, or if another trial is in flight.
  * With `early`, a trial may start before that time is over. If a trial lasts longer than the
  * ejection time, another one can replace it. */
-bool outlier_trial_start(const struct outlier_context *p, struct tracker *s, bool early,
+bool outlier_trial_start(const struct balancer *p, struct tracker *s, bool early,
                          struct outlier_trial *trial);
 /* True: the endpoint was re-admitted. False: a later trial has already ended. */
 bool outlier_trial_succeeded(struct tracker *s, struct outlier_trial *trial, uint64_t now_ms);
@@ -115,8 +109,8 @@ bool outlier_trial_succeeded(struct tracker *s, struct outlier_trial *trial, uin
  * longer time. Returns false in three cases: the policy does not count such faults, so the endpoint
  * was re-admitted; the trial had started before the ejection time was over, so that time stays as
  * it was; or another trial has replaced this one. */
-bool outlier_trial_failed(const struct outlier_context *p, struct tracker *s,
-                          struct outlier_trial *trial, enum outlier_fault f);
+bool outlier_trial_failed(const struct balancer *p, struct tracker *s, struct outlier_trial *trial,
+                          enum outlier_fault f);
 void outlier_trial_cancelled(struct tracker *s, struct outlier_trial *trial);
 /* The trial has proved nothing, and the next one should not start before again_ms. */
 void outlier_trial_postponed(struct tracker *s, struct outlier_trial *trial, uint64_t again_ms);

@@ -1,7 +1,145 @@
-/* retry.c - whether a request is sent again, and the retry budget of a service. */
+/* retry.c - whether a request is sent again, and the retry budget of a subset. */
 #include "proxy/balance/retry.h"
 
 #include <gossamer/limits/requests.h>
+
+#include "proxy/balance/peers.h"
+
+#define STUCK_USUAL 3   /* a call may take this many times as long as usual, */
+#define STUCK_LONGEST 2 /* and this many times as long as the longest one */
+
+/* ---- the budget ---- */
+
+static bool
+borrow(struct retry_budget *b, uint32_t price, uint32_t saved)
+{
+    int32_t was = b->debt;
+
+    do {
+        if (was > (int64_t)(saved - 1) * price)
+            return false;
+    } while (!atomic_compare_exchange_weak(&b->debt, &was, was + (int32_t)price));
+    return true;
+}
+
+static void
+repay(struct retry_budget *b, uint64_t calls)
+{
+    int32_t was = b->debt;
+
+    while (was > 0 && !atomic_compare_exchange_weak(
+                          &b->debt, &was, calls < (uint64_t)was ? was - (int32_t)calls : 0))
+        continue;
+}
+
+bool
+retry_spend(struct retry_budget *b, uint32_t load, uint64_t now_ms)
+{
+    const uint64_t step_ms = 1000 / RETRY_BUDGET_FLOOR_PER_S;
+    uint64_t was_ms = b->repaid_ms, steps = now_ms > was_ms ? (now_ms - was_ms) / step_ms : 0;
+
+    if (steps > 0 &&
+        atomic_compare_exchange_strong(&b->repaid_ms, &was_ms, was_ms + steps * step_ms))
+        repay(b, steps * RETRY_BUDGET_CALLS);
+    return borrow(b, RETRY_BUDGET_CALLS, RETRY_BUDGET_SAVED + load);
+}
+
+/* The floor of ten retries a second exceeds all the traffic of a service that agents call. */
+static bool
+spend_scarce(struct retry_budget *b, uint64_t now_ms)
+{
+    b->repaid_ms = now_ms;
+    return borrow(b, RETRY_SCARCE_CALLS, RETRY_SCARCE_SAVED);
+}
+
+void
+retry_refund(struct retry_budget *b, uint32_t retries)
+{
+    repay(b, (uint64_t)retries * RETRY_SCARCE_CALLS);
+}
+
+/* Has the outage lasted for longer than a call waits for Retry-After in all? A server that keeps
+ * asking for one more second is then simply down. */
+static bool
+outlasts_waits(struct retry_budget *b, uint64_t now_ms)
+{
+    if (now_ms > b->failing_ms + RETRY_AFTER_MAX_MS)
+        b->failing_since_ms = now_ms;
+    b->failing_ms = now_ms;
+    return now_ms > b->failing_since_ms + RETRY_AFTER_MAX_MS;
+}
+
+/* ---- whether a retry can help ---- */
+
+/* If no other endpoint is usable, the retry returns to the same one, in place of this attempt. */
+static bool
+finds_room(const struct balancer *b, const struct endpoint *failed)
+{
+    struct peers others = peers_survey(b, failed);
+
+    return others.count > 0 ? others.has_room : record_has_room(b, failed, 1);
+}
+
+/* An error that comes late is usually the server's own timeout, while the work goes on. Some
+ * servers close the connection instead, as Go's do after WriteTimeout. But so does a crash, which
+ * needs no queue before it. */
+static bool
+feeds_a_queue(const struct retry_facts *f)
+{
+    const struct balancer *b = f->balancer;
+
+    if (f->is_late && (f->has_response || record_saturation(b, f->endpoint) >= SATURATED / 2))
+        return true;
+    return !finds_room(b, f->endpoint);
+}
+
+static struct retry_decision
+pay(const struct retry_facts *f, enum retry_action action)
+{
+    const struct balancer *b = f->balancer;
+    const struct retry_decision withheld = { .limit = RETRY_IN_TROUBLE };
+    struct peers all;
+
+    if (f->losses >= LOST_CONNECTIONS_MAX)
+        return (struct retry_decision){ .limit = RETRY_SUSPECT };
+    if (!f->budget || f->progress == REQUEST_UNPROCESSED)
+        return (struct retry_decision){ action };
+    all = peers_survey(b, NULL);
+    if (f->is_endpoints_error && balancer_protects(b, f->endpoint)) {
+        bool is_scarce = f->is_asked_for
+                             ? peers_are_failing(&all) && outlasts_waits(f->budget, b->now_ms)
+                             : peers_are_failing(&all) || f->is_late;
+
+        if ((!f->is_asked_for && feeds_a_queue(f)) ||
+            (is_scarce && !spend_scarce(f->budget, b->now_ms)))
+            return withheld;
+        if (is_scarce)
+            return (struct retry_decision){ action, .is_refundable = !f->is_late };
+    }
+    if (f->policy || retry_spend(f->budget, all.load, b->now_ms))
+        return (struct retry_decision){ action };
+    return (struct retry_decision){ .limit = RETRY_OVER_BUDGET };
+}
+
+/* A retry helps a call that is stuck. But one that is only slow would begin again, at the end of
+ * another queue, while its instance may well go on with the first copy. And a call that needs 40 s
+ * anywhere would start one more copy with each retry, and 64 in a chain of three services. */
+bool
+retry_may_cut(const struct balancer *b, struct retry_budget *budget, const struct retry_timeout *t)
+{
+    bool is_stuck =
+        !t->answers_others || (!t->was_cut_before && t->waited_ms >= STUCK_USUAL * t->usual_ms &&
+                               t->waited_ms >= STUCK_LONGEST * t->longest_ms);
+    struct peers all;
+
+    if (b->is_unprotected)
+        return true;
+    if (!t->has_alternative || !judgement_covers(t->endpoint))
+        return t->has_alternative;
+    all = peers_survey(b, NULL);
+    return is_stuck && finds_room(b, t->endpoint) &&
+           (!peers_are_failing(&all) || spend_scarce(budget, b->now_ms));
+}
 
 /* ---- the decision ---- */
 
@@ -38,41 +176,43 @@ has_retries_left(const struct retry_facts *f)
     return f->policy ? f->retries < f->policy->count : f->others && f->retries + 1 < ATTEMPTS_MAX;
 }
 
-static enum retry_action
-choose(const struct retry_facts *f)
+/* Decides as if no limit of pay() applied. `refused_by` is one that does. */
+static struct retry_decision
+choose(const struct retry_facts *f, enum retry_limit refused_by)
 {
     bool unprocessed = f->progress == REQUEST_UNPROCESSED;
 
     if (f->stale && unprocessed && f->resent < ATTEMPTS_MAX)
-        return RETRY_SAME;
-    if (may_retry(f) && has_retries_left(f) && f->refused_by == RETRY_UNLIMITED)
-        return RETRY_OTHER;
+        return (struct retry_decision){ RETRY_SAME };
+    if (may_retry(f) && has_retries_left(f) && refused_by == RETRY_UNLIMITED)
+        return (struct retry_decision){ RETRY_OTHER };
     /* After a stale connection, send an idempotent request again, but only once, because the
      * instance may have processed it. If the request is from another node, that node decides. */
     if (f->stale && !unprocessed && may_repeat(f) && !f->inbound && f->resent == 0)
-        return RETRY_SAME;
-    return RETRY_GIVE_UP;
+        return (struct retry_decision){ RETRY_SAME };
+    return (struct retry_decision){
+        .exhausted = may_retry(f) && f->body == BODY_KEPT && f->retries > 0 && !has_retries_left(f),
+        .limit = refused_by,
+    };
 }
 
 struct retry_decision
 retry_decide(const struct retry_facts *f)
 {
-    struct retry_decision d = { .action = choose(f) };
+    static const enum retry_limit of_body[] = { [BODY_TOO_LARGE] = RETRY_TOO_LARGE,
+                                                [BODY_NO_MEMORY] = RETRY_NO_MEMORY,
+                                                [BODY_GONE] = RETRY_UNLIMITED };
+    struct retry_decision d = choose(f, f->refused_by);
+    bool stays = f->stays && f->resent == 0;
 
-    if (d.action == RETRY_GIVE_UP) {
-        d.exhausted =
-            may_retry(f) && f->body == BODY_KEPT && f->retries > 0 && !has_retries_left(f);
-        d.limit = f->refused_by;
-    } else if (f->body != BODY_KEPT) {
-        d.action = RETRY_GIVE_UP;
-        if (f->body == BODY_TOO_LARGE)
-            d.limit = RETRY_TOO_LARGE;
-        else if (f->body == BODY_NO_MEMORY)
-            d.limit = RETRY_NO_MEMORY;
-        else
-            d.limit = RETRY_UNLIMITED;
-    }
-    return d;
+    if (d.action != RETRY_GIVE_UP && f->body != BODY_KEPT)
+        return (struct retry_decision){ .limit = of_body[f->body] };
+    if (d.action != RETRY_OTHER)
+        return d;
+    if (stays && !f->is_late)
+        return (struct retry_decision){ RETRY_SAME };
+    d = pay(f, stays ? RETRY_SAME : RETRY_OTHER);
+    return d.action == RETRY_GIVE_UP ? choose(f, d.limit) : d;
 }
 
 static bool
@@ -119,67 +259,4 @@ retry_pause_ms(const struct retry_policy *p, unsigned retry, uint64_t random)
 
     GS_ASSERT(retry > 0);
     return (p->waits_backoff ? p->backoff_ms : 0) + random % (p->backoff_ms * steps + 1);
-}
-
-/* ---- the budget ---- */
-
-/* The credit that one retry costs. retry_share.credit counts hundredths of a retry. */
-#define RETRY_COST 100
-/* After this many seconds without a request, a worker's credit for retries has decayed to 0. */
-#define DECAY_ALL_S 200
-#define FLOOR_COST_MS (1000 / RETRY_BUDGET_FLOOR_PER_S)
-#define FLOOR_SAVED_MS (FLOOR_COST_MS * RETRY_BUDGET_FLOOR_MAX)
-
-static void
-decay(struct retry_share *s, uint64_t now_s)
-{
-    uint64_t steps = now_s - s->decayed_s;
-
-    GS_ASSERT(now_s >= s->decayed_s);
-    s->decayed_s = now_s;
-    if (steps >= DECAY_ALL_S)
-        s->credit = 0;
-    for (; steps > 0 && s->credit > 0; steps--)
-        s->credit -= (s->credit + 9) / 10;
-}
-
-void
-retry_earn(struct retry_share *s, uint64_t now_ms)
-{
-    uint64_t now_s = now_ms / 1000;
-
-    if (now_s != s->decayed_s)
-        decay(s, now_s);
-    s->credit += RETRY_BUDGET_PERCENT;
-}
-
-/* A token bucket: full if used_ms is FLOOR_SAVED_MS ago or earlier, empty if it is now. */
-static bool
-take_of_floor(struct retry_floor *floor, uint64_t now_ms)
-{
-    uint64_t full = now_ms > FLOOR_SAVED_MS ? now_ms - FLOOR_SAVED_MS : 0;
-    uint64_t used = atomic_load_explicit(&floor->used_ms, memory_order_relaxed);
-    uint64_t next;
-
-    do {
-        next = (used > full ? used : full) + FLOOR_COST_MS;
-        if (next > now_ms)
-            return false;
-    } while (!atomic_compare_exchange_weak_explicit(&floor->used_ms, &used, next,
-                                                    memory_order_relaxed, memory_order_relaxed));
-    GS_ASSERT(next > used);
-    return true;
-}
-
-bool
-retry_spend(struct retry_share *s, struct retry_floor *floor, uint64_t now_ms)
-{
-    uint64_t now_s = now_ms / 1000;
-
-    if (now_s != s->decayed_s)
-        decay(s, now_s);
-    if (s->credit < RETRY_COST)
-        return take_of_floor(floor, now_ms);
-    s->credit -= RETRY_COST;
-    return true;
 }

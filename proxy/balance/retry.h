@@ -1,29 +1,38 @@
-/* retry.h - decides whether a failed request is sent again, and limits retries by a budget, so that
- * they do not multiply the load when many requests fail. Pure functions: time is an argument.
+/* retry.h - decides whether a failed request is sent again: rules 3 and 4 of README.md.
  *
- * For each service, a retry is paid from one of two sources:
- *
- *     the worker's share: each request adds a fifth of a retry ─────────────┐
- *                                                                           ├─▶ one retry
- *     the node's floor: it gains 10 retries per second, and holds 100 ──────┘
- *
- * A worker's share loses a tenth of its credit each second. So with a constant load, it saves up
- * about as many retries as there are requests in two seconds. In the long run, the retries of a
- * service are at most 20 % of its requests, plus the floor. The retry of a request that no instance
- * has read is free, because it adds no work.
- *
- * If the routing rule has its own `retries` setting, that replaces all of the above and acts as in
- * Envoy: requests with any method are retried, and there is a pause before each retry. With or
- * without that setting, far fewer retries are allowed while no instance of the service does well;
- * see ../exchange/trouble.h. */
+ * Without a rule's `retries`, a request is repeated only where that is safe, and within a budget.
+ * With it, a node acts as Envoy does: requests with any method are retried, after a pause. Either
+ * way, it withholds a retry that would only feed a queue or an outage. The retry of a request that
+ * no instance has read is always free, because it adds no work. */
 #pragma once
 
 #include <gossamer/head.h>
-#include <gossamer/snapshot.h>
 
-#include <stdatomic.h>
-#include <stdbool.h>
-#include <stdint.h>
+#include "proxy/balance/balancer.h"
+
+/* ---- the budget ---- */
+
+/* A subset's retries as a debt, which its further requests repay. While its instances fail, a retry
+ * costs more, less debt is allowed, and time repays none. Initially all zero. */
+struct retry_budget {
+    _Atomic int32_t debt; /* in requests */
+    _Atomic uint64_t repaid_ms;
+    _Atomic uint64_t failing_since_ms, failing_ms; /* the first and last retry of this outage */
+};
+
+/* Call it once for each request. */
+static inline void
+retry_earn(struct retry_budget *b)
+{
+    if (atomic_load_explicit(&b->debt, memory_order_relaxed) > 0)
+        atomic_fetch_sub_explicit(&b->debt, 1, memory_order_relaxed);
+}
+/* Pays for one retry at the usual price, or returns false. `load` is that of the subset. */
+bool retry_spend(struct retry_budget *b, uint32_t load, uint64_t now_ms) GS_MUST_CHECK;
+/* Suppose that a server fails the first attempt of each call, for example while it loads what the
+ * call needs. Retries then do their job, so a request that succeeds gets back those that were
+ * `refundable`. */
+void retry_refund(struct retry_budget *b, uint32_t retries);
 
 /* ---- the decision ---- */
 
@@ -63,23 +72,47 @@ struct retry_facts {
     enum retry_limit refused_by; /* a limit that allows no retry at another endpoint, if any */
     /* How often the request was sent to the same endpoint again after a stale connection. */
     unsigned resent;
+    bool stays; /* no other endpoint can serve it as well, and a new connection may be enough */
+    unsigned losses; /* connections that were lost after it had been sent, this one included */
+    /* The endpoint has responded with an error, or has closed the connection of an attempt that was
+     * in its hands. A stale connection, a silent node or a timeout shows nothing about a queue. */
+    bool is_endpoints_error, has_response;
+    bool is_late;      /* see record_is_late() */
+    bool is_asked_for; /* by a 429, or by a short Retry-After */
+    const struct endpoint *endpoint;
+    const struct balancer *balancer;
+    struct retry_budget *budget; /* NULL: the retry is free */
 };
 
 enum retry_action {
     RETRY_GIVE_UP,
     RETRY_SAME,  /* the same endpoint, on a new connection: costs no budget */
-    RETRY_OTHER, /* another endpoint, if retry_spend() allows it */
+    RETRY_OTHER, /* another endpoint */
 };
 
 struct retry_decision {
     enum retry_action action;
     bool exhausted;         /* given up because all attempts or endpoints are used up */
     enum retry_limit limit; /* the limit that alone has prevented the retry, if any */
+    bool is_refundable;
 };
 
-/* Decides whether a failed request is sent again, and where. tests/unit/test_retry.c has the truth
- * table. */
+/* Decides whether a failed request is sent again, and where, and pays for it.
+ * tests/unit/test_retry.c has the truth table. */
 struct retry_decision retry_decide(const struct retry_facts *f);
+
+struct retry_timeout { /* an attempt that has reached perTryTimeout */
+    const struct endpoint *endpoint;
+    bool has_alternative; /* another endpoint is usable, and was not tried */
+    bool answers_others;  /* the endpoint has answered a call since the attempt began */
+    bool was_cut_before;  /* an earlier attempt has reached that timeout too */
+    double waited_ms;
+    double usual_ms, longest_ms; /* of the recent answers to such calls; 0: unknown */
+};
+
+/* Returns true if the attempt should be cut and retried, and false if it should run on. */
+bool retry_may_cut(const struct balancer *b, struct retry_budget *budget,
+                   const struct retry_timeout *t);
 
 /* Does retryOn list this response, or this failure? Both return false if p is NULL. */
 bool retry_lists_response(const struct retry_policy *p, const struct head *h);
@@ -87,25 +120,3 @@ bool retry_lists_failure(const struct retry_policy *p, enum reason r);
 /* Returns the pause before a retry, which is random and grows with each retry. `retry` is 1 for the
  * first one. `random` is any random number. */
 uint64_t retry_pause_ms(const struct retry_policy *p, unsigned retry, uint64_t random);
-
-/* ---- the budget ---- */
-
-/* One worker's part of the retry budget of one service. Initially all zero. */
-struct retry_share {
-    uint64_t credit;    /* hundredths of a retry */
-    uint64_t decayed_s; /* time of the last decay */
-};
-
-/* The retries that the whole node may make for one service, however few requests it has. Any worker
- * may use it. Initially all zero. */
-struct retry_floor {
-    /* A token bucket, stored as a time. Retries are earned at a steady rate, and those earned up to
-     * this time are already spent. */
-    _Atomic uint64_t used_ms;
-};
-
-/* Adds credit for retries. Call it once for each request. */
-void retry_earn(struct retry_share *s, uint64_t now_ms);
-/* Pays for one retry from the worker's own credit `s`, or else from `floor`, the minimum allowance
- * that all workers share. Returns false if both are used up. */
-bool retry_spend(struct retry_share *s, struct retry_floor *floor, uint64_t now_ms) GS_MUST_CHECK;

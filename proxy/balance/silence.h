@@ -12,6 +12,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <gossamer/trackers.h>
+
 #define SILENCE_RECORDS 1024
 /* If a caller leaves sooner than this, its call counts as cancelled, and not as a call for which
  * the endpoint has sent no content. */
@@ -39,6 +41,15 @@ struct silence {
 struct silences {
     struct silence records[SILENCE_RECORDS];
 };
+
+/* Has any caller recently timed out at the endpoint? If not, no caller has a reason to avoid it. */
+static inline bool
+silence_is_possible(const struct tracker_evidence *endpoint, uint64_t now_ms)
+{
+    uint64_t at_ms = atomic_load_explicit(&endpoint->timed_out_ms, memory_order_relaxed);
+
+    return at_ms != 0 && now_ms < at_ms + SILENCE_KEPT_MS;
+}
 
 /* Call one of these two when a call has ended, depending on whether it got content. If it did,
  * waited_ms is its longest wait for content. If not, waited_ms is how long it had been waiting when

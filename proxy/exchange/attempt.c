@@ -26,7 +26,7 @@
 #include "proxy/exchange/holder.h"
 #include "proxy/exchange/inner.h"
 #include "proxy/pods/pod_path.h"
-#include "proxy/exchange/trouble.h"
+#include "proxy/exchange/sample.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/exchange/upgrade.h"
 #include "proxy/telemetry/details.h"
@@ -55,8 +55,7 @@ attempt_cancel(struct exchange *x, enum reason r)
     gs_loop_disarm(x->worker->loop, &a->timer);
     pool_cancel(x->worker->upstream.pool, &a->waiter);
     gs_list_remove(&a->link);
-    gs_list_remove(&a->untimed);
-    a->is_judged = false;
+    a->load = 0;
     gs_list_remove(&a->admitted);
     if (a->record)
         record_end(x);
@@ -230,16 +229,14 @@ await_response(struct exchange *x)
     if (!exchange_is_balanced(x))
         return;
     at = worker_endpoint(w, a->endpoint);
-    if (gs_list_empty(&at->awaiting))
-        at->waiting_since_ns = a->started_ns;
     at->asked_ns = a->started_ns;
     if (at->evidence->asked_ms < w->loop->now_ms) /* so that workers rarely write to it */
         at->evidence->asked_ms = w->loop->now_ms;
-    if (hang_is_possible(at->evidence, w->loop->now_ms))
+    if (silence_is_possible(at->evidence, w->loop->now_ms))
         silence_on_call(&w->proxy->silences, hang_key(x, at->evidence), w->loop->now_ms);
     gs_list_push_back(&at->awaiting, &a->link);
-    if (x->retries.attempts == 1)
-        trouble_on_attempt(x, at);
+    if (x->retries.attempts == 1 && a->load == 0)
+        sample_on_first_attempt(x, at->evidence);
     if (at->remote && !gs_list_linked(&at->watched))
         mesh_out_watch(w->upstream.mesh_out, at);
 }
@@ -470,7 +467,7 @@ attempt_failed(struct exchange *x, enum reason reported)
     enum reason r = retries_credible_reason(x, reported);
     bool is_sent = gs_fsm_is(&x->fsm, X_SENT);
     /* Another node responds if its instance hangs up, so here only the link can have been lost. */
-    bool is_hang_up = is_sent && !x->attempt.mesh && trouble_on_no_response(x, r);
+    bool is_hang_up = is_sent && !x->attempt.mesh && sample_is_hang_up(x, r);
     bool stale = is_sent && x->attempt.reused && !is_hang_up &&
                  (r == REASON_UPSTREAM_UNREAD || r == REASON_UPSTREAM_CLOSED);
 
@@ -545,7 +542,7 @@ runs_on_ms(struct exchange *x)
         return 0;
     has_retry = x->retries.attempts + x->retries.extensions - x->retries.hand_backs <=
                 GS_MIN(policy->count, (uint32_t)UINT8_MAX);
-    if (has_retry ? trouble_may_cut(x, retries_have_alternative(x)) : now_ms >= until_ms)
+    if (has_retry ? retries_may_cut(x) : now_ms >= until_ms)
         return 0;
     if (now_ms >= until_ms) {
         retries_count_withheld(x);
@@ -634,7 +631,7 @@ node_responded(struct exchange *x, const struct head *h, enum mux_outcome outcom
         return retry(x, &(struct failure){ REASON_PEER_REFUSED, REQUEST_UNPROCESSED, false });
     case OUTCOME_UNKNOWN:
     case OUTCOME_STALE:
-        is_hang_up = trouble_on_no_response(x, r);
+        is_hang_up = sample_is_hang_up(x, r);
         stale = outcome == OUTCOME_STALE && !is_hang_up;
         if (r == REASON_MEMORY || r == REASON_OWN_FAULT) /* the node has failed, not its instance */
             result_failure(x, REASON_PEER_REFUSED);
@@ -845,7 +842,6 @@ void
 attempt_init(struct exchange *x)
 {
     gs_list_init(&x->attempt.link);
-    gs_list_init(&x->attempt.untimed);
     gs_list_init(&x->attempt.admitted);
     x->retries.tried.head = &x->head;
     x->to = (struct access_target){

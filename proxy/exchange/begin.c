@@ -167,8 +167,6 @@ take_route(struct exchange *x, const struct exchange_route *route)
         count_request(x, route, stat_of(route));
         copy_head(x);
     }
-    if (exchange_is_balanced(x))
-        retry_earn(&worker_service(x->worker, x->service_id)->retry, x->worker->loop->now_ms);
     if (route->called.len > 0)
         x->route.called = gs_arena_copy(&x->arena, route->called);
     if (route->headless.len > 0)

@@ -402,7 +402,7 @@ uint64_t
 proxy_revision(const struct proxy *p, const struct endpoint *e)
 {
     uint64_t revision = endpoint_revision(e);
-    uint64_t since_ms = p ? balance_healthy_since_ms(p, e) : e->healthy_since_ms;
+    uint64_t since_ms = p ? balancer_healthy_since_ms(p->ages, e) : e->healthy_since_ms;
 
     if (revision & REVISION_OF_TEMPLATE)
         return revision;

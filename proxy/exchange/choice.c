@@ -1,45 +1,61 @@
 /* choice.c - chooses the endpoint of an attempt. A session or a sticky client has its own. For any
- * other request the balancer picks one, which the caller may still have a reason to avoid. */
+ * other request the balancer picks one. */
 #include "proxy/agents/agents.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/request.h"
-#include "proxy/exchange/trouble.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/details.h"
 
-static bool
-may_go_anywhere(const struct exchange *x, const struct subset *s)
+/* A caller leaves a holder only once that has had its chance to learn (silence_on_holder()). */
+static uint32_t
+suspicion(const void *x, const struct endpoint *e)
 {
-    return x->affinity.key == 0 && !s->is_sticky && !x->failover;
+    uint32_t load = hang_load(x, e);
+
+    return load == SILENCE_PASSED_OVER || !exchange_is_to_holder(x) ? load : 0;
+}
+
+/* A timeout is only a suspicion, so it moves no request that belongs to a certain endpoint. A call
+ * to a provider has its own order of targets, which failover.c follows. A TCP connection does not
+ * show whether its server has room. */
+static const struct endpoint *
+balance(struct exchange *x, const struct tried *tried)
+{
+    const struct subset *s = x->route.subset;
+    const struct retry_policy *retries = exchange_retries(x);
+    bool is_bound = x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
+    bool may_steer = !is_bound && !x->failover && !outlier_is_disabled(outlier_policy_of(s));
+    struct pick_request request = {
+        .tried = tried,
+        .key = x->affinity.key,
+        .other_groups = retries && retries->other_groups,
+        .may_overflow = !s->is_sticky && !x->failover && !x->tunnel,
+        .suspicion = may_steer ? suspicion : NULL,
+        .caller = x,
+    };
+    struct pick pick = pick_endpoint(BALANCER(x->worker, s), &request);
+
+    x->attempt.trial = pick.trial;
+    x->attempt.is_overflow = pick.reason == PICK_OVERFLOW;
+    if (pick.reason == PICK_PANIC)
+        counter_add(&x->worker->counters.panics, 1);
+    return pick.endpoint;
 }
 
 static const struct endpoint *
 choose_endpoint(struct exchange *x, const struct tried *tried)
 {
     const struct subset *s = x->route.subset;
-    const struct retry_policy *retries = exchange_retries(x);
     const struct endpoint *e =
         x->affinity.session ? affinity_endpoint(x->root, s, x->affinity.session) : NULL;
-    struct pick_hints hints = { x->affinity.key, retries && retries->other_groups };
-    const struct endpoint *in_turn;
+    bool may_go_anywhere = x->affinity.key == 0 && !s->is_sticky && !x->failover;
 
     if (e || (s->is_sticky && (e = affinity_recall(x))))
         return e;
-    if (exchange_is_to_holder(x) && may_go_anywhere(x, s) && (e = hang_find_holder(x, tried)))
+    if (exchange_is_to_holder(x) && may_go_anywhere && (e = hang_find_holder(x, tried)))
         return e;
-    e = s->balance ? pick_endpoint(x->worker, s, tried, &hints, &x->attempt.trial)
-                   : balance_pick(x->worker, s, tried, &x->attempt.trial);
-    if (s->count > 1 && tried->count == 0 && may_go_anywhere(x, s) && trouble_is_judged(x) &&
-        (in_turn = pick_in_turn(x->worker, s, e, tried, &x->attempt.trial))) {
-        x->attempt.has_turn = true;
-        x->attempt.spares_others =
-            worker_endpoint(x->worker, in_turn)->evidence->judgement.failing >= JUDGEMENT_BAD;
-        return in_turn;
-    }
-    if (e && tried->count > 0 && x->attempt.trial.token == 0 && may_go_anywhere(x, s))
-        e = pick_for_retry(x->worker, s, e, tried);
-    return s->count > 1 && hang_load(x, e) > 0 ? hang_steer(x, e, tried) : e;
+    return balance(x, tried);
 }
 
 /* A server that the calling pod cannot connect to is not ejected (pod_path_takes_blame()). So if
@@ -71,7 +87,7 @@ attempt_pick(struct exchange *x)
     if (x->user)
         request_set_claims(x, NULL);
     agents_before_pick(x);
-    x->attempt.has_turn = x->attempt.spares_others = false;
+    x->attempt.is_overflow = false;
     if (!e)
         e = x->route.source.netns != 0 ? choose_for_pod(x, *exchange_tried(x, &room))
                                        : choose_endpoint(x, exchange_tried(x, &room));

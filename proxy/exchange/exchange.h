@@ -12,7 +12,7 @@
 #include "proxy/route/affinity.h"
 #include "proxy/mesh.h"
 #include "proxy/telemetry/access.h"
-#include "proxy/upstream/balance.h"
+#include "proxy/state/local.h"
 #include "proxy/upstream/knock.h"
 #include "proxy/upstream/pool.h"
 
@@ -28,8 +28,7 @@ struct attempt {
     struct upstream *connection;              /* what STEP_CONNECT passes on to STEP_SEND */
     /* The endpoint's tracker, which counts this attempt as active, or NULL if none counts it. */
     struct tracker *tracker;
-    struct gs_list link;    /* in endpoint_state.awaiting until the response headers arrive */
-    struct gs_list untimed; /* in endpoint_state.untimed */
+    struct gs_list link; /* in endpoint_state.awaiting until the response headers arrive */
     /* The link in worker.exchanges.admitted, the list of attempts that are checked again when the
      * policy changes. An attempt whose endpoint is on another node is not in that list. */
     struct gs_list admitted;
@@ -56,7 +55,7 @@ struct attempt {
     /* The subset's stat_out, the id of its counters. It identifies the same subset in a later
      * snapshot. */
     uint32_t subset_stat;
-    uint32_t load; /* of the endpoint, when a first attempt began */
+    uint32_t load; /* see balance_sample.began_load */
     /* Reads the error responses of a target, unless x->failover does that. Otherwise NULL. */
     struct preview *errors;
     struct dial_peer peer;  /* where the connection to an external server has ended up */
@@ -69,9 +68,7 @@ struct attempt {
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
     uint64_t runs_until_ms;    /* the end of its extension, once it runs on past perTryTimeout */
-    bool has_turn;             /* the endpoints take turns, for example because none has room */
-    bool spares_others;        /* its endpoint often fails, and gets its turn all the same */
-    bool is_judged;            /* its result has yet to count for the judgement (trouble.h) */
+    bool is_overflow;          /* see PICK_OVERFLOW */
     bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
     bool only_listens; /* the response is a stream that counts as no load (agents/calls/work.h) */
     bool is_full;      /* the upload waits for room in the connection */
@@ -166,7 +163,7 @@ struct exchange_retries {
     /* The retries that were spent on letting an attempt run on after perTryTimeout. */
     uint8_t extensions;
     uint8_t hand_backs;     /* by holders; these attempts use up no retry */
-    uint8_t repeats;        /* that trouble_refund() would give back */
+    uint8_t refundable;     /* see retry_refund() */
     uint8_t losses;         /* connections that were lost after the request had been sent */
     uint8_t limit;          /* enum retry_limit: what has prevented a retry */
     bool first_counted;     /* stat_cell.first_attempts already counts this request */
@@ -523,7 +520,7 @@ struct failure {
     enum request_progress progress;
     bool stale; /* it happened on a reused connection that the server had probably closed already */
     bool is_listed;  /* treat the failure as if `retryOn` listed it */
-    bool is_hang_up; /* see trouble_on_no_response() */
+    bool is_hang_up; /* see sample_is_hang_up() */
 };
 /* May the endpoint that has just failed well succeed the next time? That is so after an error
  * status, and after a single reset or timeout, but not if it has refused the connection. A failover
@@ -553,9 +550,8 @@ void retries_end(struct exchange *x); /* stops counting the exchange as a retry 
 bool retries_have_endpoint(const struct exchange *x);
 /* Is there an untried endpoint that the balancer does not avoid? */
 bool retries_have_usable(const struct exchange *x);
-/* Would the retry of a timeout go to such an endpoint, which is also not drained, and as healthy as
- * the present one? That of a session's call would not. */
-bool retries_have_alternative(const struct exchange *x);
+/* Call it at perTryTimeout. Returns false if the attempt should run on. */
+bool retries_may_cut(struct exchange *x);
 /* Moves the exchange to its subset in the newest snapshot, if that has changed. */
 void retries_use_newest(struct exchange *x);
 /* May the request move to service `s`? Only if all that was decided about its present service also

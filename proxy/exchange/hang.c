@@ -3,9 +3,9 @@
 #include "proxy/exchange/hang.h"
 
 #include "proxy/agents/agents.h"
+#include "proxy/balance/peers.h"
 #include "proxy/exchange/body.h"
-#include "proxy/exchange/trouble.h"
-#include "proxy/upstream/latency.h"
+#include "proxy/exchange/sample.h"
 
 /* hang_key() distinguishes the clients of one caller by headers such as User-Agent, but only into
  * this many kinds. Otherwise a caller could fill the table of silence.h by changing those
@@ -20,13 +20,6 @@ static struct tracker_evidence *
 evidence_of(const struct exchange *x, const struct endpoint *e)
 {
     return trackers_evidence(x->worker->root->trackers, e->tracker);
-}
-
-static bool
-peers_struggle(const struct exchange *x, const struct subset *s, const struct endpoint *e)
-{
-    return judgement_peers_reach(x->worker->root->trackers, s, e, PEERS_STRUGGLE,
-                                 x->worker->loop->now_ms);
 }
 
 /* Applications without an identity share one name, although one may wait much longer than another.
@@ -57,78 +50,9 @@ hang_load(const struct exchange *x, const struct endpoint *e)
     const struct tracker_evidence *evidence = evidence_of(x, e);
     uint64_t now_ms = x->worker->loop->now_ms;
 
-    if (!hang_is_possible(evidence, now_ms))
+    if (!silence_is_possible(evidence, now_ms))
         return 0;
     return silence_load(&x->worker->proxy->silences, hang_key(x, evidence), now_ms);
-}
-
-/* A timeout is only a suspicion, so it moves no request that belongs to a certain endpoint. A call
- * to a provider has its own order of targets, which failover.c follows. */
-static bool
-may_go_anywhere(const struct exchange *x)
-{
-    const struct subset *s = x->route.subset;
-    bool is_bound = x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
-
-    return !is_bound && !agents_call_provider(x) && !outlier_is_disabled(outlier_policy_of(s));
-}
-
-/* Returns the endpoint that the balancer picks if it leaves out those in `tried`, or NULL if that
- * one is not usable. */
-static const struct endpoint *
-pick_other(struct exchange *x, const struct tried *tried)
-{
-    const struct subset *s = x->route.subset;
-    struct outlier_trial trial = { .token = 0 };
-    const struct endpoint *e;
-
-    if (!GS_ANY(i, s->count, balance_may_use(x->worker, s->endpoints[i], tried)))
-        return NULL;
-    e = s->balance ? pick_endpoint(x->worker, s, tried, &(struct pick_hints){ 0 }, &trial)
-                   : balance_pick(x->worker, s, tried, &trial);
-    if (trial.token != 0)
-        outlier_trial_cancelled(worker_tracker(x->worker, e), &trial);
-    return balance_may_use(x->worker, e, tried) ? e : NULL;
-}
-
-static bool
-is_in_same_group(const struct subset *s, const struct endpoint *a, const struct endpoint *b)
-{
-    uint32_t count;
-
-    return pick_group_of(s, a, &count) == pick_group_of(s, b, &count);
-}
-
-/* A request leaves its zone or priority only if the caller passes over the endpoint there.
- *
- * If the loads are equal, it stays too. The other endpoint's calls are certainly there, whereas a
- * lost call may have ended long ago. Where a few calls are simply too long for their callers, each
- * timeout would otherwise put further calls into a queue, beside an endpoint that is idle. */
-const struct endpoint *
-hang_steer(struct exchange *x, const struct endpoint *picked, const struct tried *tried)
-{
-    const struct endpoint *best = picked, *e = picked;
-    uint32_t load = may_go_anywhere(x) ? hang_load(x, picked) : 0, best_load = load;
-    struct tried seen = *tried;
-
-    /* If calls go badly at the other endpoints too, the caller would time out there as well. */
-    if (peers_struggle(x, x->route.subset, picked))
-        return picked;
-    while (load > 0 && seen.count < TRIED_MAX) {
-        seen.trackers[seen.count++] = e->tracker;
-        e = pick_other(x, &seen);
-        if (!e || (best_load != SILENCE_PASSED_OVER && !is_in_same_group(x->route.subset, best, e)))
-            break;
-        load = hang_load(x, e);
-        if (load < best_load &&
-            load + worker_active(x->worker, e) < best_load + worker_active(x->worker, best)) {
-            best = e;
-            best_load = load;
-        }
-    }
-    if (best != picked && x->attempt.trial.token != 0)
-        outlier_trial_cancelled(worker_tracker(x->worker, picked), &x->attempt.trial);
-    return best;
 }
 
 /* ---- calls through a holder ---- */
@@ -144,9 +68,9 @@ hang_find_holder(const struct exchange *x, const struct tried *tried)
     for (uint32_t i = 0; i < s->count; i++) {
         const struct tracker_evidence *evidence = evidence_of(x, s->endpoints[i]);
 
-        if (hang_is_possible(evidence, w->loop->now_ms) &&
+        if (silence_is_possible(evidence, w->loop->now_ms) &&
             silence_stays(&w->proxy->silences, hang_key(x, evidence), w->loop->now_ms) &&
-            balance_may_use(w, s->endpoints[i], tried))
+            worker_may_use(w, s->endpoints[i], tried))
             return s->endpoints[i];
     }
     return NULL;
@@ -194,7 +118,7 @@ hang_on_holder_end(struct exchange *x, const struct endpoint *holder, enum reaso
     if (waited_ms >= SILENCE_MIN_MS) {
         evidence->timed_out_ms = now_ms;
         silence_on_holder(all, hang_key(x, evidence), waited_ms, now_ms);
-    } else if (!hang_is_possible(evidence, now_ms)) {
+    } else if (!silence_is_possible(evidence, now_ms)) {
         return;
     } else if (status >= 400 || (status == 0 && r != REASON_CLIENT_LEFT)) {
         silence_end_stay(all, hang_key(x, evidence));
@@ -227,7 +151,7 @@ is_alone(const struct exchange *x, const struct subset *s, const struct endpoint
     uint64_t now_ms = x->worker->loop->now_ms;
     uint64_t since_ms = now_ms - GS_MIN(OUTLIER_ERRORS * waited_ms, now_ms);
 
-    return !peers_struggle(x, s, e) &&
+    return !peers_struggle(BALANCER(x->worker, s), e) &&
            GS_ANY(i, s->count, evidence_of(x, s->endpoints[i])->timed_out_ms <= since_ms);
 }
 
@@ -248,10 +172,10 @@ static bool
 is_too_short_anywhere(const struct exchange *x, const struct subset *s, const struct endpoint *e,
                       uint64_t waited_ns)
 {
-    return !trouble_outlasts_kind(x, evidence_of(x, e)) &&
+    return !sample_outlasts_baseline(x, evidence_of(x, e)) &&
            GS_ALL(i, s->count,
                   (double)waited_ns <
-                      latency_usual_wait_ns(&evidence_of(x, s->endpoints[i])->latency));
+                      1e6 * evidence_of(x, s->endpoints[i])->record.latency.first_ms);
 }
 
 static void
@@ -270,7 +194,7 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
     struct tracker_evidence *evidence = evidence_of(x, e);
     uint64_t now_ms = x->worker->loop->now_ms, waited_ms = waited_ns / 1000000;
     uint64_t began_ms = now_ms - waited_ms;
-    double usual_ns = latency_usual_wait_ns(&evidence->latency);
+    double usual_ns = 1e6 * evidence->record.latency.first_ms;
     bool is_extreme = usual_ns > 0 && (double)waited_ns > EXTREME_RATIO * usual_ns;
 
     if ((waited_ms < SILENCE_MIN_MS && !is_extreme) || is_too_short_anywhere(x, s, e, waited_ns))
@@ -280,9 +204,8 @@ hang_on_timeout(struct exchange *x, const struct subset *s, const struct endpoin
         return HANG_NONE;
     if (answered_ms(x, e) > began_ms)
         return HANG_UNCLEAR;
-    trouble_add_result(x, evidence, true);
     if (!is_alone(x, s, e, waited_ms))
-        return HANG_UNCLEAR;
+        return judgement_covers(e) ? HANG_SHARED : HANG_UNCLEAR;
     /* A worker that stops ends all its long polls in one moment, which counts only once. */
     if (now_ms < evidence->hung_ms + SILENCE_MIN_MS || may_be_same_client(x, evidence))
         return HANG_UNCLEAR;
@@ -298,6 +221,16 @@ hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waite
 
     evidence_of(x, e)->timed_out_ms = now_ms;
     return answered_ms(x, e) <= began_ms && (x->affinity.session == 0 || x->retries.attempts == 1);
+}
+
+void
+hang_on_lost_wait(struct exchange *x, const struct endpoint *e, uint64_t waited_ns)
+{
+    uint64_t waited_ms = waited_ns / 1000000;
+
+    if (waited_ms >= BASELINE_MIN_MS && exchange_is_balanced(x) && !agents_call_provider(x) &&
+        !exchange_is_to_holder(x))
+        steer_caller_away(x, evidence_of(x, e), waited_ms);
 }
 
 bool

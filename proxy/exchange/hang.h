@@ -6,7 +6,9 @@
  *
  *     for the caller itself    its next calls prefer other endpoints, at once (silence.h)
  *     for all other callers    it counts towards an ejection, but only if the endpoint has
- *                              answered nobody meanwhile, while its peers do well */
+ *                              answered nobody meanwhile, while its peers do well
+ *
+ * Without this, 22 % more calls fail in the simulator's kinds `hanging` and `dying`. */
 #pragma once
 
 #include "proxy/exchange/exchange.h"
@@ -14,20 +16,8 @@
 /* Returns the key under which silence.h records this caller's calls to the endpoint. */
 uint64_t hang_key(const struct exchange *x, const struct tracker_evidence *endpoint);
 
-/* Has any caller recently timed out at the endpoint? If not, no caller has a reason to avoid it. */
-static inline bool
-hang_is_possible(const struct tracker_evidence *endpoint, uint64_t now_ms)
-{
-    uint64_t at_ms = atomic_load_explicit(&endpoint->timed_out_ms, memory_order_relaxed);
-
-    return at_ms != 0 && now_ms < at_ms + SILENCE_KEPT_MS;
-}
-
 /* Returns silence_load() for this caller at the endpoint. */
 uint32_t hang_load(const struct exchange *x, const struct endpoint *e);
-/* Returns `picked`, or a better endpoint if this caller has recently timed out at that one. */
-const struct endpoint *hang_steer(struct exchange *x, const struct endpoint *picked,
-                                  const struct tried *tried);
 /* Returns the holder at which this caller stays (silence.h), or NULL if it has no usable one. */
 const struct endpoint *hang_find_holder(const struct exchange *x, const struct tried *tried);
 /* Call this when an attempt at a holder ends with r. It decides whether the caller stays there.
@@ -38,6 +28,7 @@ void hang_on_holder_end(struct exchange *x, const struct endpoint *holder, enum 
 enum hang_verdict {
     HANG_NONE,    /* the caller has left too early to learn anything about the endpoint */
     HANG_UNCLEAR, /* it has waited unusually long, but the endpoint may still work */
+    HANG_SHARED,  /* it has answered nobody, but the others do no better: a failure, but no fault */
     HANG_LIKELY,  /* count a fault */
 };
 /* Records that the caller has given up after waiting waited_ns for an answer of `e`. */
@@ -48,6 +39,9 @@ enum hang_verdict hang_on_timeout(struct exchange *x, const struct subset *s,
  * because it is then only busy. The retries of a session stay at `e`, so only its first attempt
  * counts. */
 bool hang_on_own_timeout(struct exchange *x, const struct endpoint *e, uint64_t waited_ns);
+/* Records that the node itself has waited for `e` in vain, as for an address that drops SYNs. A
+ * retry may save the call, but the caller's next ones should not wait as well. */
+void hang_on_lost_wait(struct exchange *x, const struct endpoint *e, uint64_t waited_ns);
 /* A server may send "started", and then hang. If such a stream counted as a success when its caller
  * gives up, that server would get the calls of a peer that refuses some. Returns true if giving up
  * on this stream should lower the endpoint's score instead, as a 4xx does. It ejects nothing,

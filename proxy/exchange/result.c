@@ -24,11 +24,9 @@
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
 #include "proxy/exchange/result_parts.h"
-#include "proxy/exchange/trouble.h"
 #include "proxy/exchange/tunnel.h"
 #include "proxy/pods/pod_path.h"
 #include "proxy/telemetry/overdue.h"
-#include "proxy/upstream/latency.h"
 
 /* ---- for operators ---- */
 
@@ -69,8 +67,8 @@ record_connected(struct exchange *x, struct endpoint_state *at)
     record_outcome(x, at, RESULT_SUCCESS);
     if (!exchange_is_balanced(x))
         return;
-    balance_count(x->worker, at, BALANCE_SUCCESS);
-    result_record_success(x, at);
+    sample_result(x, at->evidence, BALANCE_SUCCESS);
+    result_record_success(x);
 }
 
 void
@@ -107,7 +105,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     enum outlier_fault fault =
         hidden != REASON_NONE ? OUTLIER_GATEWAY : outlier_fault_of(x->route.subset, status);
     enum balance_result result =
-        hidden != REASON_NONE ? BALANCE_FAILURE : balance_result_of(x->route.subset, e, status);
+        hidden != REASON_NONE ? BALANCE_FAILURE : record_result_of(x->route.subset, e, status);
     bool is_work = agents_is_work(x) && exchange_is_balanced(x);
 
     if (x->route.egress)
@@ -118,12 +116,6 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     if (e->may_be_tls && status / 100 == 2 && !x->tunnel && !at->evidence->speaks_http)
         at->evidence->speaks_http = true;
     record_connection(x, REASON_NONE);
-    if (result != BALANCE_SUCCESS)
-        balance_observe_error(x->worker, e, latency_ns(x));
-    else if (!is_work)
-        /* An agent task or tool call is left out here. Its latency lasts until its answer, which
-         * comes after the headers. */
-        balance_observe(x->worker, e, agents_latency_ns(x, latency_ns(x)));
     if (hidden != REASON_NONE)
         at->evidence->hidden_failure = (uint8_t)hidden;
     /* A reverse proxy responds like this for a server that has died. */
@@ -132,13 +124,13 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
     /* The holder has judged its provider, so this is no fault. But the holder's score falls,
      * because errors are fast, and would otherwise attract the calls that others can serve. */
     if (status >= 400 && exchange_is_to_holder(x)) {
-        balance_count(x->worker, at,
+        sample_result(x, at->evidence,
                       status == 429 || status >= 500 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
         return;
     }
     if (x->attempt.unknown_code != 0 && status >= 400 &&
         agents_share_unknown_error(x, at->evidence)) {
-        balance_count(x->worker, at, BALANCE_FAILURE);
+        sample_result(x, at->evidence, BALANCE_FAILURE);
         result_record_fault(x, OUTLIER_GATEWAY);
         return;
     }
@@ -146,23 +138,22 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
      * service of the mesh, because failing instances of that service are ejected one by one, and
      * because the service may be refusing only this caller. */
     if (fault != OUTLIER_FAULTS &&
-        (x->attempt.caller_erred || x->attempt.is_inner || caller_was_slow(x) ||
-         trouble_on_queue_timeout(x, at->evidence)))
+        (x->attempt.caller_erred || x->attempt.is_inner || caller_was_slow(x)))
         return;
     if (is_work && status == 500 && fault == OUTLIER_5XX) {
         /* In the HTTP+JSON binding of A2A, an exception of the agent arrives as 500. */
         result_record_failed_work(x, at);
         return;
     }
-    if (result != BALANCE_SUCCESS && exchange_is_balanced(x))
-        balance_count(x->worker, at, result);
-    if (status == 429)
-        trouble_on_refusal(x, at->evidence);
+    if (result != BALANCE_SUCCESS)
+        sample_result(x, at->evidence, result);
     if (fault != OUTLIER_FAULTS) {
         result_record_fault(x, fault);
         return;
     }
-    balance_succeeded(x->worker, e);
+    /* For a while, the node trusts this more than a report that the endpoint's node is dead. */
+    atomic_store_explicit(&worker_tracker(x->worker, e)->succeeded_ms, x->worker->loop->now_ms,
+                          memory_order_relaxed);
     /* For a TCP connection, a successful connect counts as a success of the endpoint. That does not
      * hold with protocol `auto`, because the endpoint may be an HTTP server that accepts
      * connections but fails its requests. */
@@ -183,9 +174,7 @@ result_refused(struct exchange *x)
         canary_on_response(x, 0, 0);
         canary_ignore(x);
     }
-    balance_observe_error(x->worker, e, latency_ns(x));
-    if (exchange_is_balanced(x))
-        balance_count(x->worker, worker_endpoint(x->worker, e), BALANCE_CLIENT_ERROR);
+    sample_result(x, worker_endpoint(x->worker, e)->evidence, BALANCE_CLIENT_ERROR);
 }
 
 /* Records the gRPC error that the response's trailers report. Returns true if it is a fault of the
@@ -202,18 +191,10 @@ decide_by_trailers(struct exchange *x, struct endpoint_state *at, unsigned statu
     fault = outlier_fault_of(to.subset, status);
     if (fault != OUTLIER_FAULTS && grpc_call_is_overdue(x))
         return true;
-    balance_count(x->worker, at, balance_result_of(to.subset, to.endpoint, status));
-    if (status == 429)
-        trouble_on_refusal(x, at->evidence);
+    sample_result(x, at->evidence, record_result_of(to.subset, to.endpoint, status));
     if (fault != OUTLIER_FAULTS)
         result_record_fault(x, fault);
     return fault != OUTLIER_FAULTS;
-}
-
-static inline bool
-is_good_answer(const struct exchange *x)
-{
-    return x->result.status < 400 && !(x->call && x->call->verdict >= VERDICT_MISTAKE);
 }
 
 /* Records that the endpoint has answered after took_ns, so that it does not hang. */
@@ -225,7 +206,8 @@ record_answer(struct exchange *x, struct tracker_evidence *evidence, uint64_t to
     /* All workers share the evidence, so they write to it at most once in a millisecond. */
     if (evidence->answered_ms < now_ms)
         evidence->answered_ms = now_ms;
-    if (exchange_is_balanced(x) && hang_is_possible(evidence, now_ms) && !agents_call_provider(x))
+    if (exchange_is_balanced(x) && silence_is_possible(evidence, now_ms) &&
+        !agents_call_provider(x))
         silence_on_content(&x->worker->proxy->silences, hang_key(x, evidence), took_ns / 1000000,
                            now_ms);
 }
@@ -247,23 +229,6 @@ is_complete(const struct exchange *x, enum reason r)
         return false;
     return r == REASON_NONE ||
            (r == REASON_CLIENT_LEFT && x->result.is_event_stream && !has_given_up(x));
-}
-
-/* Records the endpoint's speed. A stream counts with its whole time, because a model that generates
- * slowly may still send its first token at once. */
-static inline void
-record_speed(struct exchange *x, struct latency_record *latency)
-{
-    const struct gs_loop *loop = x->worker->loop;
-    bool is_stream = x->time.content_ns != 0;
-    uint64_t took_ns;
-
-    if (latency->at_ms >= loop->now_ms || (is_stream && caller_was_slow(x)))
-        return;
-    took_ns = is_stream ? waited_ns(x, loop->now_ns) : latency_ns(x);
-    if (agents_latency_ns(x, took_ns) == took_ns)
-        latency_add(latency, took_ns, is_stream ? waited_ns(x, x->time.content_ns) : took_ns,
-                    loop->now_ms);
 }
 
 /* Decides between success and fault when a response with good headers has ended. A broken upgraded
@@ -289,7 +254,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
             (r == REASON_RESPONSE_TIMEOUT && hang_is_at_shared_target(x)))
             return;
         if (exchange_is_to_holder(x)) { /* as in result_response() */
-            balance_count(x->worker, at, BALANCE_FAILURE);
+            sample_result(x, at->evidence, BALANCE_FAILURE);
             return;
         }
         if (r == REASON_UPSTREAM_CUT && agents_is_work(x) &&
@@ -300,7 +265,7 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         }
         if (r == REASON_STREAM_ERROR)
             at->evidence->hidden_failure = (uint8_t)r;
-        balance_count(x->worker, at, BALANCE_FAILURE);
+        sample_result(x, at->evidence, BALANCE_FAILURE);
         result_record_fault(x, is_broken ? OUTLIER_LOCAL : OUTLIER_GATEWAY);
         return;
     }
@@ -310,25 +275,24 @@ decide(struct exchange *x, struct endpoint_state *at, enum reason r)
         return;
     if (!x->result.is_event_stream || agents_is_work(x)) /* otherwise see result_on_content() */
         record_answer(x, at->evidence, latency_ns(x));
-    if (exchange_is_balanced(x) && grpc == 0 && is_good_answer(x) && is_complete(x, r)) {
-        record_speed(x, &at->evidence->latency);
-        trouble_on_answer(x, at->evidence);
-    } else if (exchange_is_balanced(x) && r == REASON_NONE && is_good_answer(x)) {
-        trouble_on_stream_end(x, at->evidence);
-    }
     if (!exchange_is_balanced(x) || !result_decide_by_verdict(x, at, r))
         return;
     if (x->result.status < 400 && grpc == 0) {
-        bool has_stalled = r == REASON_CLIENT_LEFT && hang_may_be_stall(x) && has_given_up(x);
-
-        balance_count(x->worker, at, has_stalled ? BALANCE_CLIENT_ERROR : BALANCE_SUCCESS);
+        if (is_complete(x, r) && !(x->time.content_ns != 0 && caller_was_slow(x)))
+            sample_answer(x, at->evidence);
+        else if (r == REASON_NONE)
+            sample_stream_end(x, at->evidence);
+        else if (r == REASON_CLIENT_LEFT && hang_may_be_stall(x) && has_given_up(x))
+            sample_result(x, at->evidence, BALANCE_CLIENT_ERROR);
+        else
+            sample_result(x, at->evidence, BALANCE_SUCCESS);
         if ((x->llm || x->failover || x->attempt.has_key) &&
             at->evidence->hidden_failure != REASON_NONE)
             at->evidence->hidden_failure = REASON_NONE;
         if (x->failover && at->evidence->unknown_error != 0)
             at->evidence->unknown_error = 0;
     }
-    result_record_success(x, at);
+    result_record_success(x);
 }
 
 void
@@ -361,19 +325,19 @@ result_end(struct exchange *x, enum reason r)
 }
 
 static void
-record_timeout(struct exchange *x, const struct subject *to)
+record_timeout(struct exchange *x, const struct subject *to, bool is_overdue)
 {
     struct attempt *a = &x->attempt;
     struct worker *w = x->worker;
     uint64_t took_ns = waited_ns(x, w->loop->now_ns);
     enum hang_verdict verdict = hang_on_timeout(x, to->subset, to->endpoint, took_ns);
 
-    balance_observe_error(w, to->endpoint, took_ns);
+    sample_loss(x, worker_endpoint(w, to->endpoint)->evidence,
+                verdict >= HANG_SHARED ? BALANCE_FAILURE : BALANCE_UNKNOWN, is_overdue);
     affinity_on_no_response(x, to->subset, to->endpoint, REASON_CLIENT_LEFT);
     if (verdict == HANG_LIKELY) {
-        balance_count(w, worker_endpoint(w, to->endpoint), BALANCE_FAILURE);
         result_blame_endpoint(x, OUTLIER_LOCAL, w->loop->now_ms - took_ns / 1000000);
-    } else if (verdict == HANG_UNCLEAR && a->trial.token != 0) {
+    } else if (verdict != HANG_NONE && a->trial.token != 0) {
         /* Otherwise the very next call would test the endpoint again. */
         outlier_trial_postponed(a->tracker, &a->trial,
                                 w->loop->now_ms + outlier_policy_of(to->subset)->base_ms);
@@ -386,26 +350,29 @@ result_abandoned(struct exchange *x)
     struct attempt *a = &x->attempt;
     bool awaits_headers = gs_list_linked(&a->link);
     bool awaits_rest = a->undecided && exchange_is_balanced(x) && !x->response_ended;
+    bool is_overdue, may_hang;
     struct subject to;
 
     if ((!awaits_headers && !awaits_rest) || body_waits_for_caller(x) ||
         tracker_is_unreachable(a->tracker))
         return;
-    if ((!x->result.is_event_stream || has_given_up(x)) && find_subject(x, &to))
-        trouble_on_caller_left(x, worker_endpoint(x->worker, to.endpoint)->evidence);
-    if ((!awaits_headers && !awaits_answer(x)) || agents_await_slot(x))
-        return;
-    if (awaits_headers)
+    may_hang = (awaits_headers || awaits_answer(x)) && !agents_await_slot(x);
+    if (may_hang && awaits_headers)
         record_outcome(x, worker_endpoint(x->worker, a->endpoint), RESULT_CANCELLED);
+    if (!find_subject(x, &to))
+        return;
+    is_overdue = (!x->result.is_event_stream || has_given_up(x)) &&
+                 sample_was_given_up(x, worker_endpoint(x->worker, to.endpoint)->evidence);
     /* A hard prompt can keep a provider silent, so that never affects other callers. failover.c
      * records it for this one. */
-    if (agents_call_provider(x) || a->waiter.ticket || hold_may_cause(x, REASON_RESPONSE_TIMEOUT) ||
-        !find_subject(x, &to))
-        return;
-    if (hang_is_at_shared_target(x))
+    if (!may_hang || agents_call_provider(x) || a->waiter.ticket ||
+        hold_may_cause(x, REASON_RESPONSE_TIMEOUT))
+        sample_loss(x, worker_endpoint(x->worker, to.endpoint)->evidence, BALANCE_UNKNOWN,
+                    is_overdue);
+    else if (hang_is_at_shared_target(x))
         hang_on_shared_timeout(x, to.endpoint, REASON_CLIENT_LEFT);
     else
-        record_timeout(x, &to);
+        record_timeout(x, &to, is_overdue);
 }
 
 static bool
@@ -423,6 +390,9 @@ void
 result_failure(struct exchange *x, enum reason r)
 {
     struct attempt *a = &x->attempt;
+    enum balance_result result = BALANCE_FAILURE;
+    enum outlier_fault fault = OUTLIER_LOCAL; /* OUTLIER_FAULTS: none */
+    bool has_connected = true;
 
     if (x->canary)
         result_judge(x, 0, r);
@@ -435,13 +405,14 @@ result_failure(struct exchange *x, enum reason r)
     /* An instance that is full is not broken. But its score falls, as after a 4xx response, so that
      * a node whose bids are too good to be true does not keep winning. */
     case REASON_NO_SLOT:
-        balance_count(x->worker, worker_endpoint(x->worker, a->endpoint), BALANCE_CLIENT_ERROR);
+        sample_result(x, worker_endpoint(x->worker, a->endpoint)->evidence, BALANCE_CLIENT_ERROR);
         return;
     case REASON_PEER_REFUSED: /* the other node is starting, stopping or short of memory */
     case REASON_MISDIRECTED:
         if (a->trial.token != 0)
             outlier_trial_postponed(a->tracker, &a->trial,
                                     x->worker->loop->now_ms + OUTLIER_RETRY_MS);
+        fault = OUTLIER_FAULTS;
         break;
     case REASON_CONNECT_REFUSED:
     case REASON_CONNECT_TIMEOUT:
@@ -449,23 +420,21 @@ result_failure(struct exchange *x, enum reason r)
         record_connection(x, r);
         if (r != REASON_DNS && pod_path_takes_blame(x))
             return;
-        result_blame_endpoint(x, OUTLIER_LOCAL, x->worker->loop->now_ms);
+        has_connected = false;
         break;
-    /* Use result_record_fault(), which excuses an HTTP/2 endpoint that was asked for an upgrade.
-     * Such a server may refuse a TLS handshake that offers only HTTP/1.1. */
+    /* result_record_fault() excuses an HTTP/2 endpoint that was asked for an upgrade. Such a server
+     * may refuse a TLS handshake that offers only HTTP/1.1. */
     case REASON_TLS:
     case REASON_UPSTREAM_NOT_HTTP2:
         record_connection(x, r);
-        result_record_fault(x, OUTLIER_LOCAL);
         break;
     case REASON_UPSTREAM_CLOSED:
     case REASON_UPSTREAM_UNREAD:
     case REASON_UPSTREAM_RESET:
-        if (caller_was_slow(x) ||
-            trouble_on_queue_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence))
+        if (caller_was_slow(x))
             return;
-        if (x->head.count <= HEAD_FIELDS_USUAL)
-            result_record_fault(x, OUTLIER_LOCAL);
+        if (x->head.count > HEAD_FIELDS_USUAL)
+            fault = OUTLIER_FAULTS;
         break;
     case REASON_RESPONSE_TIMEOUT:
         if (body_waits_for_caller(x) || a->waiter.ticket)
@@ -474,15 +443,22 @@ result_failure(struct exchange *x, enum reason r)
             hang_on_shared_timeout(x, a->endpoint, r);
             return;
         }
-        balance_observe_error(x->worker, a->endpoint, latency_ns(x));
-        trouble_on_timeout(x, worker_endpoint(x->worker, a->endpoint)->evidence);
-        if (is_timeout_a_fault(x))
-            result_record_fault(x, OUTLIER_LOCAL);
+        if (!is_timeout_a_fault(x)) {
+            fault = OUTLIER_FAULTS;
+            result = BALANCE_CLIENT_ERROR;
+        }
         break;
     default:
-        result_record_fault(x, OUTLIER_GATEWAY);
+        fault = OUTLIER_GATEWAY;
         break;
     }
-    balance_failed(x->worker, a->endpoint, a->started_ns);
+    sample_loss(x, worker_endpoint(x->worker, a->endpoint)->evidence, result,
+                r == REASON_RESPONSE_TIMEOUT);
+    if (r == REASON_RESPONSE_TIMEOUT || !has_connected)
+        hang_on_lost_wait(x, a->endpoint, latency_ns(x));
+    if (!has_connected)
+        result_blame_endpoint(x, fault, x->worker->loop->now_ms);
+    else if (fault != OUTLIER_FAULTS)
+        result_record_fault(x, fault);
     affinity_on_no_response(x, x->root ? x->route.subset : NULL, a->endpoint, r);
 }

@@ -3,7 +3,6 @@
 #include "proxy/exchange/result_parts.h"
 
 #include "proxy/agents/agents.h"
-#include "proxy/exchange/trouble.h"
 
 static void
 count_ejection(struct exchange *x, enum outlier_fault f)
@@ -33,7 +32,7 @@ static void
 count_fault(struct exchange *x, const struct subject *to, enum outlier_fault f)
 {
     struct attempt *a = &x->attempt;
-    struct outlier_context pool = worker_outlier_context(x->worker, to->subset);
+    struct balancer pool = worker_balancer(x->worker, to->subset);
 
     if (a->trial.token != 0) {
         if (outlier_trial_failed(&pool, a->tracker, &a->trial, f))
@@ -60,7 +59,7 @@ count_fault(struct exchange *x, const struct subject *to, enum outlier_fault f)
 static void
 review_ejections(struct exchange *x, const struct subset *s)
 {
-    struct outlier_context pool = worker_outlier_context(x->worker, s);
+    struct balancer pool = worker_balancer(x->worker, s);
     uint32_t ended = outlier_review(&pool);
 
     if (ended == 0)
@@ -89,9 +88,6 @@ result_blame_endpoint(struct exchange *x, enum outlier_fault f, uint64_t since_m
     if (!exchange_is_balanced(x) || !find_subject(x, &to))
         return;
     outlier_counts(to.subset, x->attempt.tracker, f, o.failures);
-    trouble_add_result(x, worker_endpoint(x->worker, to.endpoint)->evidence, true);
-    if (x->retries.attempts > 1)
-        trouble_on_retry_failed(x, to.subset);
     count_fault(x, &to, f);
     review_ejections(x, to.subset);
     observe_put(x->worker, to.endpoint, o);
@@ -107,14 +103,15 @@ result_record_fault(struct exchange *x, enum outlier_fault f)
 }
 
 void
-result_record_success(struct exchange *x, struct endpoint_state *at)
+result_record_success(struct exchange *x)
 {
     struct attempt *a = &x->attempt;
     struct subject to;
 
-    trouble_add_result(x, at->evidence, false);
-    if (x->retries.repeats > 0 && x->result.status < 400 && find_subject(x, &to))
-        trouble_refund(x, to.subset);
+    if (x->retries.refundable > 0 && x->result.status < 400 && find_subject(x, &to)) {
+        retry_refund(&worker_usage(x->worker, to.subset)->budget, x->retries.refundable);
+        x->retries.refundable = 0;
+    }
     if (a->trial.token == 0 && outlier_success(a->tracker))
         observe(x, (struct observation){ .kind = OBSERVED_SUCCESS });
     else if (a->trial.token != 0 &&
@@ -147,5 +144,5 @@ result_trial_lasts(struct exchange *x)
     else if (awaits_answer(x))
         gs_loop_arm(x->worker->loop, &a->timer, OUTLIER_TRIAL_MS);
     else
-        result_record_success(x, a->undecided);
+        result_record_success(x);
 }

@@ -4,6 +4,7 @@
 #include "proxy/agents/agents.h"
 #include "proxy/exchange/body.h"
 #include "proxy/exchange/exchange.h"
+#include "proxy/exchange/sample.h"
 
 /* If a caller keeps an endpoint waiting this long, the endpoint may give up on the request, so a
  * failure may be the caller's fault. */
@@ -104,7 +105,7 @@ void result_blame_endpoint(struct exchange *x, enum outlier_fault f, uint64_t si
 /* Counts a fault against an endpoint that has accepted the connection, unless the attempt has asked
  * an HTTP/2 endpoint for an upgrade. */
 void result_record_fault(struct exchange *x, enum outlier_fault f);
-void result_record_success(struct exchange *x, struct endpoint_state *at);
+void result_record_success(struct exchange *x);
 
 /* ---- result_work.c ---- */
 

@@ -12,7 +12,7 @@ result_record_failed_work(struct exchange *x, struct endpoint_state *at)
     unsigned blamed = agents_compare_instances(x, true, at->evidence->work_successes);
 
     at->evidence->work_failed_ms = x->worker->loop->now_ms;
-    balance_count(x->worker, at, blamed > 0 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
+    sample_result(x, at->evidence, blamed > 0 ? BALANCE_FAILURE : BALANCE_CLIENT_ERROR);
     for (blamed = x->attempt.trial.token != 0 ? 1 : blamed; blamed > 0; blamed--)
         result_record_fault(x, OUTLIER_5XX);
 }
@@ -33,7 +33,7 @@ shows_success(struct exchange *x, const struct endpoint_state *at, enum call_ver
 
     if (is_unrelated || v == VERDICT_SUCCESS || (v == VERDICT_STARTED && a->trial.token != 0))
         return true;
-    if (at->error_rate == 0 && a->tracker->faults == 0 && a->trial.token == 0)
+    if (!at->evidence->record.has_errors && a->tracker->faults == 0 && a->trial.token == 0)
         return true; /* the instance has no errors that a success would clear */
     failed_ms = at->evidence->work_failed_ms;
     return failed_ms == 0 || failed_ms + WORK_FAILED_MS < x->worker->loop->now_ms;
@@ -43,18 +43,11 @@ bool
 result_decide_by_verdict(struct exchange *x, struct endpoint_state *at, enum reason r)
 {
     enum call_verdict v = x->call ? x->call->verdict : VERDICT_NONE;
-    struct subject to;
 
-    if (agents_is_work(x) && find_subject(x, &to)) {
-        if (x->time.answered_ns != 0 && (v == VERDICT_SUCCESS || v == VERDICT_STARTED))
-            balance_observe(x->worker, to.endpoint, agents_latency_ns(x, latency_ns(x)));
-        else
-            balance_observe_error(x->worker, to.endpoint, latency_ns(x));
-    }
     if (v == VERDICT_FAILURE)
         result_record_failed_work(x, at);
     else if (v == VERDICT_MISTAKE)
-        balance_count(x->worker, at, BALANCE_CLIENT_ERROR);
+        sample_result(x, at->evidence, BALANCE_CLIENT_ERROR);
     else if (v == VERDICT_SUCCESS)
         (void)agents_compare_instances(x, false, ++at->evidence->work_successes);
     return v < VERDICT_MISTAKE && r != REASON_TASK_UNKNOWN && shows_success(x, at, v);

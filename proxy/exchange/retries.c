@@ -9,9 +9,10 @@
 #include "proxy/exchange/canary.h"
 #include "proxy/exchange/exchange.h"
 #include "proxy/exchange/request.h"
-#include "proxy/exchange/trouble.h"
+#include "proxy/exchange/sample.h"
 #include "proxy/route/rate.h"
 #include "proxy/telemetry/details.h"
+#include "proxy/telemetry/overdue.h"
 
 /* Returns the exchange's subset in the newest snapshot, and sets *service. Returns NULL if the
  * exchange should keep the subset that it has. A retry changes to another subset in one case only:
@@ -159,7 +160,7 @@ has_untried(const struct exchange *x, bool usable, enum endpoint_tier worst)
 
         if (e->tier > worst || tried_has(&x->retries.tried, e))
             continue;
-        if (!usable || !balance_avoids(x->worker, e, &x->retries.tried))
+        if (!usable || !worker_avoids(x->worker, e, &x->retries.tried))
             return true;
     }
     return false;
@@ -177,11 +178,39 @@ retries_have_usable(const struct exchange *x)
     return has_untried(x, true, TIER_PENDING);
 }
 
-bool
-retries_have_alternative(const struct exchange *x)
+static bool
+was_cut_before(const struct exchange *x)
 {
-    return !affinity_is_at_home(x) && !agents_lack_other_target(x) &&
-           has_untried(x, true, GS_MIN(x->attempt.endpoint->tier, TIER_UNHEALTHY));
+    const struct access_try *t = x->retries.tries;
+
+    while (t && t->reason != REASON_RESPONSE_TIMEOUT)
+        t = t->next;
+    return t != NULL;
+}
+
+/* An alternative is not drained, and as healthy as the present endpoint. A session has none. */
+bool
+retries_may_cut(struct exchange *x)
+{
+    struct worker *w = x->worker;
+    const struct endpoint *e = x->attempt.endpoint;
+    const struct tracker_evidence *evidence = worker_endpoint(w, e)->evidence;
+    struct retry_timeout t;
+
+    if (!exchange_is_balanced(x) || x->route.egress || !exchange_written_retries(x))
+        return true;
+    t = (struct retry_timeout){
+        .endpoint = e,
+        .has_alternative = !affinity_is_at_home(x) && !agents_lack_other_target(x) &&
+                           has_untried(x, true, GS_MIN(e->tier, TIER_UNHEALTHY)),
+        .answers_others = evidence->answered_ms > x->attempt.started_ns / 1000000,
+        .was_cut_before = was_cut_before(x),
+        .waited_ms = sample_waited_ms(x),
+        .usual_ms = sample_usual_ms(x, evidence),
+        .longest_ms = (double)overdue_longest_ms(x),
+    };
+    return retry_may_cut(BALANCER(w, x->route.subset), &worker_usage(w, x->route.subset)->budget,
+                         &t);
 }
 
 /* Returns the time until any endpoint accepts the request again, given that the current one has
@@ -200,7 +229,7 @@ shortest_delay_ms(const struct exchange *x, uint64_t delay_ms)
     for (uint32_t i = 0; i < s->count && delay_ms > 0; i++) {
         const struct endpoint *e = s->endpoints[i];
         const struct tracker *tracker = worker_tracker(x->worker, e);
-        uint64_t until_ms = cooling_until_ms(x->worker, e, tried);
+        uint64_t until_ms = balancer_cooling_ms(BALANCER(x->worker, s), e, tried, 0);
 
         if (tracker == x->attempt.tracker || outlier_is_ejected(tracker) ||
             tracker_is_unreachable(tracker))
@@ -288,34 +317,18 @@ begin_retry(struct exchange *x)
     return true;
 }
 
-/* Takes one retry from the limits. Returns false if the retry budget or maxRetries allows none.
- *
- * The budget keeps retries from multiplying the servers' work, so it does not concern a request
- * that no instance has read. Suppose that three instances of four have crashed, and refuse
- * connections. Most calls then need a retry, and the fourth instance still gets each only once. */
-static bool
-spend_retry(struct exchange *x, enum request_progress progress)
+static void
+count_denied(struct exchange *x, _Atomic uint64_t *counter)
 {
-    struct worker *w = x->worker;
-    struct service_state *s = worker_service(w, x->service_id);
-
-    if (begin_retry(x) &&
-        (exchange_retries(x) || progress == REQUEST_UNPROCESSED ||
-         retry_spend(&s->retry, &w->proxy->retry_floors[x->service_id], w->loop->now_ms)))
-        return true;
-    retries_end(x);
-    counter_add(&w->counters.retries_denied, 1);
+    counter_add(counter, 1);
     if (x->cell)
         stat_add(&x->cell->retries_denied, 1);
-    return false;
 }
 
 void
 retries_count_withheld(struct exchange *x)
 {
-    counter_add(&x->worker->counters.retries_withheld, 1);
-    if (x->cell)
-        stat_add(&x->cell->retries_denied, 1);
+    count_denied(x, &x->worker->counters.retries_withheld);
 }
 
 /* The other limits are those that Envoy has too, so they surprise nobody. */
@@ -404,39 +417,6 @@ retries_may_be_accident(const struct exchange *x, const struct failure *why)
            (x->retries.attempts == 1 && why->progress != REQUEST_UNPROCESSED);
 }
 
-/* Would a retry give the service more to do? That is not so if the endpoint has not read the
- * request, or has only asked for a short pause. A closed idle connection or a silent node shows
- * nothing about the service, and runs_on_ms() in attempt.c has decided about a timeout already. */
-static bool
-repeats_work(const struct exchange *x, const struct failure *why)
-{
-    bool is_asked_for = x->retries.tried.limited && !trouble_outlasts_waits(x);
-
-    return why->progress != REQUEST_UNPROCESSED && !why->stale && !is_asked_for &&
-           why->reason != REASON_MOVED && why->reason != REASON_RESPONSE_TIMEOUT;
-}
-
-/* Pays for a retry at another endpoint, or returns the limit that allows none. */
-static enum retry_limit
-pay_for_retry(struct exchange *x, const struct failure *why)
-{
-    if (x->retries.losses >= LOST_CONNECTIONS_MAX) {
-        retries_count_withheld(x);
-        return RETRY_SUSPECT;
-    }
-    if (why->is_hang_up ||
-        (repeats_work(x, why) && !trouble_take_repeat(x, why->reason == REASON_NONE))) {
-        retries_count_withheld(x);
-        return RETRY_IN_TROUBLE;
-    }
-    /* The search for a holder or for a slot does not count for maxRetries. If one of two holders
-     * has lost its key, half of a burst needs such a retry at once. */
-    if ((exchange_is_to_holder(x) && why->progress == REQUEST_UNPROCESSED) ||
-        agents_waited_in_vain(x, why->progress))
-        return RETRY_UNLIMITED;
-    return spend_retry(x, why->progress) ? RETRY_UNLIMITED : RETRY_OVER_BUDGET;
-}
-
 /* Would this holder hand the call back with a 429, if it gave up now (holder.h)? */
 static bool
 would_hand_back(const struct exchange *x)
@@ -461,7 +441,7 @@ retries_are_wanted(struct exchange *x, const struct retry_policy *policy, const 
         return false;
     x->retries.tried.limited |= x->retries.wait_ms > 0;
     return is_listed || x->retries.wait_ms > 0 ||
-           ejected_has_usable(x->worker, x->route.subset, &x->retries.tried);
+           pick_has_usable(BALANCER(x->worker, x->route.subset), &x->retries.tried);
 }
 
 /* Has a holder handed the call back, while another one is still untried? `tried` forgets the oldest
@@ -493,22 +473,61 @@ is_listed(const struct exchange *x, const struct retry_policy *policy, const str
     return why->reason == REASON_NONE || why->is_listed || retry_lists_failure(policy, why->reason);
 }
 
+/* If a model call has no other usable target, it goes to the same one once more. llama.cpp needs
+ * this, because it closes its connection after each stream, although it announces keep-alive.
+ *
+ * An instance that has only closed one connection still has the state of a session, which no other
+ * one has. A crash looks the same, so a new connection finds out which it was, without spending one
+ * of the rule's retries. */
+static bool
+stays(const struct exchange *x, const struct failure *why)
+{
+    if (why->stale)
+        return x->affinity.session || agents_lack_other_target(x);
+    return x->affinity.session &&
+           (why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET);
+}
+
+static struct retry_facts
+facts_of(const struct exchange *x, const struct failure *why, const struct balancer *b)
+{
+    const struct retry_policy *policy = exchange_retries(x);
+    bool has_response = why->reason == REASON_NONE;
+
+    return (struct retry_facts){
+        .policy = policy,
+        .listed = is_listed(x, policy, why),
+        .retries = x->retries.attempts - 1 + x->retries.extensions - x->retries.hand_backs,
+        .progress = why->progress,
+        .body = x->body.state,
+        .idempotent = x->head.idempotent,
+        .stale = why->stale,
+        .inbound = exchange_is_for_node(x) && !exchange_is_at_holder(x),
+        .others = retries_have_endpoint(x),
+        .resent = x->retries.resent,
+        .stays = stays(x, why),
+        .losses = x->retries.losses + is_lost_connection(why),
+        .is_endpoints_error = exchange_is_balanced(x) && !why->stale &&
+                              why->reason != REASON_MOVED && why->reason != REASON_RESPONSE_TIMEOUT,
+        .has_response = has_response,
+        .is_late = has_response ? sample_is_late(x) : why->is_hang_up,
+        .is_asked_for = x->retries.tried.limited,
+        .endpoint = x->attempt.endpoint,
+        .balancer = b,
+        .budget = &worker_usage(x->worker, b->subset)->budget,
+    };
+}
+
 struct retry_decision
 retries_decide(struct exchange *x, const struct failure *why)
 {
-    const struct retry_policy *policy = exchange_retries(x);
-    struct retry_facts f = { .policy = policy,
-                             .listed = is_listed(x, policy, why),
-                             .retries = x->retries.attempts - 1 + x->retries.extensions -
-                                        x->retries.hand_backs,
-                             .progress = why->progress,
-                             .body = x->body.state,
-                             .idempotent = x->head.idempotent,
-                             .stale = why->stale,
-                             .inbound = exchange_is_for_node(x) && !exchange_is_at_holder(x),
-                             .others = retries_have_endpoint(x),
-                             .resent = x->retries.resent };
+    struct balancer balancer = worker_balancer(x->worker, x->route.subset);
+    struct retry_facts f = facts_of(x, why, &balancer);
     bool is_handed_back = goes_to_next_holder(x, why);
+    /* The search for a holder or for a slot does not count for maxRetries. If one of two holders
+     * has lost its key, half of a burst needs such a retry at once. */
+    bool is_search = (exchange_is_to_holder(x) && why->progress == REQUEST_UNPROCESSED) ||
+                     agents_waited_in_vain(x, why->progress);
     struct retry_decision d;
 
     if (is_handed_back) { /* the search for a holder is no retry of the rule */
@@ -517,20 +536,16 @@ retries_decide(struct exchange *x, const struct failure *why)
     }
     retries_end(x);
     d = retry_decide(&f);
-    /* If a model call has no other usable target, send it to the same one once more. llama.cpp
-     * needs this, because it closes its connection after each stream, although it announces
-     * keep-alive. */
-    if (d.action == RETRY_OTHER && f.stale && f.resent == 0 && agents_lack_other_target(x))
-        d.action = RETRY_SAME;
-    /* An instance that has only closed one connection still has the state of a session, which no
-     * other one has. A crash looks the same, so a new connection finds out which it was, without
-     * spending one of the rule's retries. */
-    if (d.action == RETRY_OTHER && f.resent == 0 && x->affinity.session && !why->is_hang_up &&
-        (f.stale || why->reason == REASON_UPSTREAM_CLOSED || why->reason == REASON_UPSTREAM_RESET))
-        d.action = RETRY_SAME;
-    x->retries.losses += is_lost_connection(why);
-    if (d.action == RETRY_OTHER && (f.refused_by = pay_for_retry(x, why)) != RETRY_UNLIMITED)
+    if (d.action == RETRY_OTHER && !is_search && !begin_retry(x)) {
+        f.refused_by = RETRY_OVER_BUDGET;
         d = retry_decide(&f);
+    }
+    if (d.limit == RETRY_OVER_BUDGET)
+        count_denied(x, &x->worker->counters.retries_denied);
+    else if (d.limit == RETRY_IN_TROUBLE || d.limit == RETRY_SUSPECT)
+        retries_count_withheld(x);
+    x->retries.losses = (uint8_t)f.losses;
+    x->retries.refundable += d.is_refundable && x->retries.refundable < RETRY_SCARCE_SAVED;
     x->retries.hand_backs += is_handed_back && d.action == RETRY_OTHER;
     x->retries.ended_unprocessed =
         d.action == RETRY_GIVE_UP && why->progress == REQUEST_UNPROCESSED;

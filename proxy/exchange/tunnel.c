@@ -8,7 +8,7 @@
 
 #include "proxy/accept/callers.h"
 #include "proxy/tcp/detect.h"
-#include "proxy/upstream/balance.h"
+#include "proxy/exchange/sample.h"
 
 #define HANG_UP_MS 1000 /* a server that closes a connection this soon may have refused it */
 
@@ -239,7 +239,7 @@ void
 tunnel_hung_up(struct tunnel_state *t)
 {
     if (t->balanced && t->x->worker->loop->now_ms < t->opened_ms + HANG_UP_MS)
-        balance_count(t->x->worker, t->balanced, BALANCE_CLIENT_ERROR);
+        sample_result(t->x, t->balanced->evidence, BALANCE_CLIENT_ERROR);
 }
 
 void

@@ -15,7 +15,7 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
 
-#include "proxy/exchange/trouble.h"
+#include "proxy/exchange/sample.h"
 
 static bool
 subset_has(const struct service *s, const struct exchange *x, const struct endpoint *e)
@@ -82,7 +82,7 @@ silence_that_moves(const struct exchange *x)
         return MESH_SILENCE_CERTAIN;
     if (retries_progress(x, REASON_MOVED) == REQUEST_UNPROCESSED)
         return MESH_SILENCE_BRIEF;
-    return x->head.idempotent && trouble_is_quick(x) ? MESH_SILENCE_BRIEF : MESH_SILENCE_LONG;
+    return x->head.idempotent && sample_is_quick(x) ? MESH_SILENCE_BRIEF : MESH_SILENCE_LONG;
 }
 
 /* Returns when the attempt was sent, or UINT64_MAX if it still waits for a connection. */
@@ -106,7 +106,7 @@ attempt_on_silent_node(struct endpoint_state *at, enum mesh_silence silence, uin
 
         if (sent_ms(x) <= before_ms && silence >= silence_that_moves(x) &&
             !affinity_is_at_home(x) &&
-            ejected_has_usable(x->worker, newest ? newest : x->route.subset, &x->retries.tried))
+            pick_has_usable(BALANCER(x->worker, newest ?: x->route.subset), &x->retries.tried))
             attempt_retry_elsewhere(x);
     }
 }

@@ -206,12 +206,12 @@ shares_outage(const struct exchange *x, const struct subset *s, const struct end
 
     for (uint32_t i = 0; !s->panic && i < s->count; i++) {
         const struct endpoint *peer = s->endpoints[i];
-        const struct judgement_record *r = &trackers_evidence(t, peer->tracker)->judgement;
         bool has_stopped =
             trackers_at(t, peer->tracker)->faults != 0 && responded_ms(t, peer) < silent_since_ms;
 
         if (peer->hash != e->hash && !has_stopped &&
-            judgement_shares(r, x->worker->loop->now_ms).failing < JUDGEMENT_BAD)
+            judgement_shares(x->worker->root, peer, x->worker->loop->now_ms).failing <
+                JUDGEMENT_BAD)
             return false;
     }
     return true;

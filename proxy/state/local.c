@@ -36,7 +36,6 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
         at = gs_zalloc(sizeof(*at));
         pool_queue_init(&at->queue, at, 0);
         gs_list_init(&at->awaiting);
-        gs_list_init(&at->untimed);
         gs_list_init(&at->watched);
         atomic_store_explicit(&w->tables.endpoints[e->tracker], at, memory_order_release);
         if (e->tracker != TRACKER_EGRESS && e->tracker >= w->tables.endpoints_end)
@@ -49,8 +48,7 @@ worker_endpoint(struct worker *w, const struct endpoint *e)
     gs_free(at->service);
     memset((char *)at + offsetof(struct endpoint_state, tracker), 0,
            sizeof(*at) - offsetof(struct endpoint_state, tracker));
-    at->ewma_us = at->good_ms = at->fruitless_ms = at->counted_ms = 0;
-    at->error_rate = at->failure_rate = at->lasting_rate = 0;
+    at->good_ms = at->fruitless_ms = 0;
     at->client_errors = at->cancelled = 0;
     atomic_store_explicit(&at->generation, e->generation, memory_order_release);
     at->tracker = e->tracker;

@@ -19,8 +19,7 @@
 #include "proxy/state/intake.h"
 #include "proxy/state/overload.h"
 #include "proxy/state/shared.h"
-#include "proxy/balance/outlier.h"
-#include "proxy/balance/retry.h"
+#include "proxy/balance/pick.h"
 #include "proxy/upstream/usage.h"
 
 struct access_log;
@@ -59,26 +58,15 @@ void pool_queue_init(struct pool_queue *q, struct endpoint_state *at, uint32_t c
  * reset when the tracker gets another endpoint (another generation). */
 struct endpoint_state {
     _Atomic uint32_t generation; /* of the tracker */
-    /* A copy of ewma_ns, the average latency, in microseconds. Other threads may read it. */
-    _Atomic uint64_t ewma_us;
     /* For `gossamer check`. good_ms is the time of the last good response, and fruitless_ms that of
      * the last 4xx response or cancellation. The counters below count 4xx responses and
      * cancellations since the last good response. */
     _Atomic uint64_t good_ms, fruitless_ms;
     _Atomic uint32_t client_errors, cancelled, last_status;
-    /* The error rates are fractions of the recent attempts, from 0 to 1; see balance_count().
-     * They are atomic because they are read for a take-over by a new process. */
-    _Atomic double error_rate;   /* attempts without a successful response */
-    _Atomic double failure_rate; /* like error_rate, but 4xx responses do not count */
-    _Atomic double lasting_rate; /* like failure_rate, but over many more attempts */
-    _Atomic uint64_t counted_ms; /* the time of the last attempt that the rates include */
     /* The connections and waiters of caller 0. queue.more links the queues of the other callers. */
     struct pool_queue queue;
     /* The attempts that wait for this endpoint's response headers, linked by attempt.link. */
     struct gs_list awaiting;
-    /* The first attempts that have not counted as late or on time yet, the oldest first, linked by
-     * attempt.untimed. */
-    struct gs_list untimed;
     /* In the list of mesh_out.c while requests may be waiting for this remote endpoint; see
      * mesh_out_watch(). */
     struct gs_list watched;
@@ -92,19 +80,7 @@ struct endpoint_state {
     /* In its last response that reported tokens, the endpoint only passed on a model's response,
      * whose tokens were already counted. See agents/models/relayed.h. */
     bool relays;
-    bool has_errors;      /* one of the error rates may be above 0 */
-    bool has_just_failed; /* the last attempt was a failure */
-    double ewma_ns;       /* peak EWMA of the time to the response headers */
-    uint64_t ewma_at_ns;
-    uint64_t waiting_since_ns; /* When `awaiting` last changed from empty to not empty. */
-    uint64_t asked_ns;         /* When `awaiting` last got an attempt. */
-    /* A penalty for failed connections, which the balancer treats like a latency. It is 0 after a
-     * success. See balance_failed(). */
-    double failure_cost_ns;
-    uint64_t failed_at_ns;
-    /* When the last trial request began that was sent before the ejection time was over; see
-     * ejected.c. */
-    uint64_t early_trial_ms;
+    uint64_t asked_ns; /* When `awaiting` last got an attempt. */
     /* Whether another service has an endpoint at this address, as of the snapshot shared_seq. */
     uint64_t shared_seq;
     bool is_shared;
@@ -115,7 +91,6 @@ struct endpoint_state {
 
 /* One worker's state for one service id. */
 struct service_state {
-    struct retry_share retry;
     uint64_t recheck_ms; /* when a waiting request may next ask for bids; see inference/auction.c */
 };
 
@@ -299,7 +274,7 @@ struct worker {
     struct h1_pool *h1;
     struct overload overload;
     struct intake intake;
-    bool places_listener; /* only while an endpoint is picked; see worker_active() */
+    bool places_listener; /* only while an endpoint is picked; see balancer_load_of() */
 
     struct worker_clients clients;
     struct worker_peers peers;
@@ -397,66 +372,11 @@ worker_tracker(const struct worker *w, const struct endpoint *e)
 {
     return trackers_at(w->root->trackers, e->tracker);
 }
-/* The running tasks of an endpoint, by the period in which each was last seen. */
-union task_counts {
-    struct {
-        uint32_t period;
-        uint16_t by_age[2]; /* of that period, and of the one before */
-    };
-    uint64_t bits;
-};
-static inline uint32_t
-task_period(uint64_t now_ms)
-{
-    return (uint32_t)(now_ms / TASK_LOAD_MS);
-}
-/* Returns the counts without those that have expired. Another worker's clock may be ahead. */
-static inline union task_counts
-task_counts_at(union task_counts c, uint64_t now_ms)
-{
-    uint32_t period = task_period(now_ms);
-
-    if (period <= c.period)
-        return c;
-    return (union task_counts){ { period, { 0, period == c.period + 1 ? c.by_age[0] : 0 } } };
-}
-/* Returns how many tasks this node's callers have left running at the endpoint. */
-static inline uint32_t
-worker_tasks(const struct worker *w, const struct tracker_evidence *e)
-{
-    union task_counts c = { .bits = atomic_load_explicit(&e->tasks, memory_order_relaxed) };
-
-    if (c.bits == 0)
-        return 0;
-    c = task_counts_at(c, w->loop->now_ms);
-    return (uint32_t)c.by_age[0] + c.by_age[1];
-}
-/* Returns the endpoint's load: its running tasks, and the exchanges in flight there, except for the
- * streams that only listen. Those count only for a request that will open another one. Otherwise
- * the nearest of several idle instances would get all sessions, and later all their calls.
- *
- * The load already includes the exchanges that wait
- * for a connection, so do not add them again. If they counted twice, an endpoint with a low weight,
- * which has few open connections, would appear overloaded whenever a few requests arrive at
- * once.
- *
- * The requests of other nodes are left out. This node sees them only at its own instances, so these
- * would always seem busier than the others. */
-static inline uint32_t
-worker_load(const struct worker *w, const struct tracker *s,
-            const struct tracker_evidence *evidence)
-{
-    uint32_t active = atomic_load_explicit(&s->active, memory_order_relaxed);
-    uint32_t left_out = atomic_load_explicit(&s->inbound, memory_order_relaxed);
-
-    if (!w->places_listener)
-        left_out += atomic_load_explicit(&evidence->listeners, memory_order_relaxed);
-    return (active > left_out ? active - left_out : 0) + worker_tasks(w, evidence);
-}
 static inline uint32_t
 worker_active(const struct worker *w, const struct endpoint *e)
 {
-    return worker_load(w, worker_tracker(w, e), trackers_evidence(w->root->trackers, e->tracker));
+    return balancer_load_of(worker_tracker(w, e), trackers_evidence(w->root->trackers, e->tracker),
+                            w->places_listener, w->loop->now_ms);
 }
 /* Subsets beyond the limit on counters have no id, and share one entry. */
 static inline struct subset_usage *
@@ -464,11 +384,35 @@ worker_usage(const struct worker *w, const struct subset *s)
 {
     return &w->proxy->usages[s->stat_out % STAT_CELLS_MAX];
 }
-static inline struct outlier_context
-worker_outlier_context(const struct worker *w, const struct subset *s)
+/* Returns the facts for a decision about the subset. They are valid until the end of the event. */
+static inline struct balancer
+worker_balancer(const struct worker *w, const struct subset *s)
 {
-    return (struct outlier_context){ w->root->trackers, s, &w->proxy->outlier_lock, w->loop->now_ms,
-                                     w->root->settings.is_unprotected };
+    return (struct balancer){ .trackers = w->root->trackers,
+                              .subset = s,
+                              .lock = &w->proxy->outlier_lock,
+                              .now_ms = w->loop->now_ms,
+                              .is_unprotected = w->root->settings.is_unprotected,
+                              .counts_listeners = w->places_listener,
+                              .rng = &w->loop->rng,
+                              .turn = s ? &worker_usage(w, s)->turn : NULL,
+                              .ages = w->proxy->ages,
+                              .cooling_end_ms = cooling_end_ms,
+                              .owner = w };
+}
+/* The same as a pointer, for a single call. */
+#define BALANCER(w, s) ((const struct balancer[]){ worker_balancer(w, s) })
+
+static inline bool
+worker_avoids(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    return pick_avoids(BALANCER(w, NULL), e, request);
+}
+/* Is the endpoint usable for this request, and not tried yet? */
+static inline bool
+worker_may_use(const struct worker *w, const struct endpoint *e, const struct tried *request)
+{
+    return !tried_has(request, e) && !worker_avoids(w, e, request);
 }
 
 /* Reports an observation about the endpoint to the control thread, after filling in the endpoint,

@@ -48,8 +48,8 @@ bool
 observe_failures(struct proxy *p, const struct service *s, const struct endpoint *e,
                  uint32_t subset, const struct reported *r, uint64_t now_ms)
 {
-    struct outlier_context c = { trackers_of(p), NULL, &p->outlier_lock, now_ms,
-                                 snapshot_current(p->opts.hub)->settings.is_unprotected };
+    struct balancer c = { trackers_of(p), NULL, &p->outlier_lock, now_ms,
+                          snapshot_current(p->opts.hub)->settings.is_unprotected };
     struct tracker *tracker = trackers_at(c.trackers, e->tracker);
 
     if (outlier_is_ejected(tracker) || tracker_is_unreachable(tracker))

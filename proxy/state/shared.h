@@ -14,7 +14,8 @@
 #include "proxy/telemetry/tap.h"
 #include "proxy/upstream/cooling.h"
 #include "proxy/balance/silence.h"
-#include "proxy/upstream/pace.h"
+#include "proxy/balance/balancer.h"
+#include "proxy/balance/latency.h"
 
 /* The finished trace spans of all workers, which wait to be exported. See
  * proxy/telemetry/trace.c. */
@@ -60,9 +61,6 @@ struct proxy {
      * bodies that are kept for retries. See overload.h. */
     _Atomic size_t held_bytes, fixed_bytes, replay_bytes;
     _Atomic uint64_t trimmed_ms; /* when a worker last returned free heap memory to the system */
-    /* The part of the retry budget that does not depend on traffic, by service id. There are
-     * SERVICES_MAX entries, but unused pages take no memory. */
-    struct retry_floor *retry_floors;
     struct rates *rates;
     /* For sessionAffinity, the endpoint that each client had last. STICKY_CLIENTS_MAX entries; see
      * route/affinity.c. */
@@ -130,15 +128,12 @@ struct proxy {
     /* The longest recent answer to each kind of call (proxy/telemetry/overdue.c). */
     _Atomic uint64_t long_answers[OVERDUE_KINDS_MAX];
     _Atomic uint64_t last_answers_ms[OVERDUE_KINDS_MAX]; /* when each kind was last answered */
-    struct pace_kinds paces; /* how long each kind of call takes at each endpoint */
-    struct habits habits;    /* what servers of models have done before */
+    struct latency_kinds latencies; /* how long each kind of call takes at each endpoint */
+    struct habits habits;           /* what servers of models have done before */
     /* The counts that earlier processes have passed on in a take-over. */
     struct stat_table *inherited;
-    /* When an endpoint became healthy. seen_ms is the time that this process has observed, and
-     * real_ms is the time that the previous process had recorded. */
-    struct inherited_age {
-        uint64_t seen_ms, real_ms;
-    } * ages; /* Indexed by tracker. NULL if no previous process has passed these times on. */
+    struct inherited_age
+        *ages; /* Indexed by tracker. NULL if no previous process has passed these times on. */
     struct taps taps;
     struct span_queue spans;
 };

@@ -12,7 +12,6 @@
 #include "proxy/agents/providers/model_names.h"
 #include "proxy/agents/read/api_paths.h"
 #include "proxy/state/local.h"
-#include "proxy/upstream/balance.h"
 
 #define WAYS 8
 /* The bits for the end time, in ms; enough for 139 years. */
@@ -62,7 +61,6 @@ cooling_put(struct coolings *c, const struct trackers *trackers, uint32_t tracke
         atomic_store(word_of(c, key), (key & ~TIME_MASK) | until_ms);
     while (last < until_ms && !atomic_compare_exchange_weak(&e->cooling_until_ms, &last, until_ms))
         ;
-    atomic_store(&trackers_at(trackers, tracker)->cooling, true);
     return longer;
 }
 
@@ -112,10 +110,10 @@ with_model(uint64_t credential, const struct endpoint *e, const struct tried *re
     return gs_hash(name.ptr, name.len, credential);
 }
 
-/* Returns when the request's last cool-down at the endpoint ends or has ended, or 0. */
-static uint64_t
-last_end_of(const struct worker *w, const struct endpoint *e, const struct tried *request)
+uint64_t
+cooling_end_ms(const void *worker, const struct endpoint *e, const struct tried *request)
 {
+    const struct worker *w = worker;
     const struct tracker_evidence *evidence = trackers_evidence(w->root->trackers, e->tracker);
     struct coolings *all = &w->proxy->coolings;
     uint64_t credential = credential_of(w, e, request->head);
@@ -127,39 +125,6 @@ last_end_of(const struct worker *w, const struct endpoint *e, const struct tried
         until_ms = GS_MAX(until_ms, of_model_ms);
     }
     return until_ms;
-}
-
-uint64_t
-cooling_until_ms(const struct worker *w, const struct endpoint *e, const struct tried *request)
-{
-    struct tracker *tracker = worker_tracker(w, e);
-    const struct tracker_evidence *evidence = trackers_evidence(w->root->trackers, e->tracker);
-    uint64_t until_ms;
-
-    if (!atomic_load(&tracker->cooling))
-        return 0;
-    if (atomic_load(&evidence->cooling_until_ms) <= w->loop->now_ms) {
-        atomic_store(&tracker->cooling, false);
-        if (atomic_load(&evidence->cooling_until_ms) <= w->loop->now_ms)
-            return 0;
-        /* Another thread has just started a new cool-down, so set the flag again. */
-        atomic_store(&tracker->cooling, true);
-    }
-    until_ms = last_end_of(w, e, request);
-    return until_ms > w->loop->now_ms ? until_ms : 0;
-}
-
-static bool
-is_recent(const struct worker *w, uint64_t until_ms)
-{
-    return until_ms != 0 && w->loop->now_ms < until_ms + COOLING_RECENT_MS;
-}
-
-bool
-cooling_is_recent(const struct worker *w, const struct endpoint *e, const struct tried *request)
-{
-    return is_recent(w, trackers_evidence(w->root->trackers, e->tracker)->cooling_until_ms) &&
-           is_recent(w, last_end_of(w, e, request));
 }
 
 /* Milliseconds since 1970; 0: not an HTTP date (RFC 9110 5.6.7). */

@@ -18,12 +18,8 @@ struct coolings {
  * at least as long is known already. */
 bool cooling_put(struct coolings *c, const struct trackers *trackers, uint32_t tracker,
                  uint64_t credential, uint64_t until_ms);
-/* When the endpoint's cool-down ends for this request; 0: it has none. */
-uint64_t cooling_until_ms(const struct worker *w, const struct endpoint *e,
-                          const struct tried *request);
-/* Does the endpoint have a cool-down for this request, or did it have one a short time ago? */
-bool cooling_is_recent(const struct worker *w, const struct endpoint *e,
-                       const struct tried *request);
+/* For balancer.cooling_end_ms, whose owner is a worker. */
+uint64_t cooling_end_ms(const void *worker, const struct endpoint *e, const struct tried *request);
 /* Call this when the endpoint has responded with 429 or 503. With is_provider, a 429 concerns only
  * the request's model, or its path. Set it if the endpoint is a target, and either the request is
  * for the API of a model, or the target is shared. body_delay_ms is the delay that the body

@@ -1,5 +1,5 @@
 /* usage.h - how much a subset is used by this node, over all workers, for the limits of
- * connectionPool (Envoy's circuit breakers) and for a service in trouble. It survives changes of
+ * connectionPool (Envoy's circuit breakers) and for the balancer. It survives changes of
  * the snapshot. */
 #pragma once
 
@@ -8,6 +8,8 @@
 
 #include <stdatomic.h>
 
+#include "proxy/balance/retry.h"
+
 struct fair;
 
 struct subset_usage {
@@ -15,13 +17,8 @@ struct subset_usage {
     _Atomic uint32_t pending;     /* requests that wait because of maxConnections */
     _Atomic uint32_t requests;    /* requests that have a connection, or a connect */
     _Atomic uint32_t retries;     /* requests between a failure and the next response headers */
-    /* The calls that must still pay for repeats (../exchange/trouble.c), and whose turn it is while
-     * the subset is overloaded (pick.c). */
-    _Atomic int32_t repeat_debt;
-    _Atomic uint32_t turn;
-    /* The retries that have failed in a row, and when the first and the last one did. */
-    _Atomic uint32_t futile_retries;
-    _Atomic uint64_t futile_since_ms, futile_ms;
+    _Atomic uint32_t turn;        /* see balancer.turn */
+    struct retry_budget budget;
     struct fair *_Atomic fair; /* the counts of each caller (fair.h); allocated on first use */
 };
 

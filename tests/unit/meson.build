@@ -210,6 +210,7 @@ unit_tests = {
     'unframe': proxy_dep,
     'prompt': proxy_dep,
     'prefix': proxy_dep,
+    'balance': proxy_dep,
     'bid': proxy_dep,
     'queue': proxy_dep,
     'serving': mesh_dep,

@@ -23,7 +23,7 @@ struct bench {
     struct subset subset;
     struct outlier_policy policy;
     _Atomic bool busy;
-    struct outlier_context pool;
+    struct balancer pool;
 };
 
 static void
@@ -40,7 +40,7 @@ bench_init(struct bench *b, uint32_t count)
     }
     b->policy = outlier_policy_default;
     b->subset = (struct subset){ .endpoints = b->list, .count = count, .outliers = &b->policy };
-    b->pool = (struct outlier_context){ b->trackers, &b->subset, &b->busy, START_MS };
+    b->pool = (struct balancer){ b->trackers, &b->subset, &b->busy, START_MS };
 }
 
 static void
@@ -399,7 +399,7 @@ struct party {
 static _Atomic unsigned trying[ENDPOINTS_MAX]; /* requests that test it now */
 
 static void
-try(struct party *p, const struct outlier_context *pool, unsigned i, unsigned draw)
+try(struct party *p, const struct balancer *pool, unsigned i, unsigned draw)
 {
     struct outlier_trial trial = { .token = 0 };
     struct tracker *s = tracker(p->b, i);
@@ -424,7 +424,7 @@ static void *
 work(void *arg)
 {
     struct party *p = arg;
-    struct outlier_context pool = p->b->pool;
+    struct balancer pool = p->b->pool;
     uint64_t began_ms = pool.now_ms;
     struct gs_rng rng;
 

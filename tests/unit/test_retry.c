@@ -8,18 +8,18 @@
 
 #include <gossamer/limits/requests.h>
 
-#include "proxy/upstream/cooling.h"
 #include "proxy/balance/retry.h"
+#include "proxy/upstream/cooling.h"
 
 #define FLOOR_MS (1000 / RETRY_BUDGET_FLOOR_PER_S)
 #define LONG_MS UINT64_C(1000000) /* longer than the budget is saved */
 
 static unsigned
-spend_all(struct retry_share *s, struct retry_floor *floor, uint64_t now_ms)
+spend_all(struct retry_budget *b, uint64_t now_ms)
 {
     unsigned n = 0;
 
-    while (retry_spend(s, floor, now_ms)) {
+    while (retry_spend(b, 0, now_ms)) {
         n++;
         assert_true(n < 1000000);
     }
@@ -36,87 +36,62 @@ test_share_and_minimum(void **state)
 
     (void)state;
     for (size_t r = 0; r < sizeof(rates) / sizeof(rates[0]); r++) {
-        struct retry_share s = { 0 };
-        struct retry_floor floor = { 0 };
+        struct retry_budget b = { 0 };
         unsigned seconds = 30, retries = 0;
         unsigned requests = rates[r] * seconds;
 
         for (unsigned i = 0; i < requests; i++) {
             uint64_t now_ms = LONG_MS + (uint64_t)i * 1000 / rates[r];
 
-            retry_earn(&s, now_ms);
-            retries += retry_spend(&s, &floor, now_ms);
+            retry_earn(&b);
+            retries += retry_spend(&b, 0, now_ms);
         }
         if (rates[r] <= 10) { /* the minimum of ten per second is enough for all */
             assert_int_equal(retries, requests);
             continue;
         }
         assert_true(retries <=
-                    requests / 5 + RETRY_BUDGET_FLOOR_MAX + RETRY_BUDGET_FLOOR_PER_S * seconds);
-        assert_true(retries >= requests / 5 + RETRY_BUDGET_FLOOR_MAX +
+                    requests / 5 + RETRY_BUDGET_SAVED + RETRY_BUDGET_FLOOR_PER_S * seconds);
+        assert_true(retries >= requests / 5 + RETRY_BUDGET_SAVED +
                                    RETRY_BUDGET_FLOOR_PER_S * (seconds - 1) - 2);
     }
 }
 
-/* When   a service had no failures for a long time, at 1,000 requests per second
- * Then   it can immediately retry about a fifth of two seconds' requests, plus the minimum */
+/* An instance may crash with thousands of requests in flight. But the budget saves up no more than
+ * those, however long it was not needed. */
 static void
 test_saved_budget(void **state)
 {
-    struct retry_share s = { 0 };
-    struct retry_floor floor = { 0 };
-    uint64_t now_ms = LONG_MS;
+    struct retry_budget b = { 0 };
+    unsigned retries = 0;
 
     (void)state;
     for (unsigned i = 0; i < 120000; i++)
-        retry_earn(&s, ++now_ms);
-    assert_in_range(spend_all(&s, &floor, now_ms), 1800 + RETRY_BUDGET_FLOOR_MAX,
-                    2000 + RETRY_BUDGET_FLOOR_MAX);
-}
-
-/* The saved budget expires: after some minutes without requests nothing is left. */
-static void
-test_saved_budget_expires(void **state)
-{
-    struct retry_share s = { 0 };
-
-    (void)state;
-    for (unsigned i = 0; i < 5000; i++)
-        retry_earn(&s, LONG_MS);
-    assert_int_equal(s.credit, 5000 * RETRY_BUDGET_PERCENT);
-    retry_earn(&s, LONG_MS + 1000);
-    assert_int_equal(s.credit, 5000 * RETRY_BUDGET_PERCENT / 10 * 9 + RETRY_BUDGET_PERCENT);
-    for (unsigned at = 2; at <= 120; at++) { /* in steps, and at once */
-        struct retry_share once = s;
-
-        retry_earn(&once, LONG_MS + 1000 * (uint64_t)at);
-        assert_true(once.credit < s.credit);
-    }
-    retry_earn(&s, 2 * LONG_MS);
-    assert_int_equal(s.credit, RETRY_BUDGET_PERCENT);
+        retry_earn(&b);
+    while (retries < 10000 && retry_spend(&b, 2000, LONG_MS))
+        retries++;
+    assert_int_equal(retries, 2000 + RETRY_BUDGET_SAVED);
 }
 
 static void
 test_minimum(void **state)
 {
-    struct retry_share s = { 0 };
-    struct retry_floor floor = { 0 };
+    struct retry_budget b = { 0 };
 
     (void)state;
-    assert_int_equal(spend_all(&s, &floor, LONG_MS), RETRY_BUDGET_FLOOR_MAX);
-    assert_false(retry_spend(&s, &floor, LONG_MS + FLOOR_MS - 1));
-    assert_true(retry_spend(&s, &floor, LONG_MS + FLOOR_MS));
-    assert_false(retry_spend(&s, &floor, LONG_MS + FLOOR_MS));
-    assert_int_equal(spend_all(&s, &floor, LONG_MS + FLOOR_MS + 1000), RETRY_BUDGET_FLOOR_PER_S);
-    assert_int_equal(spend_all(&s, &floor, 2 * LONG_MS), RETRY_BUDGET_FLOOR_MAX);
+    assert_int_equal(spend_all(&b, LONG_MS), RETRY_BUDGET_SAVED);
+    assert_false(retry_spend(&b, 0, LONG_MS + FLOOR_MS - 1));
+    assert_true(retry_spend(&b, 0, LONG_MS + FLOOR_MS));
+    assert_false(retry_spend(&b, 0, LONG_MS + FLOOR_MS));
+    assert_int_equal(spend_all(&b, LONG_MS + FLOOR_MS + 1000), RETRY_BUDGET_FLOOR_PER_S);
+    assert_int_equal(spend_all(&b, 2 * LONG_MS), RETRY_BUDGET_SAVED);
 }
 
 /* ---- several workers ---- */
 
 struct worker_of {
     pthread_t thread;
-    struct retry_share share;
-    struct retry_floor *floor;
+    struct retry_budget *budget;
     unsigned retries;
 };
 
@@ -126,7 +101,7 @@ ask(void *arg)
     struct worker_of *w = arg;
 
     for (unsigned i = 0; i < 20000; i++)
-        w->retries += retry_spend(&w->share, w->floor, LONG_MS + i / 10);
+        w->retries += retry_spend(w->budget, 0, LONG_MS + i / 10);
     return NULL;
 }
 
@@ -135,12 +110,12 @@ static void
 test_minimum_is_per_node(void **state)
 {
     struct worker_of workers[4] = { 0 };
-    struct retry_floor floor = { 0 };
+    struct retry_budget b = { 0 };
     unsigned retries = 0;
 
     (void)state;
     for (size_t i = 0; i < 4; i++) {
-        workers[i].floor = &floor;
+        workers[i].budget = &b;
         assert_int_equal(pthread_create(&workers[i].thread, NULL, ask, &workers[i]), 0);
     }
     for (size_t i = 0; i < 4; i++) {
@@ -149,8 +124,8 @@ test_minimum_is_per_node(void **state)
     }
     /* Two seconds: a worker may read a slightly old clock, so a few retries may be lost, but none
      * is granted twice. */
-    assert_in_range(retries, RETRY_BUDGET_FLOOR_MAX + 1,
-                    RETRY_BUDGET_FLOOR_MAX + 2 * RETRY_BUDGET_FLOOR_PER_S);
+    assert_in_range(retries, RETRY_BUDGET_SAVED + 1,
+                    RETRY_BUDGET_SAVED + 2 * RETRY_BUDGET_FLOOR_PER_S);
 }
 
 /* ---- the decision ---- */
@@ -291,10 +266,9 @@ int
 main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_truth_table),  cmocka_unit_test(test_share_and_minimum),
-        cmocka_unit_test(test_saved_budget), cmocka_unit_test(test_saved_budget_expires),
-        cmocka_unit_test(test_minimum),      cmocka_unit_test(test_minimum_is_per_node),
-        cmocka_unit_test(test_retry_after),
+        cmocka_unit_test(test_truth_table),         cmocka_unit_test(test_share_and_minimum),
+        cmocka_unit_test(test_saved_budget),        cmocka_unit_test(test_minimum),
+        cmocka_unit_test(test_minimum_is_per_node), cmocka_unit_test(test_retry_after),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

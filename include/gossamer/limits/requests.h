@@ -14,39 +14,23 @@
 /* A retry avoids the endpoints that the request has already tried. This many of them are
  * remembered. */
 #define TRIED_MAX 8
-/* The retry budget: retries may be this percentage of a service's requests in about the last 10
- * s. */
-#define RETRY_BUDGET_PERCENT 20
-/* Retries per second that a node may make for each service beyond that percentage, so that services
- * with few requests can retry. */
+/* The retry budget: a node repeats one in this many requests to a subset, if an instance has read
+ * them. It does not apply under a rule's `retries`. */
+#define RETRY_BUDGET_CALLS 5
+/* Retries per second that a node may make beyond that, so that services with few requests can
+ * retry. */
 #define RETRY_BUDGET_FLOOR_PER_S 10
-/* A service that does not use its RETRY_BUDGET_FLOOR_PER_S can save up at most this many
- * retries. */
-#define RETRY_BUDGET_FLOOR_MAX 100
-/* While no instance of a service does well, a node repeats only one call in this many, also under a
+/* The budget saves up this many retries, and one for each request in flight. */
+#define RETRY_BUDGET_SAVED 100
+/* While even the best instances fail, a node repeats only one request in this many, also under a
  * rule's `retries`. */
-#define TROUBLE_CALLS_PER_RETRY 10
-#define TROUBLE_RETRIES_SAVED 5 /* it can save up this many of those retries */
-/* A service also counts as failing after this many retries in a row have failed, until any of its
- * calls succeeds. */
-#define TROUBLE_FUTILE_RETRIES 8
-#define TROUBLE_FUTILE_MS 60000 /* those failures are forgotten this long after the last one */
-/* Once all instances of a node's own zone are late or refuse calls, the next zone shares their
- * calls for this long. */
-#define TROUBLE_SPILL_MS 60000
-/* After an outage of a whole service, its instances usually return within this time. */
-#define TROUBLE_RETURN_MS 20000
-/* An instance in a node's own zone gets at least this many of its calls at once, before further
- * ones go to the next zone. */
-#define TROUBLE_BURST_CALLS 16
-/* The longest time for which an instance gets no more than its share of the calls, after callers
- * have given up in its queue. */
-#define TROUBLE_FULL_MAX_MS 600000
+#define RETRY_SCARCE_CALLS 10
+#define RETRY_SCARCE_SAVED 5 /* it can save up this many of those retries */
+/* A service also counts as failing once its instances together have failed this often in a row. */
+#define RETRY_FUTILE_FAULTS 8
 /* The pairs of an instance and a kind of call for which a node knows how long such calls take.
  * Further kinds are compared with all calls of their instance. */
-#define TROUBLE_KINDS_MAX 1024
-/* While the other instances fail too, an ejected one gets a trial after this long at the latest. */
-#define TROUBLE_TRIAL_MS 5000
+#define LATENCY_KINDS_MAX 1024
 /* A request that has lost this many connections after it was sent is not repeated, because it may
  * be what crashes the instances. */
 #define LOST_CONNECTIONS_MAX 2
@@ -94,9 +78,9 @@
 /* Observations about endpoints that one worker can queue for the control thread. */
 #define OBSERVATIONS_MAX 256
 #define COOLING_MAX_MS 300000 /* longest cool-down, whatever Retry-After asks for */
-/* If most instances of a service have had a cool-down within this time, they take turns. */
+/* For this long after a cool-down, an instance's calls go round robin. */
 #define COOLING_RECENT_MS 60000
-/* While they do, an instance also gets its turn if its cool-down ends within this time. */
+/* An instance then also gets its turn if its cool-down ends within this time. */
 #define COOLING_SHORT_MS 1000
 /* Model names in the `models` map, or in the `serves` list, of one configured target (a server
  * outside the mesh). */

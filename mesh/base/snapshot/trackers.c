@@ -131,7 +131,6 @@ slot_release(struct trackers *s, uint32_t n)
     atomic_store_explicit(&c->ejections, 0, memory_order_relaxed);
     atomic_store_explicit(&c->unreachable, TRACKER_REACHABLE, memory_order_relaxed);
     atomic_store_explicit(&c->watched, false, memory_order_relaxed);
-    atomic_store_explicit(&c->cooling, false, memory_order_relaxed);
     s->keys[n].next_free = s->free_first;
     s->free_first = n + 1;
     GS_ASSERT(s->used > 0);

@@ -13,7 +13,7 @@
 #include "proxy/agents/read/model_read.h"
 #include "proxy/agents/read/prompt_read.h"
 #include "proxy/agents/read/tokens.h"
-#include "proxy/upstream/balance.h"
+#include "proxy/state/local.h"
 
 struct priced {
     uint64_t exact, estimated; /* costs, in billionths of the currency unit */

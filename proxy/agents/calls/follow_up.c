@@ -345,8 +345,7 @@ may_go_on(struct exchange *x, const struct search *s)
     if (s->count < SEARCH_FREE && !x->call->request.is_doubtful)
         return true;
     return s->count < SEARCH_MAX &&
-           retry_spend(&worker_service(w, x->service_id)->retry,
-                       &w->proxy->retry_floors[x->service_id], w->loop->now_ms);
+           retry_spend(&worker_usage(w, x->route.subset)->budget, 0, w->loop->now_ms);
 }
 
 /* Returns true if the instance that had the task is still an endpoint of its service, but has not

@@ -2,7 +2,7 @@
 #include "proxy/agents/calls/work.h"
 
 #include "proxy/agents/calls/call.h"
-#include "proxy/exchange/trouble.h"
+#include "proxy/exchange/sample.h"
 
 #define QUIET_MS 2000                 /* see work_review_old_call() */
 #define ERRAND_NS UINT64_C(100000000) /* see work_latency_ns() */
@@ -45,7 +45,7 @@ only_listens(const struct exchange *x)
     if (call_method(x))
         return call_only_listens(x);
     return x->head.idempotent && x->result.is_event_stream &&
-           !trouble_expects_end(x, evidence_of(x));
+           !sample_expects_end(x, evidence_of(x));
 }
 
 static void

@@ -3,7 +3,7 @@
  * The balancer prefers the endpoint with fewer requests in flight. But a client of MCP keeps a
  * stream open for hours on which nothing happens, and an agent may accept a task in 2 ms and then
  * work on it for a minute. So a stream that only listens does not count, and a task that runs does,
- * even while no request is open for it. worker_active() adds this up. Such a stream also gives its
+ * even while no request is open for it. balancer_load() adds this up. Such a stream also gives its
  * place in the connectionPool back, because idle sessions would otherwise block all calls. */
 #pragma once
 

@@ -5,6 +5,7 @@
  * any service. The auction can only replace its choice with another usable instance of the same
  * group. If bids are lost or late, or a node is too old to send any, the balancer's choice stands,
  * so no bid can fail a request. */
+#include <math.h>
 #include "proxy/agents/inference/placement.h"
 
 #include <stdio.h>
@@ -12,7 +13,7 @@
 #include "proxy/accept/callers.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/exchange/hold.h"
-#include "proxy/upstream/latency.h"
+#include "proxy/balance/latency.h"
 
 #define RANDOM_BIDDERS (BIDDERS_MAX / 4)
 #define RACES_MAX 2 /* after so many moves, a request stays even if it has lost a race for a slot */
@@ -173,14 +174,14 @@ static const struct bidder *
 quickest(const struct auction *a)
 {
     const struct bidder *best = a->bidders;
-    double best_ns = 0;
+    double best_ms = 0;
 
     GS_EACH(const struct bidder, b, a->bidders, a->count) {
-        double usual_ns = latency_usual_ns(&b->evidence->latency);
+        double usual_ms = b->evidence->record.latency.mean_ms;
 
-        if (usual_ns > 0 && (best_ns == 0 || usual_ns < best_ns)) {
+        if (usual_ms > 0 && (best_ms == 0 || usual_ms < best_ms)) {
             best = b;
-            best_ns = usual_ns;
+            best_ms = usual_ms;
         }
     }
     return best;
@@ -203,6 +204,13 @@ is_first_turn(struct auction *a)
     return a->turn == TURN_FIRST;
 }
 
+static double
+slowness_of(const struct exchange *x, const struct bidder *b, const struct bidder *other)
+{
+    return fmax(pick_slowness(BALANCER(x->worker, x->route.subset), b->endpoint, other->endpoint),
+                1);
+}
+
 /* Returns the factor for what a bid does not show. It counts work in blocks, however long the
  * instance needs for one, so the speed that this node has measured is added. But long answers make
  * an instance look slow, and would do so anywhere, so speed takes no conversation away from its
@@ -212,11 +220,12 @@ static double
 surcharge(struct auction *a, const struct bidder *b, const struct bidder *quickest)
 {
     struct exchange *x = a->exchange;
-    double slowness = balance_slowness(x->worker, b->evidence, quickest->evidence);
+    double slowness = slowness_of(x, b, quickest);
 
     if (slowness > 1 && is_home(a, b) && !is_first_turn(a))
         slowness = 1;
-    return slowness * (1 + worker_tasks(x->worker, b->evidence) + hang_load(x, b->endpoint));
+    return slowness *
+           (1 + balancer_tasks(b->evidence, x->worker->loop->now_ms) + hang_load(x, b->endpoint));
 }
 
 /* Suppose that all calls share a long system prompt. The first instance that has read it would win
@@ -234,8 +243,8 @@ corrected_bid(struct auction *a, const struct bidder *b)
         warmest = other->bid.seen > warmest->bid.seen ? other : warmest;
     if (warmest == b || hang_load(x, b->endpoint) > 0)
         return bid;
-    if (latency_is_known(&b->evidence->latency, x->worker->loop->now_ms) &&
-        balance_slowness(x->worker, warmest->evidence, b->evidence) == 1)
+    if (latency_is_known(&b->evidence->record.latency, x->worker->loop->now_ms) &&
+        slowness_of(x, warmest, b) == 1)
         return bid;
     bid.seen = is_first_turn(a) ? warmest->bid.seen : bid.seen;
     return bid;
@@ -252,7 +261,7 @@ cheapest(struct auction *a)
 
     count_turn(a);
     GS_EACH(struct bidder, b, a->bidders, a->count) {
-        double cost, chance = pick_chance(x->worker, x->route.subset, b->endpoint);
+        double cost, chance = pick_weight_factor(BALANCER(x->worker, x->route.subset), b->endpoint);
         bool wins_at_any_cost;
         struct bid bid;
 
@@ -320,7 +329,7 @@ balance_again(struct auction *a, const struct bidder *choice)
     GS_EACH(const struct bidder, b, a->bidders, a->count) {
         if (b != best && !b->is_denied && !b->sits_out && !(b->has_bid && choice->has_bid) &&
             worker_active(x->worker, b->endpoint) < worker_active(x->worker, best->endpoint) &&
-            balance_better(x->worker, x->route.subset, best->endpoint, b->endpoint) == b->endpoint)
+            pick_prefers(BALANCER(x->worker, x->route.subset), b->endpoint, best->endpoint))
             best = b;
     }
     if (best != choice)
@@ -335,7 +344,7 @@ keeps_turn(const struct auction *a, const struct bidder *winner)
 {
     const struct bidder *own = &a->bidders[0];
 
-    return a->exchange->attempt.has_turn && own->has_bid && own->bid.position == 0 &&
+    return a->exchange->attempt.is_overflow && own->has_bid && own->bid.position == 0 &&
            own->bid.seen >= winner->bid.seen;
 }
 
@@ -389,7 +398,7 @@ static bool
 is_outdated(const struct bidder *b)
 {
     uint64_t took_ms = b->auction->exchange->worker->loop->now_ms - b->asked_ms;
-    double call_ms = b->evidence->pace.mean_ms; /* which includes such a round trip */
+    double call_ms = b->evidence->record.latency.mean_ms; /* which includes such a round trip */
 
     return took_ms > BID_LATE_MS && b->bid.seen == 0 && call_ms > 0 &&
            3 * (double)took_ms > call_ms;
@@ -522,7 +531,7 @@ offer(struct ranking *r, const struct endpoint *e, uint64_t key)
 static bool
 is_candidate(const struct exchange *x, const struct endpoint *e, const struct tried *tried)
 {
-    return !e->origin && balance_may_use(x->worker, e, tried) &&
+    return !e->origin && worker_may_use(x->worker, e, tried) &&
            hang_load(x, e) != SILENCE_PASSED_OVER;
 }
 
@@ -545,7 +554,7 @@ find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *p
         const struct endpoint *e = group[i];
 
         if (e == picked || !is_candidate(x, e, tried) || !attempt_may_reach(x, e) ||
-            (tried->count > 0 && pick_keeps_failing(x->worker, s, e)))
+            (tried->count > 0 && pick_keeps_failing(BALANCER(x->worker, s), e)))
             continue;
         if ((e = offer(&hashed, e, gs_hash(&e->hash, sizeof(e->hash), seed))))
             (void)offer(&drawn, e, gs_rng_next(rng));
@@ -557,14 +566,16 @@ find_rivals(struct exchange *x, const struct subset *s, const struct endpoint *p
 
 /* Has the request or a policy already decided where the request goes? */
 static bool
-is_decided(const struct exchange *x)
+is_decided(const struct exchange *x, const struct endpoint *picked)
 {
     const struct subset *s = x->route.subset;
+    bool spares_others =
+        x->attempt.is_overflow && /* it has its turn although it fails */
+        judgement_shares(x->worker->root, picked, x->worker->loop->now_ms).failing >= JUDGEMENT_BAD;
     bool ignores_load = s->balance && (s->balance->kind == BALANCE_ROUND_ROBIN ||
                                        s->balance->kind == BALANCE_RANDOM);
 
-    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || x->attempt.spares_others ||
-        ignores_load)
+    if (!exchange_is_balanced(x) || x->attempt.trial.token != 0 || spares_others || ignores_load)
         return true;
     return x->affinity.session != 0 || x->affinity.key != 0 || s->is_sticky;
 }
@@ -611,10 +622,10 @@ static double
 slower_by_ms(const struct exchange *x, const struct bidder *b)
 {
     const struct latency_record *here =
-        &trackers_evidence(x->root->trackers, x->attempt.endpoint->tracker)->latency;
+        &trackers_evidence(x->root->trackers, x->attempt.endpoint->tracker)->record.latency;
 
-    return (latency_ratio(&b->evidence->latency, here, x->worker->loop->now_ms) - 1) *
-           latency_usual_ns(here) / 1e6;
+    return (latency_ratio(&b->evidence->record.latency, here, x->worker->loop->now_ms) - 1) *
+           here->mean_ms;
 }
 
 /* Returns true if the request leaves its queue. The bidders of `a` have then been replaced. */
@@ -744,8 +755,8 @@ auction_start(struct exchange *x)
     struct auction *a;
     uint32_t count;
 
-    if (!x->route.service->has_serving || is_decided(x) || !is_candidate(x, picked, tried) ||
-        !wait_needs_slot(x, picked))
+    if (!x->route.service->has_serving || is_decided(x, picked) ||
+        !is_candidate(x, picked, tried) || !wait_needs_slot(x, picked))
         return step_then(THEN_NEXT);
     count = 1 + find_rivals(x, x->route.subset, picked, tried, all + 1);
     if (count == 1 && picked->serving.slots == 0)

@@ -65,7 +65,7 @@ best_of(struct exchange *x, const struct endpoint *const *list, uint32_t count)
 
         if (!is_open || !endpoint_serves(e, t->model))
             continue;
-        rank = (uint32_t)e->tier << 2 | balance_avoids(x->worker, e, t) << 1 | tried_has(t, e);
+        rank = (uint32_t)e->tier << 2 | worker_avoids(x->worker, e, t) << 1 | tried_has(t, e);
         if (!best || rank < best_rank) {
             best = e;
             best_rank = rank;

@@ -199,7 +199,7 @@ find_next(const struct exchange *x)
 
     for (uint32_t i = 0; i < s->count; i++) {
         const struct endpoint *e = s->endpoints[i];
-        unsigned cost = e->priority + (balance_avoids(x->worker, e, &x->retries.tried) ? 256u : 0);
+        unsigned cost = e->priority + (worker_avoids(x->worker, e, &x->retries.tried) ? 256u : 0);
 
         if (!tried_has(&x->retries.tried, e) && !is_silent(x, e) && (!best || cost < best_cost)) {
             best = e;
@@ -243,7 +243,7 @@ failover_has_usable(const struct exchange *x)
 {
     const struct endpoint *next = find_next(x);
 
-    return next && !balance_avoids(x->worker, next, &x->retries.tried);
+    return next && !worker_avoids(x->worker, next, &x->retries.tried);
 }
 
 /* Returns how long the attempt may wait for its first token, or 0 for no limit. A slow response is

@@ -9,7 +9,7 @@
 #include <gossamer/limits/inference.h>
 
 #include "proxy/agents/read/mcp_read.h"
-#include "proxy/upstream/balance.h"
+#include "proxy/state/local.h"
 
 #define START_BYTES 16384 /* model_list_content() looks for the first item within these */
 

@@ -377,7 +377,7 @@ choose_parts(struct exchange *x, const struct endpoint *out[static MODEL_LISTS_M
 
         while (k < count && !have_same_models(out[k], e))
             k++;
-        if (k < count && balance_avoids(x->worker, out[k], &x->retries.tried))
+        if (k < count && worker_avoids(x->worker, out[k], &x->retries.tried))
             out[k] = e;
         else if (k == count && count < MODEL_LISTS_MAX)
             out[count++] = e;

@@ -1,5 +1,5 @@
 /* targets.h - lets callers use one URL for all models. Each target of an `external` service may
- * list the models that it serves (endpoint_serves() in balance.h), and a call goes only to a target
+ * list the models that it serves (endpoint_serves() in tried.h), and a call goes only to a target
  * that serves its model. A request for the list of models gets the models of all targets. */
 #pragma once
 

@@ -1,10 +1,8 @@
 /* sim_baseline_bites.c - stands between three functions of the product and their callers, to put a
  * fault back. The test passes if the comparison then reports that fault. */
-#include <math.h>
-
+#include "proxy/balance/latency.h"
 #include "proxy/exchange/hang.h"
 #include "proxy/upstream/cooling.h"
-#include "proxy/upstream/latency.h"
 #include "tests/sim/baseline/baseline.h"
 
 #define SEEDS 20
@@ -27,7 +25,7 @@ double
 __wrap_latency_ratio(const struct latency_record *a, const struct latency_record *b,
                      uint64_t now_ms GS_UNUSED)
 {
-    return exp(a->last - b->last);
+    return a->last_ms > 0 && b->last_ms > 0 ? a->last_ms / b->last_ms : 1;
 }
 
 /* A retry never waits for Retry-After. */

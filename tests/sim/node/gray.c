@@ -4,8 +4,9 @@
 #include <gossamer/limits/http.h>
 #include <gossamer/limits/io.h>
 
+#include "proxy/balance/picking.h"
 #include "proxy/mesh.h"
-#include "proxy/upstream/balance.h"
+#include "proxy/state/local.h"
 #include "tests/sim/node/gossip_sim.h"
 #include "tests/sim/node/operator.h"
 #include "tests/sim/node/process.h"
@@ -717,8 +718,8 @@ other_errors_move_nothing(struct mesh *m)
     share = share_of_first(m, 900, 3, "500");
     expect(m, share >= 27 && share <= 40);
     all = &snapshot_current(m->nodes[0].hub)->services[0]->subsets[0];
-    expect(m, all->count == 3 &&
-                  balance_reliability(m->nodes[0].proxy->workers[0], all, all->endpoints[0]) == 1);
+    expect(m, all->count == 3 && score_reliability(BALANCER(m->nodes[0].proxy->workers[0], all),
+                                                   all->endpoints[0]) == 1);
 }
 
 static void

@@ -94,7 +94,7 @@ wraps = []
 foreach name : [
     'attempt_failed',
     'authz_decide',
-    'balance_result_of',
+    'record_result_of',
     'credentials_present',
     'enforce_on_snapshot',
     'identity_close',

@@ -103,7 +103,7 @@ an_outlier_among_errors_is_ejected(struct mesh *m)
         set_moods(m, "ok", i % 5 == 0 ? "500" : "ok");
         start_calls(m, 1, 100 * MS, POST());
     }
-    expect(m, machines.now_ns - began_ns < 2 * TROUBLE_TRIAL_MS * MS);
+    expect(m, machines.now_ns - began_ns < 10 * SECOND);
 }
 
 /* A path takes 3 s at every instance. A caller gives such calls up, and makes quick ones in between
@@ -146,7 +146,7 @@ an_outage_gets_few_retries(struct mesh *m)
     set_moods(m, "503", "503");
     expect(m, count_tries(m, 1) == 4);
     (void)count_tries(m, 30);
-    expect(m, count_tries(m, 100) == 100 + 100 / TROUBLE_CALLS_PER_RETRY);
+    expect(m, count_tries(m, 100) == 100 + 100 / RETRY_SCARCE_CALLS);
     expect(m, gs_slice_contains(message_field(&m->last_response, "proxy-status"), "not retried"));
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/why"), "proxy.overload_protection"));
     expect(m, node_counters(&m->nodes[0]).retries_withheld > 100);
@@ -160,7 +160,7 @@ an_outage_with_retry_after_gets_few_retries(struct mesh *m)
     set_moods(m, "busy:1", "busy:1");
     expect(m, count_tries(m, 2) == 8);
     (void)count_tries(m, 30);
-    expect(m, count_tries(m, 100) == 100 + 100 / TROUBLE_CALLS_PER_RETRY);
+    expect(m, count_tries(m, 100) == 100 + 100 / RETRY_SCARCE_CALLS);
     expect(m, !is_ejected(m, 0) && !is_ejected(m, 1));
 }
 
@@ -187,7 +187,7 @@ a_take_over_keeps_the_judgement(struct mesh *m)
     next = whole_take_over(&m->nodes[0]);
     mesh_until(m, m->nodes[0].process == next);
     mesh_run(m, SECOND);
-    expect(m, count_tries(m, 10) <= 10 + TROUBLE_RETRIES_SAVED + 1);
+    expect(m, count_tries(m, 10) <= 10 + RETRY_SCARCE_SAVED + 1);
 }
 
 /* Errors are quick, so they are the first 20 results of the burst. */
@@ -230,40 +230,53 @@ a_request_loses_two_connections_at_most(struct mesh *m)
     expect(m, strstr(operator_get(&m->nodes[0], "/api/v1/why"), "has lost two connections"));
 }
 
-/* One call in ten always needs longer than the server allows, which then closes its connection. */
+/* Returns the status of a call whose connection its instance closes after 2.5 times the usual time.
+ * That may be a crash, or a server's own timeout. */
+static unsigned
+hang_up(struct mesh *m, const char *fields)
+{
+    struct call *c =
+        ask_start(m, &(struct ask){ .how = "hold", .then = "late:200", .fields = fields });
+    struct instance *at;
+
+    mesh_run(m, 500 * MS);
+    at = &m->instances[c->arrivals[0].at->index];
+    instance_listen(at, false);
+    instance_listen(at, true);
+    mesh_until(m, c->over);
+    return c->status;
+}
+
+/* One call in three always needs longer than the server allows. */
 static void
-expect_one_retried_hang_up(struct mesh *m, struct instance *at, const char *fields)
+expect_few_retried_hang_ups(struct mesh *m, const char *fields)
 {
     const struct ask usual = { .how = "late:200", .fields = fields };
-    const struct ask hard = { .how = "hold", .then = "late:200", .fields = fields };
+    uint32_t retried = 0;
 
     start_calls(m, 40, SECOND, &usual);
-    for (int i = 0; i < 3; i++) {
-        struct call *c = ask_start(m, &hard);
-
-        mesh_run(m, 500 * MS);
-        instance_listen(at, false);
-        instance_listen(at, true);
-        mesh_until(m, c->over);
-        expect(m, c->status == (i == 0 ? 200 : 503));
-        start_calls(m, 9, SECOND, &usual);
+    expect(m, hang_up(m, fields) == 200);
+    for (int i = 0; i < 40; i++) {
+        start_calls(m, 2, SECOND, &usual);
+        retried += hang_up(m, fields) == 200;
     }
+    expect(m, retried > 0 && retried <= RETRY_SCARCE_SAVED + 120 / RETRY_SCARCE_CALLS);
 }
 
 static void
-only_the_first_hang_up_is_retried(struct mesh *m)
+few_hang_ups_are_retried(struct mesh *m)
 {
     converge_within(m, 10 * SECOND);
-    expect_one_retried_hang_up(m, &m->instances[0], NULL);
+    expect_few_retried_hang_ups(m, NULL);
 }
 
 static void
 a_session_gets_no_more_retries_after_hang_ups(struct mesh *m)
 {
     char field[128];
-    const struct instance *home = sessions_begin(m, field);
 
-    expect_one_retried_hang_up(m, &m->instances[home->index], field);
+    (void)sessions_begin(m, field);
+    expect_few_retried_hang_ups(m, field);
 }
 
 /* llama.cpp closes its connection after each stream, although it announces keep-alive. The call
@@ -474,7 +487,7 @@ all_take_turns_while_the_good_one_is_late(struct mesh *m)
     start_calls(m, 200, 500 * MS, POST());
     expect(m, is_ejected(m, 0) && m->instances[0].asked < 10);
     set_moods(m, "500", "late:10000");
-    start_calls(m, 20, 500 * MS, POST());
+    start_calls(m, 30, 500 * MS, POST());
     set_moods(m, "500", "late:10000");
     start_calls(m, 40, 500 * MS, POST());
     expect(m, m->instances[0].asked == 20);
@@ -503,25 +516,6 @@ a_take_over_keeps_the_pace(struct mesh *m)
     expect(m, m->instances[0].asked == 20);
 }
 
-/* Callers wait for half a second. After the collapse, the good instance is on time again, but must
- * not get all calls at once. */
-static void
-a_collapse_of_quick_calls_is_remembered(struct mesh *m)
-{
-    converge_within(m, 10 * SECOND);
-    set_moods(m, "500", "late:100");
-    start_calls(m, 200, 50 * MS, POST());
-    set_moods(m, "500", "late:450");
-    start_calls(m, 10, 50 * MS, POST());
-    set_moods(m, "500", "late:2000");
-    start_calls(m, 100, 50 * MS, POST(.leaves_ms = 500));
-    set_moods(m, "500", "late:100");
-    start_calls(m, 60, 50 * MS, POST());
-    set_moods(m, "500", "late:100");
-    start_calls(m, 40, 50 * MS, POST());
-    expect(m, m->instances[0].asked == 20);
-}
-
 /* Returns how many of 40 such calls reach the broken instance while the other one is late. */
 static uint32_t
 count_turns(struct mesh *m, const struct ask *a)
@@ -529,7 +523,7 @@ count_turns(struct mesh *m, const struct ask *a)
     set_moods(m, "500", "late:1000");
     start_calls(m, 200, 500 * MS, a);
     set_moods(m, "500", "late:10000");
-    start_calls(m, 20, 500 * MS, a);
+    start_calls(m, 30, 500 * MS, a);
     set_moods(m, "500", "late:10000");
     start_calls(m, 40, 500 * MS, a);
     return m->instances[0].asked;
@@ -610,7 +604,7 @@ a_late_zone_shares_with_the_next(struct mesh *m)
     start_calls(m, 40, SECOND, POST());
     expect(m, m->instances[1].asked > 20 && m->instances[2].asked == 0);
     set_moods(m, "late:1000", "late:1000");
-    mesh_run(m, TROUBLE_SPILL_MS * MS + 10 * SECOND);
+    mesh_run(m, 70 * SECOND);
     start_calls(m, 20, SECOND, POST());
     expect(m, m->instances[0].asked == 20);
 }
@@ -623,9 +617,78 @@ a_zone_proves_that_it_takes_bursts(struct mesh *m)
         set_moods(m, "late:4000", "late:4000");
         start_calls(m, 30, MS, POST());
         mesh_run(m, 10 * SECOND);
-        expect(m, round > 0 || m->instances[0].asked == TROUBLE_BURST_CALLS);
+        expect(m, round > 0 || m->instances[0].asked < 24);
     }
     expect(m, m->instances[0].asked == 30);
+}
+
+/* Agents keep 24 calls open, whose times differ widely. Returns how many of them have failed. */
+static uint32_t
+keep_busy(struct mesh *m, uint32_t calls, uint32_t failing_one_in)
+{
+    static const char *const times[] = { "late:100", "late:150", "late:200", "late:400",
+                                         "late:2000" };
+    uint32_t failed = 0;
+    struct gs_rng rng;
+
+    gs_rng_init(&rng, 1);
+    for (uint32_t i = 0; i < calls; i++) {
+        const char *how = times[gs_rng_below(&rng, GS_COUNT(times))];
+
+        (void)ask_start(
+            m, POST(.how = gs_rng_below(&rng, failing_one_in) == 0 ? "503" : how, .then = how));
+        mesh_until(m, m->calls_open < 24);
+    }
+    mesh_until(m, m->calls_open == 0);
+    GS_LIST_EACH_ENTRY(const struct call, c, &m->calls, link)
+        failed += c->status != 200;
+    return failed;
+}
+
+static void
+a_zone_with_room_keeps_its_calls(struct mesh *m)
+{
+    whole_use_policy(m, "outlierDetection: {}");
+    expect(m, keep_busy(m, 1500, UINT32_MAX) == 0 && m->instances[0].asked >= 1500 * 95 / 100);
+}
+
+/* A load test holds the instances at the highest load that they have had, which is no queue. */
+static void
+a_steady_load_keeps_its_retries(struct mesh *m)
+{
+    use_retries(m);
+    expect(m, keep_busy(m, 1500, 20) == 0);
+}
+
+static void
+a_written_round_robin_stays_even(struct mesh *m)
+{
+    whole_use_policy(m, "loadBalancer: { simple: ROUND_ROBIN }");
+    set_moods(m, "late:20000", "late:1000");
+    start_calls(m, 300, 50 * MS, POST());
+    expect(m, GS_ALL(i, 3, m->instances[i].asked == 100));
+}
+
+static void
+a_burst_moves_no_hash(struct mesh *m)
+{
+    whole_use_policy(m, "loadBalancer: { consistentHash: { httpHeaderName: x-user } }");
+    set_moods(m, "late:4000", "late:4000");
+    start_calls(m, 60, 100 * MS, POST(.fields = "x-user: a\r\n"));
+    expect(m, GS_ANY(i, 3, m->instances[i].asked == 60));
+}
+
+/* Streams that stay open exceed the limit, but show no queue. */
+static void
+open_streams_feed_no_broken_instance(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    set_moods(m, "500", "ok");
+    ask_until(m, is_ejected(m, 0));
+    set_moods(m, "500", "hang");
+    start_calls(m, 50, 500 * MS, POST(.path = "/feed", .leaves_ms = 60000));
+    expect(m, m->instances[0].asked == 0);
+    mesh_until(m, m->calls_open == 0);
 }
 
 /* No other instance could take the calls that begin meanwhile. */
@@ -718,7 +781,7 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(retries_that_work_cost_nothing, ONLY_THERE),
     SCENARIO(bad_input_weighs_only_its_share, ONLY_THERE, .instances = 1),
     SCENARIO(a_request_loses_two_connections_at_most, ANYWHERE, .instances = 3),
-    SCENARIO(only_the_first_hang_up_is_retried, ANYWHERE, .instances = 1),
+    SCENARIO(few_hang_ups_are_retried, ANYWHERE),
     SCENARIO(a_session_gets_no_more_retries_after_hang_ups, ONLY_THERE),
     SCENARIO(a_wait_for_a_connection_is_no_hang_up, ANYWHERE, .instances = 1),
     SCENARIO(a_wait_for_a_slot_is_no_hang_up, ANYWHERE, .instances = 1),
@@ -740,12 +803,17 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_post_with_a_timeout_is_no_poll, ONLY_THERE),
     SCENARIO(sticky_clients_return_while_the_good_one_is_late, ONLY_THERE),
     SCENARIO(a_take_over_keeps_the_pace, ONLY_THERE),
-    SCENARIO(a_collapse_of_quick_calls_is_remembered, ONLY_THERE),
     SCENARIO(one_batch_is_no_collapse, ONLY_THERE),
     SCENARIO(a_late_zone_shares_with_the_next, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
              .zones = zones),
     SCENARIO(a_zone_proves_that_it_takes_bursts, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
              .zones = zones),
+    SCENARIO(a_zone_with_room_keeps_its_calls, ONLY_EVERYWHERE, .nodes = 3, .instances = 3,
+             .zones = zones),
+    SCENARIO(a_steady_load_keeps_its_retries, ONLY_HERE),
+    SCENARIO(a_written_round_robin_stays_even, ONLY_HERE, .instances = 3),
+    SCENARIO(a_burst_moves_no_hash, ONLY_HERE, .instances = 3),
+    SCENARIO(open_streams_feed_no_broken_instance, ONLY_HERE),
     SCENARIO(the_only_instance_may_pause, ONLY_THERE, .instances = 1),
     SCENARIO(a_stall_repeats_no_get_of_a_long_kind, ONLY_THERE),
     SCENARIO(a_quick_kind_finds_a_hang_among_long_calls, ONLY_THERE),

@@ -302,7 +302,6 @@ an_abandoned_trial_is_not_repeated(struct mesh *m)
     expect(m, m->instances[0].asked == 1);
 }
 
-/* The first policy is served by pick.c, and the second one by balance.c. */
 static void
 trials_take_a_normal_share(struct mesh *m)
 {

@@ -85,7 +85,7 @@ WRAP(void, proxy_adopt, struct proxy *p, int fd, const char *tunnel);
 WRAP(void, node_records_follow, struct node_records *r, const struct gossip_event *e);
 WRAP(void, cell_add, const struct proxy *p, uint32_t cell, struct stat_sum *sum);
 WRAP(void, snapshot_reap, struct snapshot_hub *h);
-WRAP(enum balance_result, balance_result_of, const struct subset *s, const struct endpoint *e,
+WRAP(enum balance_result, record_result_of, const struct subset *s, const struct endpoint *e,
      unsigned status);
 
 void
@@ -256,9 +256,9 @@ __wrap_snapshot_reap(struct snapshot_hub *h)
 }
 
 enum balance_result
-__wrap_balance_result_of(const struct subset *s, const struct endpoint *e, unsigned status)
+__wrap_record_result_of(const struct subset *s, const struct endpoint *e, unsigned status)
 {
-    return mutation == TRUSTS_ERRORS ? BALANCE_SUCCESS : __real_balance_result_of(s, e, status);
+    return mutation == TRUSTS_ERRORS ? BALANCE_SUCCESS : __real_record_result_of(s, e, status);
 }
 
 WRAP(void, view_sweep, struct view *v, enum kube_kind kind, uint32_t epoch);

@@ -155,7 +155,8 @@ tasks_at(const struct mesh *m, const struct instance *i)
 {
     const struct worker *w = m->nodes[0].proxy->workers[0];
 
-    return worker_tasks(w, trackers_evidence(w->root->trackers, node_tracker_number(m->nodes, i)));
+    return balancer_tasks(trackers_evidence(w->root->trackers, node_tracker_number(m->nodes, i)),
+                          w->loop->now_ms);
 }
 
 static void

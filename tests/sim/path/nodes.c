@@ -93,12 +93,14 @@ static void
 a_trial_on_a_stale_connection(struct mesh *m)
 {
     struct instance *a = &m->instances[0];
-    struct call *c;
+    struct call *c = NULL;
 
     instance_mood(a, "503");
     ask_until(m, node_ejects(&m->nodes[0], a));
     mesh_run(m, 800 * MS);
-    c = ask(m, &(struct ask){ .method = "POST", .how = "reset", .body = 1 });
+    instance_mood(a, "reset");
+    for (int i = 0; i < 20 && (!c || c->arrivals[0].at != a); i++) /* until a request draws it */
+        c = ask(m, &(struct ask){ .method = "POST", .body = 1 });
     expect(m, c->status == 503 && c->arrivals[0].at == a);
     expect(m, node_ejects(&m->nodes[0], a));
     instance_mood(a, "ok");
@@ -297,6 +299,7 @@ a_new_endpoint_has_no_past(struct mesh *m)
     struct node *n = &m->nodes[0];
     struct instance *a = &m->instances[0];
     struct instance *c = &m->instances[2];
+    const struct latency_record *latency;
     uint32_t tracker = 0;
 
     c->listed = false;
@@ -304,16 +307,17 @@ a_new_endpoint_has_no_past(struct mesh *m)
     instance_mood(a, "late:200");
     ask_until(m, a->asked > 0);
     tracker = node_tracker_number(n, a);
-    expect(m, proxy_ewma_us(n->proxy, tracker) >= 200000);
+    latency = &trackers_evidence(n->proxy->workers[0]->root->trackers, tracker)->record.latency;
+    expect(m, latency_shown_ms(latency) >= 200);
     a->listed = false;
     mesh_publish(m);
     mesh_run(m, 60 * SECOND); /* until its connections are closed */
     c->listed = true;
     mesh_publish(m);
     expect(m, node_tracker_number(n, c) == tracker);
-    expect(m, proxy_ewma_us(n->proxy, tracker) == 0);
+    expect(m, latency_shown_ms(latency) == 0);
     ask_until(m, m->instances[1].asked > 20);
-    expect(m, proxy_ewma_us(n->proxy, tracker) < 100000);
+    expect(m, latency_shown_ms(latency) < 100);
 }
 
 #define TRIED_SOON                                                                                 \

@@ -66,15 +66,15 @@ write_calls_to(const struct node *n, const struct endpoint *e, struct json_out *
     const struct tracker_evidence *more = trackers_evidence(n->trackers, e->tracker);
     const char *failure = endpoint_connect_failure(n->trackers, e->tracker);
     uint64_t now_ms = n->loop->now_ms, ejection = t->ejection, cool_ms = more->cooling_until_ms;
-    struct judgement_shares shares = judgement_shares(&more->judgement, now_ms);
+    struct judgement_shares shares = judgement_shares(snapshot_current(n->hub), e, now_ms);
     double left_ms = (double)ejection_until_ms(ejection) - (double)now_ms;
 
     json_kbool(j, "is_caller", true);
     json_ku64(j, "active", (uint64_t)GS_MAX((int64_t)t->active - t->inbound, (int64_t)0));
-    json_kdouble(j, "ewma_ms", (double)proxy_ewma_us(n->proxy, e->tracker) / 1000);
+    json_kdouble(j, "ewma_ms", latency_shown_ms(&more->record.latency));
     /* The shares fade but never reach 0, so they are rounded to whole percents. */
-    json_kdouble(j, "failing_share", round(100 * (double)shares.failing) / 100);
-    json_kdouble(j, "late_share", round(100 * (double)shares.late) / 100);
+    json_kdouble(j, "failing_share", round(100 * shares.failing) / 100);
+    json_kdouble(j, "late_share", round(100 * shares.saturation) / 100);
     if (ejection != 0)
         json_kdouble(j, "ejected_until", ((double)gs_clock_wall_ms() + left_ms) / 1000);
     if (failure || tracker_is_unreachable(t))
