@@ -91,8 +91,9 @@ write_request(struct client *c, const struct planned_call *call)
     c->server = s->has_begun ? &s->server : NULL;
     if (call->style == MCP_SESSION) {
         c->body = MCP_CALL("search");
-        (void)snprintf(s->fields, sizeof(s->fields), MCP_FIELDS "%s%s%s",
-                       s->has_begun ? "mcp-session-id: " : "", s->id, s->has_begun ? "\r\n" : "");
+        (void)snprintf(s->fields, sizeof(s->fields), MCP_FIELDS "%s%.*s%s",
+                       s->has_begun ? "mcp-session-id: " : "", (int)sizeof(s->id), s->id,
+                       s->has_begun ? "\r\n" : "");
     } else if (call->style == A2A_CONVERSATION) {
         if (s->has_begun)
             (void)snprintf(context, sizeof(context), ",\"contextId\":\"c%u\"", call->series);

@@ -136,7 +136,6 @@ struct plan {
     uint64_t meshed_from_ns; /* earlier calls, and their sessions, go straight to the servers */
     uint64_t hang_from_ns;   /* a dying server fails its calls until then */
     uint64_t mean_work_ns;   /* of a call */
-    bool has_hopeless_calls; /* one in ten needs longer than its caller waits */
     uint64_t link_delay_ns;  /* of a slow link, in each direction; otherwise 0 */
 };
 
@@ -154,10 +153,8 @@ struct outcome { /* of an agent's call, with all its tries and all that it cause
     uint64_t began_ns, ended_ns;
     /* These are about the chain's last service. */
     uint64_t arrived_ns; /* at a server, for the first time; 0: never */
-    uint32_t arrivals, crashes;
-    uint32_t server;          /* of the last arrival */
-    uint64_t work_ns;         /* the least that a server needed for it; 0: none has accepted it */
-    bool has_queued_in_chain; /* an earlier service had no place for it */
+    uint32_t arrivals;
+    uint32_t server; /* of the last arrival */
     /* At any service, its machine had just exceeded the circuit breaker's limit. */
     bool met_breaker;
 };
@@ -171,8 +168,7 @@ struct run {
     FILE *trace;                  /* may be NULL */
     struct gs_loop *const *loops; /* of the agents and servers, by machine */
     uint64_t start_ns;
-    uint32_t ended;        /* calls */
-    uint32_t most_crashes; /* that one call has caused */
+    uint32_t ended; /* calls */
     struct outcome outcomes[PLANNED_MAX];
     uint32_t seen[STAT_MEMBERS]; /* by the clients, for each of their tries */
     uint32_t left_early;         /* tries that ended so soon that they look like a half-close */
@@ -238,18 +234,8 @@ void servers_free(void);
 
 enum measure { FAILED, OVER_P50, OVER_P90, OVER_P99, MEASURES };
 
-/* The ways in which the mesh is known to lose against the control. The manual lists them. */
-enum limit {
-#define LIMIT(name, text) LIMIT_##name,
-#include "tests/sim/baseline/limits.def"
-#undef LIMIT
-    LIMITS
-};
-
 struct losses { /* of some calls */
     uint64_t calls, with_mesh, without;
-    int64_t
-        known[LIMITS]; /* among the calls that met a limit, how many more failed with the mesh */
 };
 
 struct tally { /* of any number of workloads; initially all zero */
@@ -269,23 +255,22 @@ const struct run *judge_workload(struct tally *t, const struct shape *shape, uin
 /* For a workload of a kind: returns the first rule that a single call has broken, and sets *call,
  * or returns NULL. */
 const char *judge_calls(const struct run *mesh, uint32_t *call);
-uint64_t judge_known(const struct losses *l); /* the sum of all limits */
 bool judge_is_worse(const struct tally *t, enum measure m);
 bool judge_misses_hangs(const struct tally *t); /* it has over half of the avoidable failures */
-/* Returns how many points more of the calls fail with the mesh, beyond the known limits. It is the
- * worse of two figures: that for all calls, and that for the time after the trouble. */
+/* Returns how many points more of the calls fail with the mesh. */
+double judge_points(const struct losses *l);
+/* Returns the worse of two such figures: that for all calls, and that for those after the
+ * trouble. */
 double judge_harm(const struct tally *t);
 
 /* ---- the search (search.c) ---- */
 
 #define HARM_MAX 5.0 /* in points */
+/* Most of the time of a longer workload goes into gossip, and it has too few calls for a queue. */
+#define SECONDS_MAX 1800
 
 struct search { /* initially all zero */
     uint64_t workloads, finds;
-    struct { /* the workload in which each limit has cost the most */
-        double points;
-        struct shape shape;
-    } limits[LIMITS];
 };
 
 /* Draws so many shapes, makes twice as many mutations of the worst ones, and prints those whose

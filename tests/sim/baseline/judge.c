@@ -3,8 +3,6 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include <gossamer/limits/inference.h>
-
 #include "tests/sim/baseline/baseline.h"
 
 #define NEVER UINT64_MAX  /* the duration of a call that has failed */
@@ -12,293 +10,19 @@
 #define EXTRA_TRIPS 4     /* a first call to a node also opens TLS, HTTP/2 and a stream */
 #define LONGER_PERCENT 10 /* a call that takes less than this much longer counts as equal */
 #define DEVIATIONS 4
-#define ALL_TRIES_NS ((RETRIES + 1) * PER_TRY_NS)
-#define POST_WAITS_NS (16 * SECOND)  /* for a machine that is silent */
 #define RETRY_AFTER_NS (30 * SECOND) /* of a throttled server */
-#define SPEED_NS (300 * SECOND)      /* a node believes for so long that a server is quicker */
-#define SHORT_PATIENCE 5             /* times the work of a call */
-#define LATE_RATIO 3                 /* a call is late after so many times its work */
-#define LEARNING_PATIENCES 5
-#define RETURN_NS (60 * SECOND) /* until an ejected instance has its full share again */
-#define AFTER_CALLS_MIN 100     /* in each workload; fewer show only their luck */
-
-/* ---- known limits ---- */
-
-/* Without a mesh, calls wait out a pause. With it, they go to the other servers, which matters if
- * those refuse them. */
-static bool
-meets_pause(const struct run *mesh, const struct outcome *o)
-{
-    const struct plan *p = mesh->plan;
-
-    return p->shape.trouble == PAUSING &&
-           (p->stalls[0].length_ns > POST_WAITS_NS || shape_has_no_queue(&p->shape)) &&
-           o->began_ns - mesh->start_ns < p->trouble_until_ns &&
-           o->ended_ns - mesh->start_ns > p->trouble_from_ns;
-}
-
-/* Has the call begun within length_ns after the end of the trouble? In a chain, an earlier call can
- * still be on its way to the last service then. */
-static bool
-follows_trouble(const struct run *mesh, const struct outcome *o, uint64_t length_ns)
-{
-    uint64_t at_ns = o->began_ns - mesh->start_ns, until_ns = mesh->plan->trouble_until_ns;
-
-    if (at_ns < until_ns)
-        return o->has_queued_in_chain && o->ended_ns - mesh->start_ns >= until_ns;
-    return at_ns - until_ns < length_ns;
-}
-
-/* Does the call begin while one is still open that a cool-down has sent to the other servers? */
-static bool
-meets_queue_of_cool_down(const struct run *mesh, const struct outcome *call)
-{
-    GS_EACH(const struct outcome, o, mesh->outcomes, mesh->plan->call_count) {
-        if (follows_trouble(mesh, o, RETRY_AFTER_NS) && o->began_ns <= call->began_ns &&
-            call->began_ns <= o->ended_ns)
-            return true;
-    }
-    return false;
-}
-
-/* Does a slow server need so long that its calls are lost, as if it hung? */
-static bool
-is_too_slow(const struct shape *s)
-{
-    double patience_s = s->when_full == TIMES_OUT
-                            ? fmin(s->patience, (double)shape_timeout_ns(s) / SECOND)
-                            : s->patience;
-
-    return s->trouble == SLOW && s->slowdown * s->work >= patience_s;
-}
-
-static bool
-loses_calls(const struct shape *s) /* at the troubled servers */
-{
-    return s->trouble == FAILING || s->trouble == RECOVERING || s->trouble == HANGING ||
-           s->trouble == DYING || s->trouble == FLAKY || s->trouble == CRASHING || is_too_slow(s);
-}
-
-static bool
-has_outage(const struct shape *s)
-{
-    bool fails = loses_calls(s);
-
-    /* If all servers fail, only the calls that wait for a slot are worse off. Those in a server's
-     * own queue were accepted before the outage. */
-    if (s->slots > 0 && (fails || s->trouble == THROTTLED))
-        return true;
-    return s->trouble == LIMITED || s->trouble == PAUSING || s->trouble == RESTARTING ||
-           (fails && s->troubled < s->servers);
-}
-
-static bool
-is_series(const struct shape *s)
-{
-    return s->pace == LOOPS || s->pace == SESSIONS;
-}
-
-static double
-peak_load(const struct shape *s)
-{
-    return s->load * (is_series(s) || s->pace == BURSTS ? 1 : s->surge);
-}
-
-/* Does the mesh give some servers more than their share, or let calls wait for them? The retries of
- * a refused call are such a wait too. */
-static bool
-concentrates_calls(const struct shape *s)
-{
-    return has_outage(s) || s->slots > 0 || (s->has_zones && s->rule == RULE_BREAKER) ||
-           (shape_has_no_queue(s) && s->rule == RULE_RETRIES);
-}
-
-/* The time after which the call is lost, because its caller or its server gives it up. */
-static uint64_t
-patience_of(const struct plan *p, uint32_t call)
-{
-    uint64_t own_ns = p->shape.when_full == TIMES_OUT ? shape_timeout_ns(&p->shape) : NEVER;
-
-    return GS_MIN(p->calls[call].patience_ns, own_ns);
-}
-
-/* A node learns that a server has no room only when calls are late there. If callers give up about
- * as soon, those that it has sent until then are lost. If they cannot even wait for one other call,
- * that recurs whenever the node tries again whether the server has room. */
-static bool
-is_lost_while_learning(const struct run *mesh, uint32_t call)
-{
-    const struct plan *p = mesh->plan;
-    const struct outcome *o = &mesh->outcomes[call];
-    uint64_t patience_ns = patience_of(p, call);
-    uint64_t at_ns = o->began_ns - mesh->start_ns, length_ns = LEARNING_PATIENCES * patience_ns;
-    uint64_t from_ns = GS_MAX(p->trouble_from_ns, p->meshed_from_ns);
-    bool is_early = at_ns >= from_ns && at_ns < from_ns + length_ns;
-
-    /* A server that shares its processor has no quick calls left once it is full. */
-    if (shape_has_no_queue(&p->shape) ||
-        patience_ns > (1 + (p->shape.when_full == SHARES)) * SHORT_PATIENCE * p->mean_work_ns)
-        return false;
-    /* A session stays where it has begun. And if callers give up before a call is even late, their
-     * retries can keep that first queue alive. */
-    if (p->shape.has_zones && p->shape.rule == RULE_BREAKER)
-        return is_early || at_ns < p->meshed_from_ns + length_ns || p->shape.pace == SESSIONS ||
-               (patience_ns <= LATE_RATIO * p->mean_work_ns && p->shape.load * p->shape.tries > 1);
-    return (is_early || patience_ns < 2 * p->mean_work_ns) && has_outage(&p->shape);
-}
-
-/* A server that refuses calls shows its limit only with the first refusal. The sessions that have
- * begun in the near zone until then stay there. */
-static bool
-has_begun_before_refusals(const struct run *mesh, uint32_t call)
-{
-    const struct plan *p = mesh->plan;
-    const struct shape *s = &p->shape;
-    uint64_t began_ns = mesh->outcomes[p->calls[call].series].began_ns;
-
-    return s->pace == SESSIONS && s->services == 1 && s->has_zones && s->rule == RULE_BREAKER &&
-           shape_has_no_queue(s) &&
-           !GS_ANY(i, p->call_count,
-                   mesh->outcomes[i].ending == ERROR_STATUS &&
-                       mesh->outcomes[i].ended_ns < began_ns);
-}
-
-/* Is the call lost as soon as its server is full? */
-static bool
-cannot_wait(const struct plan *p, uint32_t call)
-{
-    return shape_has_no_queue(&p->shape) ||
-           patience_of(p, call) <= SHORT_PATIENCE * p->mean_work_ns;
-}
-
-/* Has a call of the control that began at about the same time waited for longer than all tries
- * together? It may be another call, because the two runs choose different servers. If callers
- * retry, any earlier call counts, because their copies of the calls that were cut keep that queue
- * alive. */
-static bool
-control_has_long_queue(const struct run *control, uint32_t call)
-{
-    uint64_t at_ns = control->outcomes[call].began_ns;
-
-    GS_EACH(const struct outcome, o, control->outcomes, control->plan->call_count) {
-        if (o->began_ns < at_ns + PER_TRY_NS &&
-            (at_ns < o->began_ns + PER_TRY_NS || control->plan->shape.tries > 1) &&
-            o->ended_ns - o->began_ns > ALL_TRIES_NS)
-            return true;
-    }
-    return false;
-}
-
-/* Did the control have more open calls when this one began than a node lets wait for a slot? */
-static bool
-control_exceeds_queue(const struct run *control, uint32_t call)
-{
-    uint64_t at_ns = control->outcomes[call].began_ns;
-    uint32_t open = 0;
-
-    GS_EACH(const struct outcome, o, control->outcomes, control->plan->call_count)
-        open += o->began_ns <= at_ns && at_ns < o->ended_ns;
-    return open > SLOT_WAITING_MAX;
-}
-
-/* Were calls already late when the nodes got their first ones, or had the good servers been without
- * room since before then? The nodes then have no calm time with which they could compare. */
-static bool
-begins_in_a_queue(const struct run *control)
-{
-    const struct plan *p = control->plan;
-    const struct shape *s = &p->shape;
-    uint64_t at_ns = control->start_ns + p->meshed_from_ns;
-
-    if (p->trouble_from_ns < p->meshed_from_ns && p->meshed_from_ns < p->trouble_until_ns &&
-        loses_calls(s) && peak_load(s) * s->servers > s->servers - s->share * s->troubled)
-        return true;
-    GS_EACH(const struct outcome, o, control->outcomes, p->meshed_from_ns > 0 ? p->call_count : 0) {
-        if (o->began_ns < at_ns && at_ns < o->ended_ns &&
-            o->ended_ns - o->began_ns > LATE_RATIO * GS_MAX(p->mean_work_ns, o->work_ns))
-            return true;
-    }
-    return false;
-}
-
-/* Returns the limit that a call has met, or LIMITS. A queue or a crowd counts only if the control
- * has it too. Otherwise a mesh that causes a collapse would be excused by that collapse. */
-static enum limit
-limit_of(const struct run *mesh, const struct run *control, uint32_t call)
-{
-    const struct outcome *with = &mesh->outcomes[call], *without = &control->outcomes[call];
-    const struct shape *s = &mesh->plan->shape;
-    enum rule rule = s->rule;
-
-    if (rule == RULE_BREAKER && with->met_breaker && without->met_breaker)
-        return LIMIT_BREAKER;
-    /* If such calls are the usual ones, their copies also take the places of the others. So do
-     * those of a long poll in a chain. */
-    if (rule == RULE_RETRIES &&
-        (with->work_ns > PER_TRY_NS || mesh->plan->mean_work_ns > PER_TRY_NS ||
-         (s->pace == POLLS && with->has_queued_in_chain)))
-        return LIMIT_LONG_CALL;
-    if (rule == RULE_RETRIES &&
-        (without->ended_ns - without->began_ns > ALL_TRIES_NS ||
-         (with->ended_ns - with->began_ns >= ALL_TRIES_NS && with->arrivals <= s->tries &&
-          control_has_long_queue(control, call))))
-        return LIMIT_LONG_QUEUE;
-    if (s->slots > 0 &&
-        (s->pace == POLLS || s->errands > 0 || s->trouble == HANGING || s->trouble == DYING))
-        return LIMIT_SLOTS;
-    if (s->slots > 0 && with->ending == ERROR_STATUS && !with->arrivals &&
-        control_exceeds_queue(control, call))
-        return LIMIT_FULL_QUEUE;
-    /* A short surge makes the queue outlast the patience, as a long call does. */
-    if (s->slots > 0 && s->cancels &&
-        (mesh->plan->has_hopeless_calls || (peak_load(s) > 1 && s->load < 1 && !with->arrivals)))
-        return LIMIT_NEWEST_FIRST;
-    /* The queue of a series cannot grow, so the oldest first would have served nearly all. */
-    if (s->slots > 0 && is_series(s) && s->load > 1 && !with->arrivals)
-        return LIMIT_NEWEST_FIRST;
-    if ((s->trouble == LIMITED || s->asks_for_pause) && rule == RULE_RETRIES &&
-        patience_of(mesh->plan, call) < mesh->plan->mean_work_ns + RETRIES * SECOND)
-        return LIMIT_NO_TIME_TO_WAIT;
-    if (s->trouble == THROTTLED && meets_queue_of_cool_down(mesh, with))
-        return LIMIT_RETRY_AFTER;
-    /* The limit is for each second of the clock, so `Retry-After: 1` is nearly always too long. */
-    if (s->trouble == LIMITED && rule != RULE_RETRIES && is_series(s) && s->pause < 1 &&
-        (with->status == 429 || without->status == 429))
-        return LIMIT_RETRY_AFTER;
-    /* In an overload, the queue of a slow server soon makes it too slow for its callers. */
-    if ((has_outage(s) || (s->trouble == SLOW && s->troubled < s->servers)) && peak_load(s) > 1)
-        return LIMIT_OUTAGE;
-    /* Under `retries`, one call in ten is repeated even if all servers fail. */
-    if (rule == RULE_RETRIES && loses_calls(s) && peak_load(s) > 1)
-        return LIMIT_OUTAGE;
-    if (has_outage(s) && begins_in_a_queue(control))
-        return LIMIT_COLD_START;
-    if (with->has_queued_in_chain && concentrates_calls(s))
-        return LIMIT_CHAIN;
-    if (s->places == 1 && s->servers > 1 &&
-        patience_of(mesh->plan, call) < 2 * mesh->plan->mean_work_ns)
-        return LIMIT_COLLISION;
-    if (is_lost_while_learning(mesh, call) || has_begun_before_refusals(mesh, call))
-        return LIMIT_FIRST_CALLS;
-    if (has_outage(s) && follows_trouble(mesh, with, RETURN_NS) && cannot_wait(mesh->plan, call))
-        return LIMIT_RETURN;
-    /* Until the node has seen that a server is back, the others have more calls, which their next
-     * crash takes with it. That does not explain a call which has reached no server, although one
-     * of them never crashes. */
-    if (s->trouble == CRASHING && s->troubled > 1 && s->slots == 0 &&
-        (with->arrivals > 0 || s->troubled >= s->servers) &&
-        mesh->most_crashes <= pow(s->tries, s->services))
-        return LIMIT_RETURN;
-    if (s->trouble == CRASHING && (s->uses_get || rule == RULE_RETRIES) &&
-        mesh->most_crashes <= pow(2 * s->tries, s->services))
-        return LIMIT_POISON;
-    if (with->ending == WRONG_ANSWER ||
-        (s->trouble == WRONG && follows_trouble(mesh, with, SPEED_NS)))
-        return LIMIT_WRONG;
-    return meets_pause(mesh, with) ? LIMIT_PAUSE : LIMITS;
-}
+#define AFTER_CALLS_MIN 100          /* in each workload; fewer show only their luck */
 
 /* ---- rules for each call ---- */
+
+/* An operator who writes connectionPool or perTryTimeout asks for such calls to be ended. They
+ * count as failed like any other, but no rule for single calls is about them. */
+static bool
+meets_written_limit(const struct plan *p, const struct outcome *o)
+{
+    return (p->shape.rule == RULE_BREAKER && o->met_breaker) ||
+           (p->shape.rule == RULE_RETRIES && o->ended_ns - o->began_ns > PER_TRY_NS);
+}
 
 static const char *
 find_broken_rule(const struct plan *p, const struct outcome *o)
@@ -307,9 +31,7 @@ find_broken_rule(const struct plan *p, const struct outcome *o)
     bool has_good_links = t != STALLS && t != SLOW_LINKS;
     bool has_good_servers = t == HEALTHY || !has_good_links;
 
-    /* These rules are about calls that no written limit concerns. */
-    if ((p->shape.rule == RULE_BREAKER && o->met_breaker) ||
-        (p->shape.rule == RULE_RETRIES && o->ended_ns - o->began_ns > PER_TRY_NS))
+    if (meets_written_limit(p, o))
         return NULL;
     if (has_good_servers && (o->ending == ERROR_STATUS || o->ending == CUT))
         return "has failed, although all servers are healthy";
@@ -388,13 +110,11 @@ must_avoid_hangs(const struct plan *p)
 }
 
 static void
-count_call(struct losses *l, uint64_t mesh_ns, uint64_t control_ns, enum limit limit)
+count_call(struct losses *l, uint64_t mesh_ns, uint64_t control_ns)
 {
     l->calls++;
     l->with_mesh += mesh_ns == NEVER;
     l->without += control_ns == NEVER;
-    if (limit != LIMITS)
-        l->known[limit] += (mesh_ns == NEVER) - (control_ns == NEVER);
 }
 
 /* A lasting overload has no time after it. In a series, the same call begins at different times in
@@ -406,6 +126,25 @@ is_after_trouble(const struct run *mesh, const struct run *control, uint32_t cal
            GS_MIN(mesh->outcomes[call].began_ns - mesh->start_ns,
                   control->outcomes[call].began_ns - control->start_ns) >=
                mesh->plan->trouble_until_ns;
+}
+
+/* Has the operator, or a server with its Retry-After, asked the mesh to treat this call worse than
+ * round robin does? Only the control decides that, so the mesh cannot excuse its own collapse. The
+ * call still counts among the failed ones, but not in the pairs of a kind. */
+static bool
+is_asked_for(const struct run *control, uint32_t call)
+{
+    const struct plan *p = control->plan;
+    const struct outcome *all = control->outcomes, *o = &all[call];
+    uint64_t from_ns = control->start_ns + p->trouble_until_ns;
+
+    if (p->shape.rule == RULE_BREAKER && o->met_breaker)
+        return true;
+    /* A call that a cool-down has sent to the other servers delays later ones too. */
+    return p->shape.trouble == THROTTLED &&
+           GS_ANY(i, p->call_count,
+                  all[i].began_ns >= from_ns && all[i].began_ns - from_ns < RETRY_AFTER_NS &&
+                      all[i].began_ns <= o->began_ns && o->began_ns <= all[i].ended_ns);
 }
 
 static void
@@ -421,18 +160,17 @@ add_runs(struct tally *t, const struct run *mesh, const struct run *control)
     for (uint32_t i = 0; i < p->call_count; i++) {
         uint64_t mesh_ns = duration_of(&mesh->outcomes[i]);
         uint64_t control_ns = duration_of(&control->outcomes[i]);
-        enum limit limit = limit_of(mesh, control, i);
+        bool is_compared = !is_asked_for(control, i);
 
-        count_call(&t->all, mesh_ns, control_ns, limit);
+        count_call(&t->all, mesh_ns, control_ns);
         if (after >= AFTER_CALLS_MIN && is_after_trouble(mesh, control, i))
-            count_call(&t->after, mesh_ns, control_ns, limit);
+            count_call(&t->after, mesh_ns, control_ns);
         /* If the call would have taken its agent too long anywhere, no balancer can save it. */
-        if (must_avoid_hangs(p) && p->calls[i].work_ns < p->calls[i].patience_ns &&
-            limit == LIMITS) {
+        if (must_avoid_hangs(p) && p->calls[i].work_ns < p->calls[i].patience_ns) {
             t->avoidable_with_mesh += mesh_ns == NEVER;
             t->avoidable_without += control_ns == NEVER;
         }
-        for (enum measure m = 0; m < MEASURES && limit == LIMITS; m++) {
+        for (enum measure m = 0; m < MEASURES && is_compared; m++) {
             int sign = compare_call(p, mesh_ns, control_ns, limits[m]);
 
             t->worse[m] += sign > 0;
@@ -474,26 +212,16 @@ judge_workload(struct tally *t, const struct shape *shape, uint64_t seed, FILE *
 
 /* ---- verdicts ---- */
 
-uint64_t
-judge_known(const struct losses *l)
+double
+judge_points(const struct losses *l)
 {
-    uint64_t sum = 0;
-
-    for (enum limit i = 0; i < LIMITS; i++)
-        sum += (uint64_t)GS_MAX(l->known[i], (int64_t)0);
-    return sum;
-}
-
-static double
-unknown_points(const struct losses *l)
-{
-    return 100 * ((double)(l->with_mesh - judge_known(l)) - (double)l->without) / (double)l->calls;
+    return 100 * ((double)l->with_mesh - (double)l->without) / (double)l->calls;
 }
 
 double
 judge_harm(const struct tally *t)
 {
-    return fmax(unknown_points(&t->all), t->after.calls > 0 ? unknown_points(&t->after) : -100);
+    return fmax(judge_points(&t->all), t->after.calls > 0 ? judge_points(&t->after) : -100);
 }
 
 /* McNemar's test: if the mesh made no difference, each call that differs would be as likely to be

@@ -21,7 +21,7 @@ test('sim_baseline', sim_baseline,
     timeout: 600)
 
 test('sim_baseline_finds', sim_baseline,
-    args: ['--finds', '--seeds', '3'],
+    args: '--finds',
     suite: ['sim', 'finds'],
     priority: 3, # it takes over a minute, so it starts first
     timeout: 600)

@@ -13,8 +13,6 @@
 /* The worst of many workloads has usually had bad luck, so only other seeds decide. */
 #define CONFIRMING_SEEDS 12
 #define SIMPLIFYING_SEEDS 3
-/* Most of the time of a longer workload goes into gossip, and it has too few calls for a queue. */
-#define SECONDS_MAX 1800
 
 struct candidate {
     struct shape shape;
@@ -45,11 +43,8 @@ static void
 print_losses(const struct losses *l, const char *which)
 {
     (void)printf("    of %" PRIu64 " calls%s, %" PRIu64 " failed with the mesh and %" PRIu64
-                 " without",
+                 " without\n",
                  l->calls, which, l->with_mesh, l->without);
-    if (judge_known(l) > 0)
-        (void)printf("; %" PRIu64 " by known limits", judge_known(l));
-    (void)printf("\n");
 }
 
 void
@@ -64,18 +59,9 @@ static struct tally
 try_fresh_seeds(struct search *s, const struct shape *shape, uint64_t seeds, struct gs_rng *rng)
 {
     struct tally t = search_try(shape, gs_rng_below(rng, 1000000), seeds, NULL);
-    double excess = (double)t.all.with_mesh - (double)t.all.without;
 
     s->workloads += seeds;
     s->finds += t.broken;
-    for (enum limit l = 0; l < LIMITS; l++) {
-        double points = 100 * GS_MIN((double)t.all.known[l], excess) / (double)t.all.calls;
-
-        if (points > s->limits[l].points) {
-            s->limits[l].points = points;
-            s->limits[l].shape = *shape;
-        }
-    }
     return t;
 }
 

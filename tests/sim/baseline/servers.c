@@ -288,7 +288,6 @@ enqueue(struct job *j)
     make_progress(s);
     gs_list_push_back(&s->queue, &j->place);
     fill_places(s);
-    run->outcomes[j->call].has_queued_in_chain |= s->plan->service > 0 && !j->is_working;
 }
 
 static void
@@ -419,8 +418,6 @@ serve(struct job *j)
         o->arrived_ns = machines.now_ns;
     o->server = (uint32_t)(s - servers);
     if (mistreats(j, CRASHING)) {
-        o->crashes++;
-        run->most_crashes = GS_MAX(run->most_crashes, o->crashes);
         crash(s);
         return;
     }
@@ -437,7 +434,6 @@ serve(struct job *j)
         return;
     if (style != POLL && mistreats(j, SLOW))
         work_ns *= run->plan->shape.slowdown;
-    o->work_ns = GS_MIN(o->work_ns ?: UINT64_MAX, work_ns);
     if (!needs_place(j)) {
         machines_at(machines.now_ns + work_ns, on_poll_over, j, 0);
         return;

@@ -305,19 +305,6 @@ draw_trouble(struct drawing *d)
             (struct stall){ p->servers[first].machine, p->trouble_from_ns, outage_ns };
 }
 
-static uint32_t
-count_hopeless(const struct plan *p)
-{
-    uint32_t count = 0;
-
-    GS_EACH(const struct planned_call, c, p->calls, p->call_count) {
-        uint32_t slowdown = p->shape.trouble == SLOW && c->is_unlucky ? p->shape.slowdown : 1;
-
-        count += c->work_ns * slowdown > c->patience_ns;
-    }
-    return count;
-}
-
 void
 workload_draw(struct plan *p, const struct shape *shape, uint64_t seed)
 {
@@ -330,7 +317,6 @@ workload_draw(struct plan *p, const struct shape *shape, uint64_t seed)
     draw_calls(&d);
     draw_trouble(&d);
     p->meshed_from_ns = d.length_ns / 10 * shape->unmeshed;
-    p->has_hopeless_calls = 10 * count_hopeless(p) >= p->call_count;
 }
 
 /* ---- the everyday kinds ---- */
