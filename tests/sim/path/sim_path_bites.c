@@ -43,7 +43,7 @@ WRAP(void, attempt_failed, struct exchange *x, enum reason r);
 WRAP(struct snapshot *, snapshot_adopt, struct snapshot_hub *h, uint32_t worker);
 WRAP(uint32_t, service_subset, const struct service *s, struct gs_slice name);
 WRAP(void, proxy_counters, const struct proxy *p, struct proxy_counters *out);
-WRAP(enum outlier_result, outlier_fault, const struct outlier_context *p, const struct endpoint *e,
+WRAP(enum outlier_result, outlier_fault, const struct balancer *p, const struct endpoint *e,
      enum outlier_fault f);
 
 struct side *
@@ -114,8 +114,7 @@ __wrap_proxy_counters(const struct proxy *p, struct proxy_counters *out)
 }
 
 enum outlier_result
-__wrap_outlier_fault(const struct outlier_context *p, const struct endpoint *e,
-                     enum outlier_fault f)
+__wrap_outlier_fault(const struct balancer *p, const struct endpoint *e, enum outlier_fault f)
 {
     return mutation == FORGIVES_ALL ? OUTLIER_COUNTED : __real_outlier_fault(p, e, f);
 }
