@@ -13,7 +13,7 @@ is_rate_limited(const struct picking *p, const struct endpoint *e)
 static bool
 is_full(const struct picking *p, const struct endpoint *e)
 {
-    return record_is_at_limit(p->b, e) || is_rate_limited(p, e);
+    return record_is_at_limit(p->b, e) || is_rate_limited(p, e) || record_fails_under_load(p->b, e);
 }
 
 /* Returns the endpoints that take turns: the zones up to the first one that has room. While a limit

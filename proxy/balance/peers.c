@@ -5,7 +5,6 @@
 
 #include "proxy/balance/outlier.h"
 
-#define OFTEN 0.1f           /* a lower rate of errors decides nothing */
 #define OUTLIER_MARGIN 0.35f /* if its peers fail too, an outlier fails this much more often */
 
 /* Inserts into an ascending list of `count` values. */

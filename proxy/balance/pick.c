@@ -236,7 +236,11 @@ pick_once(struct picking *p)
     if (!e) {
         picking_settle_for_best(p);
         g = s->balance && p->least.rank == RANK_DOUBTFUL ? groups_pick(p) ?: &all : &all;
-        e = pick_in_group(p, g, &home) ?: s->endpoints[0];
+        e = pick_in_group(p, g, &home);
+    }
+    while (!e) {
+        p->least = (struct standing){ p->least.rank + 1 };
+        e = pick_in_group(p, g = &all, &home);
     }
     if (p->tried->count > 0 || is_ejected(p, e))
         return (struct pick){ e, PICK_POLICY };

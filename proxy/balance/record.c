@@ -228,6 +228,17 @@ record_is_at_limit(const struct balancer *b, const struct endpoint *e)
     return balancer_protects(b, e) && work_of(b, e) >= limit_of(&balancer_evidence(b, e)->record);
 }
 
+/* A server that refuses what exceeds its capacity is below its limit again a moment later, and
+ * would then get further sessions. Without this, the find with sessions in zones loses 3 points. */
+bool
+record_fails_under_load(const struct balancer *b, const struct endpoint *e)
+{
+    struct error_rates r = record_rates(b, e);
+
+    return r.of[BALANCE_FAILURE] + r.of[BALANCE_REJECTED] >= OFTEN && work_of(b, e) > 1 &&
+           2 * work_of(b, e) >= limit_of(&balancer_evidence(b, e)->record);
+}
+
 bool
 record_is_slowed(const struct balancer *b, const struct endpoint *e)
 {

@@ -8,6 +8,7 @@
 #define ON_TIME 1.25       /* baselines */
 #define DELAYED 1.5        /* a call that takes more baselines than this has probably queued */
 #define SATURATED 0.6      /* an endpoint that is at its limit this often has a standing queue */
+#define OFTEN 0.1f         /* a lower rate of errors decides nothing */
 #define SAMPLE_EVERY_MS 10 /* of an endpoint's quick answers, one in this time is measured */
 
 struct balance_sample {
@@ -50,6 +51,7 @@ struct error_rates record_rates(const struct balancer *b, const struct endpoint 
 void record_set_rates(struct balance_record *r, struct error_rates rates, uint64_t now_ms);
 
 bool record_is_at_limit(const struct balancer *b, const struct endpoint *e);
+bool record_fails_under_load(const struct balancer *b, const struct endpoint *e);
 /* Do its calls take longer than usual? If not, its limit may only be the highest load so far. */
 bool record_is_slowed(const struct balancer *b, const struct endpoint *e);
 /* Returns the share of the last baseline or so that the endpoint has spent at its limit. */
