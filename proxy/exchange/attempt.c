@@ -106,7 +106,7 @@ reset_connection(struct exchange *x)
     a->held_ns = 0;
     a->node_reason = REASON_NONE;
     a->is_corporate = a->is_charged = a->is_inner = a->needs_new_connection = false;
-    a->is_unprocessed = false;
+    a->is_unprocessed = a->is_sent_whole = false;
     a->peer.addr.family = 0;
     if (!gs_fsm_is(&x->fsm, X_WAITING))
         gs_fsm_move(&x->fsm, X_WAITING);

@@ -274,6 +274,15 @@ send_piece(struct exchange *x, size_t n)
     x->body.unsent -= (uint32_t)(n + (reaches_edit ? e->removed_bytes : 0));
 }
 
+/* A server need not wait for the end of a request once it has the announced length. */
+void
+body_note_sent(struct exchange *x)
+{
+    bool has_all = x->head.has_length && x->result.received >= x->head.length;
+
+    x->attempt.is_sent_whole = x->request_ended || (has_all && x->body.padding == 0);
+}
+
 /* A large body is sent in pieces. Otherwise the connection's queue would hold a second copy of
  * it. */
 void
@@ -293,6 +302,7 @@ body_send(struct exchange *x, bool all)
             room = GS_MAX(room, (size_t)LOOP_SCRATCH_BYTES);
         send_piece(x, n < room ? n : room);
     }
+    body_note_sent(x);
     if (x->body.trailers)
         side_trailers(up, x->body.trailers);
     if (x->request_ended)

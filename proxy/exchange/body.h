@@ -53,3 +53,5 @@ void body_evict(struct replay *r);
  * that caller's connection when the memory limit is exceeded. */
 struct gs_buf *body_new_buffer(struct exchange *x, size_t max_bytes);
 void body_free(struct exchange *x); /* frees the kept body, and all those buffers */
+/* Call it when the attempt's connection gets the last of the bytes that have arrived. */
+void body_note_sent(struct exchange *x);

@@ -392,8 +392,10 @@ request_data(struct side *to, struct gs_slice bytes)
     default:
         return;
     }
-    if (up)
-        side_data(up, bytes);
+    if (!up)
+        return;
+    body_note_sent(x);
+    side_data(up, bytes);
 }
 
 static void
@@ -428,6 +430,8 @@ request_end(struct side *to)
         exchange_charge(x);
     if (x->response_ended)
         x->attempt.upstream = NULL; /* the upstream connection returns to the pool */
+    if (!refusal && up && x->body.unsent == 0)
+        body_note_sent(x);
     if (refusal)
         exchange_fail(x, REASON_RATE_LIMITED, refusal);
     else if (up && x->body.unsent == 0)

@@ -72,6 +72,9 @@ struct attempt {
     bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
     bool only_listens; /* the response is a stream that counts as no load (agents/calls/work.h) */
     bool is_full;      /* the upload waits for room in the connection */
+    /* The connection has got the whole request. x->request_ended does not show that, because it is
+     * also set if the request breaks off. */
+    bool is_sent_whole;
     /* The node has added the headers that are configured for the target, such as its API key. */
     bool has_key;
     bool has_callers_key; /* the caller may have chosen the target's key or account */

@@ -8,8 +8,10 @@ bool
 outcome_is_abandoned(const struct exchange *x)
 {
     enum reason r = x->result.reason;
+    /* A server of gRPC works on each message, without waiting for the end of the request. */
+    bool is_usable = x->attempt.is_sent_whole || x->head.is_grpc || !head_has_body(&x->head);
 
-    return x->retries.attempts > 0 && !x->attempt.is_charged &&
+    return x->retries.attempts > 0 && is_usable && !x->attempt.is_charged &&
            (r == REASON_CLIENT_LEFT || r == REASON_RESPONSE_TIMEOUT || r == REASON_DRAINING);
 }
 
@@ -39,6 +41,6 @@ outcome_is_undecided(const struct exchange *x)
 bool
 outcome_was_delivered(const struct exchange *x)
 {
-    return gs_fsm_is(&x->fsm, X_SENT) && x->request_ended && x->body.unsent == 0 &&
+    return gs_fsm_is(&x->fsm, X_SENT) && x->attempt.is_sent_whole &&
            x->attempt.held_for != WAIT_KEYS;
 }

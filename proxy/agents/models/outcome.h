@@ -3,8 +3,8 @@
 
 #include "proxy/exchange/exchange.h"
 
-/* Did the caller leave, the time run out or the node stop, with a prompt that is not charged yet? A
- * provider may bill such a request although its response has never arrived. */
+/* Did the caller leave, the time run out or the node stop, with a prompt that was sent whole and is
+ * not charged yet? A provider may bill such a request although its response has never arrived. */
 bool outcome_is_abandoned(const struct exchange *x);
 bool outcome_is_refused(const struct exchange *x);
 /* Returns true if the caller has ended its request before a policy could allow or deny it. Such a

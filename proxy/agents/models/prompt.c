@@ -373,7 +373,7 @@ on_facts(struct prompt_stream *s, const struct prompt_facts *f, bool is_final)
     seen->user = prompt_read_user(f, &x->arena);
     seen->is_background = f->is_background;
     x->body.seen = x->body.facts ?: seen;
-    if (!gs_fsm_is(&x->fsm, X_SENT))
+    if (!gs_fsm_is(&x->fsm, X_SENT) || (!is_final && f->model_json.len == 0))
         return false;
     set_model(x, f);
     cost_on_attempt(x);

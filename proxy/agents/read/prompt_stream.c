@@ -100,11 +100,12 @@ read_small(struct prompt_stream *s)
 static void
 end_member(struct prompt_stream *s)
 {
-    bool is_model;
+    bool is_model, is_user;
 
     if (s->place == STREAM_LARGE)
         return;
     is_model = !s->has_model && member_is(s, GS_SLICE("model"));
+    is_user = !s->has_user && member_is(s, GS_SLICE("user"));
     if (s->may_ask && member_is(s, GS_SLICE("stream_options"))) {
         release_options(s);
         s->options_at = s->member_at;
@@ -113,10 +114,11 @@ end_member(struct prompt_stream *s)
         begin_to_send(s, small_part(s, s->member_at, s->small->len));
     }
     (void)gs_buf_put_str(s->small, ",");
-    if (is_model) {
+    if (is_model || is_user) {
         struct prompt_facts f = read_small(s);
 
-        s->has_model = true;
+        s->has_model |= is_model;
+        s->has_user |= is_user;
         (void)s->on_facts(s, &f, false);
     }
 }

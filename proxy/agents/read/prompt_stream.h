@@ -19,8 +19,8 @@
 #define PROMPT_STREAM_ROOM (sizeof(PROMPT_OPTIONS_ASKED) - 1) /* to add to the Content-Length */
 
 struct prompt_stream { /* set the members up to `is_padded`, and leave the rest 0 */
-    /* Called after the member "model", and again at the end of the body. Only then does the result
-     * count: true makes the edit of f->asked. The facts refer to `small`. */
+    /* Called after the members "model" and "user", and at the end of the body. Only then does the
+     * result count: true makes the edit of f->asked. The facts refer to `small`. */
     bool (*on_facts)(struct prompt_stream *s, const struct prompt_facts *f, bool is_final);
     struct gs_buf *small; /* empty at first. Members that exceed its maximum are not read */
     bool may_ask;         /* if not, the body stays as it is, and f->asked is empty */
@@ -29,7 +29,7 @@ struct prompt_stream { /* set the members up to `is_padded`, and leave the rest 
     struct side_filter filter;
     struct json_lexer lexer;
     enum { STREAM_BEFORE, STREAM_SMALL, STREAM_LARGE, STREAM_AFTER } place; /* in which member */
-    bool is_nested, has_sent_member, has_model;
+    bool is_nested, has_sent_member, has_model, has_user;
     size_t member_at;               /* in `small` */
     size_t options_at, options_len; /* likewise, for "stream_options" while it is held back */
     ptrdiff_t added_bytes;
