@@ -218,14 +218,16 @@ def test_a_prompt_without_a_copy_gets_the_field_only_if_its_model_has_accepted_i
         is_refused = is_asking(call) and call["model"] == "old"
         return refusal("include_usage is not allowed") if is_refused else like_openai(call)
 
-    def asked(model):
+    def asked(model, size=4_150_000):
         app.calls.clear()
-        return chat(node, model=model, messages="x" * 4_150_000).status, [is_asking(call) for call in app.calls]
+        return chat(node, model=model, messages="x" * size).status, [is_asking(call) for call in app.calls]
 
     app = provider(mesh, serve)
     node = external(mesh, app, proxy={"buffer_mb": 8})
     assert asked("m") == asked("m") == (200, [True])
-    assert asked("old") == (200, [False])
+    assert asked("m", 9_000_000) == (200, [True])
+    assert asked("new", 9_000_000) == (200, [False])  # too large to set memory aside
+    assert asked("new") == (200, [True])
     assert asked("old") == (200, [True, False])
 
 

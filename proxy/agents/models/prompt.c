@@ -33,7 +33,7 @@ struct passing {                 /* a prompt that streams through; in the arena 
     bool may_ask;
 };
 
-/* ---- what endpoints and services have done before ---- */
+/* ---- what endpoints have done before ---- */
 
 /* An item of these tables has the upper half of its key, and the second at which it expires. */
 static void
@@ -58,11 +58,27 @@ recalls(const struct exchange *x, _Atomic uint64_t *table, uint64_t key)
     return item >> 32 == key >> 32 && (uint32_t)item > x->worker->loop->now_ms / 1000;
 }
 
-/* In `acceptances`, it means that some endpoint of the service has accepted include_usage. */
 static uint64_t
-key_of_service(const struct exchange *x)
+key_at(const struct exchange *x, const struct endpoint *e)
 {
-    return gs_hash(&x->service_id, sizeof(x->service_id), x->worker->opts->seed);
+    const uint64_t parts[] = { e->hash, x->prompt->model };
+
+    return gs_hash(parts, sizeof(parts), x->worker->opts->seed);
+}
+
+/* Might the prompt go to an endpoint that has neither accepted nor rejected include_usage for its
+ * model? */
+static bool
+may_meet_untried(const struct exchange *x)
+{
+    const struct service *s = x->route.service;
+
+    GS_EACH(const struct endpoint, e, s->endpoints, s->endpoint_count) {
+        if (!recalls(x, x->worker->proxy->acceptances, key_at(x, e)) &&
+            !recalls(x, x->worker->proxy->rejections, key_at(x, e)))
+            return true;
+    }
+    return s->endpoint_count == 0;
 }
 
 /* ---- before the first attempt ---- */
@@ -158,8 +174,31 @@ may_stream(const struct exchange *x)
            !hold_has_other_body(x) && start.len > 1 && start.ptr[1] != '\0';
 }
 
-/* The model may be named last. So memory is set aside for the prompt unless the service has
- * accepted include_usage before; see can_take_back(). */
+static bool
+on_first_facts(struct prompt_stream *s, const struct prompt_facts *f, bool is_final GS_UNUSED)
+{
+    GS_CONTAINER(s, struct passing, stream)->exchange->prompt->model = f->model;
+    return false;
+}
+
+/* Sets x->prompt->model if the first bytes name it. Returns true if they do. */
+static bool
+peek_at_model(struct exchange *x)
+{
+    static const struct side_ops ops = { .data = side_ignore_data };
+    struct prompt_stream *s = &x->prompt->passing->stream;
+    struct gs_slice start = gs_buf_slice(&x->body.kept);
+    struct side nowhere = { &ops };
+
+    s->on_facts = on_first_facts;
+    side_data(prompt_stream_wrap(s, &nowhere),
+              gs_slice_head(start, GS_MIN(start.len, (size_t)PROMPT_MEMBER_BYTES)));
+    *s = (struct prompt_stream){ .small = s->small };
+    return x->prompt->model != 0;
+}
+
+/* Memory is set aside for the prompt, unless its first bytes show that it will not have to be sent
+ * again without include_usage; see can_take_back(). */
 static void
 begin_passing(struct exchange *x)
 {
@@ -172,7 +211,7 @@ begin_passing(struct exchange *x)
     x->prompt->passing = p;
     x->body.prompt_bytes_max = p->may_ask ? REPLAY_LARGE_BYTES_MAX : PROMPT_RESEND_BYTES;
     x->body.is_needed = p->may_ask && !(x->head.has_length && x->head.length > PROMPT_BYTES_MAX) &&
-                        !recalls(x, x->worker->proxy->acceptances, key_of_service(x));
+                        (!peek_at_model(x) || may_meet_untried(x));
 }
 
 static struct step_result
@@ -287,9 +326,7 @@ prompt_on_wake(struct worker *w)
 static uint64_t
 key_of(const struct exchange *x)
 {
-    const uint64_t parts[] = { x->attempt.endpoint->hash, x->prompt->model };
-
-    return gs_hash(parts, sizeof(parts), x->worker->opts->seed);
+    return key_at(x, x->attempt.endpoint);
 }
 
 /* The key of a rejection that is only suspected, and so holds only for this caller. */
@@ -351,15 +388,12 @@ prompt_has_asked(const struct exchange *x)
 /* ---- a prompt that streams through ---- */
 
 /* Makes sure that the prompt can be sent again without include_usage. If it cannot, the call's
- * tokens are estimated, and the service's next prompts get memory of their own. */
+ * tokens are estimated. */
 static bool
 can_take_back(struct exchange *x)
 {
     x->body.prompt_bytes_max = REPLAY_LARGE_BYTES_MAX;
-    if (body_pin(x))
-        return true;
-    forget(x->worker->proxy->acceptances, key_of_service(x));
-    return false;
+    return body_pin(x);
 }
 
 /* If the response has begun before the prompt has ended, it is too late to ask. */
@@ -460,10 +494,8 @@ prompt_on_response(struct exchange *x, const struct head *h)
 {
     if (h->status != 200 || !head_is_event_stream(h))
         return false;
-    if (x->prompt->has_asked) {
-        remember(x, x->worker->proxy->acceptances, key_of_service(x));
+    if (x->prompt->has_asked)
         remember(x, x->worker->proxy->acceptances, key_of(x));
-    }
     if (x->prompt->rejected_by == x->attempt.endpoint->hash) {
         forget(x->worker->proxy->acceptances, key_of(x));
         record_rejection(x, key_of(x));
