@@ -374,6 +374,8 @@ request_data(struct side *to, struct gs_slice bytes)
             hold_on_request(x);
         return;
     case X_SENT:
+        if (!x->head.has_length)
+            hold_on_unsized_upload(x);
         if (x->body.unsent > 0) {
             if (body_hold(x, bytes))
                 x->body.unsent += (uint32_t)bytes.len;
@@ -426,6 +428,8 @@ request_end(struct side *to)
     refusal = agents_on_body_end(x);
     x->request_ended = true;
     x->time.uploaded_ns = x->worker->loop->now_ns;
+    if (exchange_upload_is(x, INTAKE_WAITING) && x->body.upload->is_under_way)
+        intake_leave(x->worker, &x->body.upload->ticket);
     if (x->body.upload)
         exchange_charge(x);
     if (x->response_ended)
@@ -446,6 +450,13 @@ request_end(struct side *to)
     exchange_check(x);
 }
 
+static bool
+request_waits_for_memory(struct side *to)
+{
+    return of_request(to)->wait == WAIT_MEMORY ||
+           exchange_upload_is(of_request(to), INTAKE_WAITING);
+}
+
 static void
 request_reset(struct side *to, enum reason why)
 {
@@ -461,7 +472,7 @@ request_reset(struct side *to, enum reason why)
         exchange_abandon(x, REASON_DEADLINE);
     else if (gs_fsm_is(&x->fsm, X_RESPONDING) || reason_info(why)->status == 0)
         exchange_abandon(x, why == REASON_NONE ? REASON_CLIENT_LEFT : why);
-    else if (why == REASON_RESPONSE_TIMEOUT && x->wait == WAIT_MEMORY)
+    else if (why == REASON_RESPONSE_TIMEOUT && request_waits_for_memory(to))
         exchange_fail(x, REASON_MEMORY, NULL);
     else if (why == REASON_RESPONSE_TIMEOUT && agents_await_slot(x))
         agents_on_stall_in_queue(x);
@@ -483,8 +494,6 @@ room_to_wait(const struct exchange *x)
     bool has_turn = exchange_upload_is(x, INTAKE_ADMITTED);
     bool is_frugal = x->worker->loop->blocks.frugal;
 
-    if (exchange_upload_is(x, INTAKE_WAITING))
-        return 0;
     if (reads_ahead && !is_frugal && !exchange_is_tight(x))
         return has_turn ? LOOP_SCRATCH_BYTES : STREAM_HIGH_BYTES;
     if (reads_ahead && (x->hold->body_bytes > 0 || !is_frugal))
@@ -500,6 +509,8 @@ request_room(struct side *to)
     struct side *up = x->attempt.upstream;
     size_t room;
 
+    if (exchange_upload_is(x, INTAKE_WAITING))
+        return 0;
     if (gs_fsm_is(&x->fsm, X_WAITING) || gs_fsm_is(&x->fsm, X_PAUSED))
         return room_to_wait(x);
     room = up && x->body.unsent == 0 ? side_room(up) : 0;
@@ -527,12 +538,6 @@ request_held(struct side *to)
     struct exchange *x = of_request(to);
 
     return x->body.charged + side_held(x->attempt.upstream) + agents_held_bytes(x);
-}
-
-static bool
-request_waits_for_memory(struct side *to)
-{
-    return of_request(to)->wait == WAIT_MEMORY;
 }
 
 static uintptr_t

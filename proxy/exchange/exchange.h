@@ -108,6 +108,7 @@ struct upload { /* a large upload's place in the queue for memory; in the arena 
     uint64_t received; /* x->result.received at its last check */
     uint8_t wait;      /* enum wait: the one that the wait for memory has interrupted */
     bool is_reported;  /* the calling node has been told of a wait for memory */
+    bool is_under_way; /* it has asked while it was being sent, and so waits without a hold */
 };
 
 struct exchange_body {  /* The request's body, which body.c buffers. */

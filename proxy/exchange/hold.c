@@ -131,9 +131,13 @@ on_memory(struct intake_ticket *t)
 
     exchange_charge(x);
     x->time.uploaded_ns = x->worker->loop->now_ns;
-    if (!u->is_reported)
+    if (!u->is_reported && x->result.status == 0)
         hold_report(x, u->wait);
     u->is_reported = true;
+    if (u->is_under_way) {
+        side_resume(x->downstream);
+        return;
+    }
     if (!reads_whole_body(x)) {
         hold_end(x, HOLD_RELEASED);
         return;
@@ -172,6 +176,7 @@ take_memory(struct exchange *x, size_t bytes)
     u->promised = GS_MAX(bytes, x->body.kept.cap);
     u->received = x->result.received;
     u->wait = x->wait;
+    u->is_under_way = gs_fsm_is(&x->fsm, X_SENT);
     if (!intake_ask(x->worker, &u->ticket, exchange_billed_name(x),
                     u->promised - x->body.kept.cap) &&
         !u->is_reported)
@@ -183,13 +188,25 @@ take_memory(struct exchange *x, size_t bytes)
 struct step_result
 hold_for_memory(struct exchange *x)
 {
-    uint64_t usual = x->body.is_needed ? PROMPT_BYTES_MAX : REPLAY_BYTES_MAX;
+    bool is_large = x->body.is_needed || x->result.received > REPLAY_BYTES_MAX;
+    uint64_t usual = is_large ? PROMPT_BYTES_MAX : REPLAY_BYTES_MAX;
     uint64_t length = x->head.has_length ? x->head.length : usual;
 
     if (take_memory(x, x->body.is_needed ? with_growth(length)
                                          : GS_MIN(length, (uint64_t)INTAKE_STREAMED_BYTES)))
         return step_then(THEN_NEXT);
     return hold_start(x, WAIT_MEMORY, INTAKE_WAIT_MS, NULL, NULL);
+}
+
+void
+hold_on_unsized_upload(struct exchange *x)
+{
+    bool has_asked = exchange_upload_is(x, INTAKE_WAITING) ||
+                     (x->body.upload && x->body.upload->promised >= INTAKE_STREAMED_BYTES);
+
+    if (x->result.received > REPLAY_BYTES_MAX && !has_asked && !x->body.is_needed &&
+        hold_is_large_upload(x))
+        (void)take_memory(x, INTAKE_STREAMED_BYTES);
 }
 
 /* A part of a body that is read whole has arrived. A request asks for its turn only then, so that

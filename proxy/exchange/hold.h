@@ -55,7 +55,8 @@ void hold_read_ahead(struct exchange *x, size_t bytes);
 bool hold_has_other_body(const struct exchange *x);
 
 /* Might the rest of the request's body be large? Few bodies without a length are, so those count
- * only while memory is getting short. A copy of another request has had its turn as that one. */
+ * only once they have shown it, or while memory is getting short. A copy of another request has had
+ * its turn as that one. */
 static inline bool
 hold_is_large_upload(const struct exchange *x)
 {
@@ -65,11 +66,15 @@ hold_is_large_upload(const struct exchange *x)
     if (x->head.has_length)
         return x->head.length > REPLAY_BYTES_MAX;
     return x->body.is_needed ||
-           (x->worker->loop->blocks.frugal && !x->head.is_grpc && !x->head.is_connect);
+           ((x->result.received > REPLAY_BYTES_MAX || x->worker->loop->blocks.frugal) &&
+            !x->head.is_grpc && !x->head.is_connect);
 }
 
 /* STEP_INTAKE: holds the request until there is memory to pass its body on (state/intake.h). */
 struct step_result hold_for_memory(struct exchange *x);
+/* Call it when a part of a body without a length arrives in X_SENT. If the body turns out to be
+ * large, it takes its turn now, and request_room() must be 0 while it waits. */
+void hold_on_unsized_upload(struct exchange *x);
 
 /* The next two functions require x->hold. */
 void hold_end(struct exchange *x, enum hold_result result); /* the request goes on with its steps */

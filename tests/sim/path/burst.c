@@ -78,6 +78,20 @@ streamed_bodies_wait(struct mesh *m)
     expect_all_succeed(m, calls, GS_COUNT(calls));
 }
 
+/* Given  uploads without a length, which begin while memory is plentiful
+ * When   they turn out to be large
+ * Then   they take turns too */
+static void
+unsized_bodies_wait(struct mesh *m)
+{
+    struct ask a = { "POST", .body = 1000000, .chunked = true, .how = "slow_read:50" };
+    struct call *calls[BURST / 2];
+
+    for (size_t i = 0; i < GS_COUNT(calls); i++)
+        calls[i] = ask_start(m, &a);
+    expect_all_succeed(m, calls, GS_COUNT(calls));
+}
+
 /* Given  a caller whose uploads wait for memory
  * When   another caller sends one
  * Then   it overtakes most of them */
@@ -212,6 +226,7 @@ const struct scenario_of_path burst_scenarios[] = {
     { "burst.held_streams_wait", held_bodies_wait, .where = ONLY_HERE,
       .setup = { HELD, .clients = HTTP2_CLIENTS } },
     { "burst.streamed_bodies_wait", streamed_bodies_wait, .setup = { EIGHT_MIB } },
+    { "burst.unsized_bodies_wait", unsized_bodies_wait, .setup = { EIGHT_MIB } },
     { "burst.callers_take_turns", callers_take_turns, .where = ONLY_HERE,
       .setup = { HELD, .two_callers = true } },
     { "burst.a_slow_upload_gives_up_its_turn", a_slow_upload_gives_up_its_turn, .where = ONLY_HERE,
