@@ -185,15 +185,22 @@ take_memory(struct exchange *x, size_t bytes)
     return exchange_upload_is(x, INTAKE_ADMITTED);
 }
 
+static bool
+has_turn_for(const struct exchange *x, size_t bytes)
+{
+    return exchange_upload_is(x, INTAKE_ADMITTED) && x->body.upload->promised >= bytes;
+}
+
 struct step_result
 hold_for_memory(struct exchange *x)
 {
     bool is_large = x->body.is_needed || x->result.received > REPLAY_BYTES_MAX;
     uint64_t usual = is_large ? PROMPT_BYTES_MAX : REPLAY_BYTES_MAX;
     uint64_t length = x->head.has_length ? x->head.length : usual;
+    size_t bytes =
+        x->body.is_needed ? with_growth(length) : GS_MIN(length, (uint64_t)INTAKE_STREAMED_BYTES);
 
-    if (take_memory(x, x->body.is_needed ? with_growth(length)
-                                         : GS_MIN(length, (uint64_t)INTAKE_STREAMED_BYTES)))
+    if ((!x->head.has_length && has_turn_for(x, bytes)) || take_memory(x, bytes))
         return step_then(THEN_NEXT);
     return hold_start(x, WAIT_MEMORY, INTAKE_WAIT_MS, NULL, NULL);
 }
@@ -222,10 +229,12 @@ take_memory_for_whole(struct exchange *x)
         x->head.has_length ? needed : GS_MIN(2 * len + REPLAY_BYTES_MAX, x->hold->body_bytes);
 
     if (len == 0 || needed <= free_bytes || x->route.is_mirror || x->route.is_inner ||
-        exchange_upload_is(x, INTAKE_WAITING) ||
-        (exchange_upload_is(x, INTAKE_ADMITTED) && x->body.upload->promised >= needed))
+        exchange_upload_is(x, INTAKE_WAITING) || has_turn_for(x, needed))
         return;
-    if (!take_memory(x, with_growth(wanted)))
+    /* If the step reads only the beginning, the turn must do for the rest too. A second wait would
+     * hold that beginning, and a socket whose buffer has grown. */
+    if (!take_memory(x, x->hold->body_bytes <= REPLAY_BYTES_MAX ? INTAKE_STREAMED_BYTES
+                                                                : with_growth(wanted)))
         hold_set_wait(x, WAIT_MEMORY);
 }
 

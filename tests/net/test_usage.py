@@ -89,6 +89,25 @@ def test_a_large_prompt_streams_through_and_is_still_read(mesh, options):
     assert [(r["user"], r["model"], r["input_tokens"]) for r in rows] == [("ann", "late", 100)]
 
 
+def test_half_a_prompt_costs_nothing(mesh):
+    def do(stream, m, _):
+        heads.append(m)
+        with contextlib.suppress(Exception):
+            stream.sock.sendall(like_openai(json.loads(stream.body(m).body)))
+        return False
+
+    heads, app = [], mesh.app("provider")
+    app._do_v1, n = do, external(mesh, app)
+    call = {"model": "half", "stream": True, "messages": "word " * 200_000}
+    with n.client() as c:
+        c.send(http1.request("POST", "/v1/chat/completions", "llm", JSON, json.dumps(call).encode())[:500_000])
+        wait_for("the head", lambda: heads)
+    wait_for("its end", lambda: not n.api("GET", "open-requests")["why"])
+    assert chat(n).status == 200
+    n.wait_counter(120, "gossamer_llm_tokens_total")
+    assert n.counter("gossamer_llm_estimated_tokens_total") == 0
+
+
 def test_the_usage_stays_hidden_if_the_metrics_are_turned_off_meanwhile(mesh):
     def serve(call):
         n.config["metrics"] = {"llm": False}
