@@ -90,6 +90,7 @@ struct balance_record {
     /* The baseline of the last call that was delayed, and until when its queue may last. */
     _Atomic float queued_baseline_ms;
     _Atomic uint64_t queued_until_ms;
+    _Atomic uint64_t lost_ms; /* when a call was last given up in a queue; 0: never */
     _Atomic uint64_t passed_ms;
 };
 

@@ -105,7 +105,7 @@ overflow_pick(const struct picking *p, const struct endpoint_group *g,
         return NULL;
     risk = record_risk(p->b, picked);
     is_limited = is_rate_limited(p, picked);
-    has_queue = risk >= SATURATED;
+    has_queue = record_saturation(p->b, picked) >= SATURATED;
     if (p->request->key != 0)
         return home && has_queue && may_take(p, home, risk, 0) ? home : NULL;
     takers = takers_of(p, g, picked);

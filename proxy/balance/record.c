@@ -18,6 +18,8 @@
 #define DELAY_MAX 3     /* no answer counts for more baselines, so that a heavy tail is no queue */
 #define DELAY_TIMEOUT 5 /* a timeout counts for so many baselines */
 #define BASELINE_UNKNOWN_MS 30000
+#define HARMLESS_RATIO 2 /* see expected_ms() */
+#define LOST_KEPT_MS 600000
 #define QUICKER_RATIO 10 /* a kind of call that is this much quicker probably has no queue */
 
 /* ---- error rates ---- */
@@ -173,24 +175,37 @@ passes_the_queue(struct balance_record *r, const struct balance_sample *s, doubl
            QUICKER_RATIO * fmax(s->baseline_ms, s->waited_ms) < r->queued_baseline_ms;
 }
 
+/* Returns the time with which an answer is compared. A server whose database has become slow has no
+ * queue, and a queue that stays short does no harm. So until calls are lost, this follows the
+ * recent mean for some way, and a delay of under a second is none. */
+static double
+expected_ms(const struct balance_record *r, const struct balance_sample *s, uint64_t now_ms)
+{
+    if (r->lost_ms != 0 && now_ms < r->lost_ms + LOST_KEPT_MS)
+        return fmax(s->baseline_ms, BASELINE_MIN_MS);
+    return fmax(fmax(s->baseline_ms, HARMLESS_MS / DELAYED),
+                fmin(s->mean_ms, HARMLESS_RATIO * s->baseline_ms));
+}
+
 /* An answer on time proves the load at which its call began, so the next one is the limit. A slow
  * answer may belong to a hard question, so it lowers the limit only if the delay shows a queue. */
 static void
 add_to_limit(struct balance_record *r, const struct balance_sample *s, uint64_t now_ms)
 {
-    bool is_timeout = s->is_timeout || (s->result == BALANCE_FAILURE &&
-                                        record_is_late(s->waited_ms, s->baseline_ms));
-    double delay = s->baseline_ms > 0 ? s->waited_ms / fmax(s->baseline_ms, BASELINE_MIN_MS) : 1;
+    double delay = s->baseline_ms > 0 ? s->waited_ms / expected_ms(r, s, now_ms) : 1;
+    bool is_lost = s->is_timeout || (s->result == BALANCE_FAILURE && delay > DELAYED);
     uint32_t limit = limit_of(r);
 
     record_pass_time(r, s->load, now_ms);
-    delay = is_timeout ? DELAY_TIMEOUT : fmin(delay, DELAY_MAX);
-    if (is_timeout || s->is_measured) {
+    delay = is_lost ? DELAY_TIMEOUT : fmin(delay, DELAY_MAX);
+    if (is_lost || s->is_measured) {
         if (passes_the_queue(r, s, delay, now_ms))
             return;
         r->delay = (float)(r->delay + (delay - r->delay) / SAMPLES);
     }
-    if (is_timeout)
+    if (is_lost && r->delay > DELAYED)
+        r->lost_ms = now_ms;
+    if (is_lost)
         limit /= 2;
     else if (s->is_measured && delay <= ON_TIME)
         limit = GS_MAX(limit, s->began_load + 1);
@@ -229,7 +244,7 @@ record_is_at_limit(const struct balancer *b, const struct endpoint *e)
 }
 
 /* A server that refuses what exceeds its capacity is below its limit again a moment later, and
- * would then get further sessions. Without this, the find with sessions in zones loses 3 points. */
+ * would then get further sessions. Without this, the find with sessions in zones loses 4 points. */
 bool
 record_fails_under_load(const struct balancer *b, const struct endpoint *e)
 {

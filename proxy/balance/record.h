@@ -7,6 +7,7 @@
 #define BASELINE_MIN_MS 50 /* smaller latencies differ by noise alone */
 #define ON_TIME 1.25       /* baselines */
 #define DELAYED 1.5        /* a call that takes more baselines than this has probably queued */
+#define HARMLESS_MS 1000   /* a shorter wait shows no queue, unless calls are given up */
 #define SATURATED 0.6      /* an endpoint that is at its limit this often has a standing queue */
 #define OFTEN 0.1f         /* a lower rate of errors decides nothing */
 #define SAMPLE_EVERY_MS 10 /* of an endpoint's quick answers, one in this time is measured */
@@ -17,10 +18,10 @@ struct balance_sample {
     /* A retry leaves the rates alone. Otherwise a caller with bad input would weigh four times as
      * much as its share of the calls. */
     bool is_retry;
-    uint32_t began_load;      /* at which the call began; 0: it shows nothing about the limit */
-    uint32_t load;            /* now */
-    double waited_ms;         /* with any wait for a slot or a connection */
-    double baseline_ms;       /* of such calls; 0: unknown */
+    uint32_t began_load;         /* at which the call began; 0: it shows nothing about the limit */
+    uint32_t load;               /* now */
+    double waited_ms;            /* with any wait for a slot or a connection */
+    double baseline_ms, mean_ms; /* of such calls; 0: unknown */
     bool is_measured;         /* it was a whole, good answer, and the following members are set */
     double took_ms, first_ms; /* see latency_add() */
     struct latency_record *kind; /* the record of such calls; may be NULL */

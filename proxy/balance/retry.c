@@ -80,15 +80,16 @@ finds_room(const struct balancer *b, const struct endpoint *failed)
     return others.count > 0 ? others.has_room : record_has_room(b, failed, 1);
 }
 
-/* An error that comes late is usually the server's own timeout, while the work goes on. Some
- * servers close the connection instead, as Go's do after WriteTimeout. But so does a crash, which
- * needs no queue before it. */
+/* A 504 that comes late is the server's own timeout, while the work goes on. Any other late error
+ * may be one too, as when Go's servers close the connection after WriteTimeout. But it may also be
+ * a crash, or come at the end of the work, and then there was no queue before it. */
 static bool
 feeds_a_queue(const struct retry_facts *f)
 {
     const struct balancer *b = f->balancer;
 
-    if (f->is_late && (f->has_response || record_saturation(b, f->endpoint) >= SATURATED / 2))
+    if (f->is_late && (f->is_504 || record_is_slowed(b, f->endpoint) ||
+                       record_saturation(b, f->endpoint) >= SATURATED / 2))
         return true;
     return !finds_room(b, f->endpoint);
 }

@@ -76,7 +76,7 @@ struct retry_facts {
     unsigned losses; /* connections that were lost after it had been sent, this one included */
     /* The endpoint has responded with an error, or has closed the connection of an attempt that was
      * in its hands. A stale connection, a silent node or a timeout shows nothing about a queue. */
-    bool is_endpoints_error, has_response;
+    bool is_endpoints_error, is_504;
     bool is_late;      /* see record_is_late() */
     bool is_asked_for; /* by a 429, or by a short Retry-After */
     const struct endpoint *endpoint;

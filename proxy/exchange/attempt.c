@@ -99,6 +99,7 @@ reset_connection(struct exchange *x)
     agents_on_disconnect(x, REASON_NONE);
     a->upstream = NULL;
     a->connection = NULL;
+    a->status = 0;
     a->got_interim = a->reused = a->mesh = a->has_key = a->caller_erred = a->is_error_cut = false;
     a->unknown_code = a->asked_delay_ms = 0;
     a->error_code = NULL;

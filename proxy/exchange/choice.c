@@ -30,7 +30,7 @@ balance(struct exchange *x, const struct tried *tried)
         .tried = tried,
         .key = x->affinity.key,
         .other_groups = retries && retries->other_groups,
-        .may_overflow = !s->is_sticky && !x->failover && !x->tunnel,
+        .may_overflow = !s->is_sticky && !x->failover && !x->head.is_connect,
         .suspicion = may_steer ? suspicion : NULL,
         .caller = x,
     };

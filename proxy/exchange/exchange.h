@@ -68,8 +68,9 @@ struct attempt {
     bool got_interim;
     bool needs_new_connection; /* because the last one was stale */
     uint64_t runs_until_ms;    /* the end of its extension, once it runs on past perTryTimeout */
-    bool is_overflow;          /* see PICK_OVERFLOW */
-    bool is_overdue;           /* its counters have it as overdue (proxy/telemetry/overdue.h) */
+    uint16_t status;   /* of the endpoint's response, as result_response() has seen it; 0: none */
+    bool is_overflow;  /* see PICK_OVERFLOW */
+    bool is_overdue;   /* its counters have it as overdue (proxy/telemetry/overdue.h) */
     bool only_listens; /* the response is a stream that counts as no load (agents/calls/work.h) */
     bool is_full;      /* the upload waits for room in the connection */
     /* The connection has got the whole request. x->request_ended does not show that, because it is

@@ -112,6 +112,7 @@ result_response(struct exchange *x, unsigned status, enum reason hidden)
         return;
     if (x->canary)
         canary_on_response(x, status, latency_ns(x));
+    x->attempt.status = (uint16_t)status;
     at->stale_forgiven = false;
     if (e->may_be_tls && status / 100 == 2 && !x->tunnel && !at->evidence->speaks_http)
         at->evidence->speaks_http = true;
@@ -390,9 +391,8 @@ void
 result_failure(struct exchange *x, enum reason r)
 {
     struct attempt *a = &x->attempt;
-    enum balance_result result = BALANCE_FAILURE;
-    enum outlier_fault fault = OUTLIER_LOCAL; /* OUTLIER_FAULTS: none */
-    bool has_connected = true;
+    enum outlier_fault fault = OUTLIER_LOCAL;      /* OUTLIER_FAULTS: none */
+    bool has_connected = true, is_callers = false; /* the request may be the cause */
 
     if (x->canary)
         result_judge(x, 0, r);
@@ -422,8 +422,6 @@ result_failure(struct exchange *x, enum reason r)
             return;
         has_connected = false;
         break;
-    /* result_record_fault() excuses an HTTP/2 endpoint that was asked for an upgrade. Such a server
-     * may refuse a TLS handshake that offers only HTTP/1.1. */
     case REASON_TLS:
     case REASON_UPSTREAM_NOT_HTTP2:
         record_connection(x, r);
@@ -433,8 +431,7 @@ result_failure(struct exchange *x, enum reason r)
     case REASON_UPSTREAM_RESET:
         if (caller_was_slow(x))
             return;
-        if (x->head.count > HEAD_FIELDS_USUAL)
-            fault = OUTLIER_FAULTS;
+        is_callers = x->head.count > HEAD_FIELDS_USUAL;
         break;
     case REASON_RESPONSE_TIMEOUT:
         if (body_waits_for_caller(x) || a->waiter.ticket)
@@ -443,22 +440,20 @@ result_failure(struct exchange *x, enum reason r)
             hang_on_shared_timeout(x, a->endpoint, r);
             return;
         }
-        if (!is_timeout_a_fault(x)) {
-            fault = OUTLIER_FAULTS;
-            result = BALANCE_CLIENT_ERROR;
-        }
+        is_callers = !is_timeout_a_fault(x);
         break;
     default:
         fault = OUTLIER_GATEWAY;
         break;
     }
-    sample_loss(x, worker_endpoint(x->worker, a->endpoint)->evidence, result,
-                r == REASON_RESPONSE_TIMEOUT);
+    is_callers |= has_connected && asks_http2_for_upgrade(x, a->endpoint);
+    sample_loss(x, worker_endpoint(x->worker, a->endpoint)->evidence,
+                is_callers ? BALANCE_CLIENT_ERROR : BALANCE_FAILURE, r == REASON_RESPONSE_TIMEOUT);
     if (r == REASON_RESPONSE_TIMEOUT || !has_connected)
         hang_on_lost_wait(x, a->endpoint, latency_ns(x));
     if (!has_connected)
         result_blame_endpoint(x, fault, x->worker->loop->now_ms);
-    else if (fault != OUTLIER_FAULTS)
+    else if (fault != OUTLIER_FAULTS && !is_callers)
         result_record_fault(x, fault);
     affinity_on_no_response(x, x->root ? x->route.subset : NULL, a->endpoint, r);
 }

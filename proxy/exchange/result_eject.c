@@ -68,15 +68,6 @@ review_ejections(struct exchange *x, const struct subset *s)
     proxy_ejections_changed(x->worker->proxy);
 }
 
-/* Has the attempt asked an HTTP/2 endpoint for an upgrade? That needs HTTP/1.1, which the endpoint
- * does not have to speak, so a failure is not its fault. */
-static bool
-asks_http2_for_upgrade(const struct exchange *x, const struct endpoint *e)
-{
-    return x->head.upgrade.len > 0 && x->attempt.waiter.options.protocol == &upstream_http1 &&
-           (e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC);
-}
-
 void
 result_blame_endpoint(struct exchange *x, enum outlier_fault f, uint64_t since_ms)
 {

@@ -98,6 +98,15 @@ awaits_answer(const struct exchange *x)
     return x->result.sent == 0 || (x->time.content_ns == 0 && agents_model_is_busy(x));
 }
 
+/* Has the attempt asked an HTTP/2 endpoint for an upgrade? That needs HTTP/1.1, which the endpoint
+ * does not have to speak, so a failure is not its fault. */
+static inline bool
+asks_http2_for_upgrade(const struct exchange *x, const struct endpoint *e)
+{
+    return x->head.upgrade.len > 0 && x->attempt.waiter.options.protocol == &upstream_http1 &&
+           (e->protocol == WORKLOAD_HTTP2 || e->protocol == WORKLOAD_GRPC);
+}
+
 /* ---- result_eject.c ---- */
 
 /* Other nodes ignore the fault if the endpoint has answered them after since_ms. */

@@ -509,7 +509,7 @@ facts_of(const struct exchange *x, const struct failure *why, const struct balan
         .losses = x->retries.losses + is_lost_connection(why),
         .is_endpoints_error = exchange_is_balanced(x) && !why->stale &&
                               why->reason != REASON_MOVED && why->reason != REASON_RESPONSE_TIMEOUT,
-        .has_response = has_response,
+        .is_504 = has_response && x->result.status == 504,
         .is_late = has_response ? sample_is_late(x) : why->is_hang_up,
         .is_asked_for = x->retries.tried.limited,
         .endpoint = x->attempt.endpoint,

@@ -8,7 +8,6 @@
 
 #define ANSWER_STREAM_MS 60000 /* streams to a GET that usually last longer only listen */
 #define PATIENCE_MIN_MS 100    /* a caller that leaves sooner has probably changed its mind */
-#define QUICK_MS 1000
 
 /* ---- the wait ---- */
 
@@ -98,7 +97,7 @@ load_of(const struct exchange *x, const struct tracker_evidence *endpoint)
 static bool
 is_protected(const struct exchange *x)
 {
-    return exchange_is_balanced(x) && !x->route.egress && !x->tunnel &&
+    return exchange_is_balanced(x) && !x->route.egress && !x->head.is_connect &&
            !x->worker->root->settings.is_unprotected && judgement_covers(x->attempt.endpoint);
 }
 
@@ -120,14 +119,26 @@ is_poll(const struct exchange *x)
     return (x->head.idempotent || x->head.is_grpc) && overdue_seems_to_poll(&x->head);
 }
 
+/* That is a close or a 504. Any other error may simply come at the end of the work. */
+static bool
+may_be_servers_timeout(const struct exchange *x)
+{
+    return x->attempt.status == 0 || x->attempt.status == 504;
+}
+
 static void
 add(struct exchange *x, struct tracker_evidence *endpoint, struct balance_sample *s)
 {
+    const struct latency_record *kind = latency_of(x, endpoint);
+
     s->is_retry = x->retries.attempts > 1 && !x->failover && !exchange_is_to_holder(x);
     s->began_load = x->attempt.load;
     s->load = load_of(x, endpoint);
     s->waited_ms = sample_waited_ms(x);
-    s->baseline_ms = latency_of(x, endpoint)->baseline_ms;
+    s->baseline_ms = kind->baseline_ms;
+    s->mean_ms = kind->mean_ms;
+    s->is_timeout |= s->result == BALANCE_FAILURE && may_be_servers_timeout(x) &&
+                     record_is_late(s->waited_ms, s->baseline_ms);
     if ((s->is_timeout || record_is_late(s->waited_ms, s->baseline_ms)) && is_poll(x))
         s->began_load = 0;
     x->attempt.load = 0;
@@ -229,13 +240,14 @@ sample_was_given_up(const struct exchange *x, const struct tracker_evidence *end
     if (has_headers(x) && x->result.sent == 0 && x->attempt.load > 1)
         usual_ms = fmin(usual_ms, PATIENCE_MIN_MS);
     return awaits_answer(x, kind) &&
-           sample_waited_ms(x) > (usual_ms > 0 ? fmax(usual_ms, PATIENCE_MIN_MS) : QUICK_MS);
+           sample_waited_ms(x) > (usual_ms > 0 ? fmax(usual_ms, PATIENCE_MIN_MS) : HARMLESS_MS);
 }
 
 bool
 sample_is_late(const struct exchange *x)
 {
     return is_protected(x) && !is_poll(x) &&
+           (may_be_servers_timeout(x) || sample_waited_ms(x) > HARMLESS_MS) &&
            record_is_late(sample_waited_ms(x),
                           latency_of(x, worker_endpoint(x->worker, x->attempt.endpoint)->evidence)
                               ->baseline_ms);
@@ -256,7 +268,7 @@ sample_is_hang_up(const struct exchange *x, enum reason r)
 static bool
 is_quick(const struct latency_record *r)
 {
-    return r->weight > 0 && fmaxf(r->mean_ms, r->last_ms) <= QUICK_MS;
+    return r->weight > 0 && fmaxf(r->mean_ms, r->last_ms) <= HARMLESS_MS;
 }
 
 /* Many quick polls of a status can hide a few long calls in the endpoint's mean. And a new node
@@ -268,7 +280,8 @@ sample_is_quick(const struct exchange *x)
     const struct latency_record *own =
         latency_find_kind(&x->worker->proxy->latencies, key_of(x, e));
 
-    return is_quick(&e->record.latency) && (own ? is_quick(own) : sample_waited_ms(x) <= QUICK_MS);
+    return is_quick(&e->record.latency) &&
+           (own ? is_quick(own) : sample_waited_ms(x) <= HARMLESS_MS);
 }
 
 bool

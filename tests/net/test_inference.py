@@ -184,16 +184,16 @@ class Failing(App):
         self._send(stream, body, 200 if works else 500, b"{}" if works else m.body)
 
 
-def test_a_bad_request_ejects_no_instance(mesh):
+def test_a_bad_request_counts_against_no_instance(mesh):
     nodes = a, _ = mesh.node(), mesh.node()
     for node, name in zip(nodes, "ab"):
         mesh.apps.append(app := Failing(name))
         register(mesh, node, app, "--models", "qwen3")
 
-    def ejects(path, error):
+    def counts(path, error):
         body = json.dumps({"error": error}).encode()
         assert body in {a.ask("POST", path, "llm", body=body).body for _ in range(60)}
-        return any("ejected" in node.cli("endpoints", "llm")[0] for node in nodes)
+        return any("FAILING" in node.cli("endpoints", "llm")[0] for node in nodes)
 
-    assert not ejects("/api/chat", "invalid JSON schema in format") and not ejects("/api/pull", "file does not exist")
-    assert ejects("/api/chat", "llama runner process has terminated")
+    assert not counts("/api/chat", "invalid JSON schema in format") and not counts("/api/pull", "file does not exist")
+    assert counts("/api/chat", "llama runner process has terminated")

@@ -508,8 +508,8 @@ test_the_limit_follows_the_answers(void **state)
     add(&b, 0, 1, (struct balance_sample){ BALANCE_UNKNOWN, .is_timeout = true, .began_load = 5 });
     assert_int_equal(r->limit, 15);
     add(&b, 0, 1,
-        (struct balance_sample){ BALANCE_FAILURE, .began_load = 5, .waited_ms = 3000,
-                                 .baseline_ms = 1000 });
+        (struct balance_sample){ BALANCE_FAILURE, .is_timeout = true, .began_load = 5,
+                                 .waited_ms = 3000, .baseline_ms = 1000 });
     assert_int_equal(r->limit, 7);
     add(&b, 0, 20, (struct balance_sample){ BALANCE_FAILURE, .began_load = 5 });
     assert_int_equal(r->limit, 1);

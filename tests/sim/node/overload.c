@@ -691,6 +691,47 @@ open_streams_feed_no_broken_instance(struct mesh *m)
     mesh_until(m, m->calls_open == 0);
 }
 
+/* The servers have no limit, and their calls begin to take twice as long. Returns how many of the
+ * calls from then on have failed. With is_flaky, one call in ten gets a 503 at first. */
+static uint32_t
+lost_after_slowdown(struct mesh *m, unsigned usual_ms, const char *first, bool is_flaky)
+{
+    uint32_t lost = 0, count = 0;
+    char how[32];
+
+    for (unsigned i = 0; i < 900; i++) {
+        (void)snprintf(how, sizeof(how), "late:%u", i < 300 ? usual_ms : 2 * usual_ms);
+        set_moods(m, first ?: how, how);
+        start_calls(m, 1, usual_ms * MS / 6, POST(.how = is_flaky && i % 10 == 0 ? "503" : NULL));
+    }
+    mesh_until(m, m->calls_open == 0);
+    GS_LIST_EACH_ENTRY(const struct call, c, &m->calls, link)
+        lost += count++ >= 300 && c->status != 200;
+    return lost;
+}
+
+static void
+slower_quick_calls_feed_no_broken_instance(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, lost_after_slowdown(m, 200, "500", false) <= 2); /* its trials */
+}
+
+/* At first, that looks just like a queue. */
+static void
+slower_long_calls_soon_become_usual(struct mesh *m)
+{
+    converge_within(m, 10 * SECOND);
+    expect(m, lost_after_slowdown(m, 4000, "500", false) <= 30);
+}
+
+static void
+slower_calls_keep_their_retries(struct mesh *m)
+{
+    use_retries(m);
+    expect(m, lost_after_slowdown(m, 200, NULL, true) == 0);
+}
+
 /* No other instance could take the calls that begin meanwhile. */
 static void
 the_only_instance_may_pause(struct mesh *m)
@@ -814,6 +855,9 @@ const struct scenario_of_path overload_scenarios[] = {
     SCENARIO(a_written_round_robin_stays_even, ONLY_HERE, .instances = 3),
     SCENARIO(a_burst_moves_no_hash, ONLY_HERE, .instances = 3),
     SCENARIO(open_streams_feed_no_broken_instance, ONLY_HERE),
+    SCENARIO(slower_quick_calls_feed_no_broken_instance, ONLY_HERE, .instances = 3),
+    SCENARIO(slower_long_calls_soon_become_usual, ONLY_HERE, .instances = 3),
+    SCENARIO(slower_calls_keep_their_retries, ONLY_HERE, .instances = 3),
     SCENARIO(the_only_instance_may_pause, ONLY_THERE, .instances = 1),
     SCENARIO(a_stall_repeats_no_get_of_a_long_kind, ONLY_THERE),
     SCENARIO(a_quick_kind_finds_a_hang_among_long_calls, ONLY_THERE),

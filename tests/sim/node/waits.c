@@ -218,7 +218,8 @@ hold_for_instances(struct mesh *m)
     expect_wait(m, WAIT_SLOT, (struct ask){ POST });
     m->nodes[0].raw_requests++; /* one instance is asked for its list */
     expect_wait_for_node(m, WAIT_LISTS, (struct ask){ .path = "/v1/models" });
-    expect_wait_for_node(m, WAIT_BIDS, (struct ask){ POST });
+    /* The former client has given up so often that it may pass over an instance. */
+    expect_wait_for_node(m, WAIT_BIDS, (struct ask){ POST, .fields = "user-agent: new\r\n" });
     for (uint32_t i = 0; i < m->instance_count; i++)
         m->instances[i].models = NULL;
     use_slots(m, 0);
