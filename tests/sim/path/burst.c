@@ -194,6 +194,23 @@ the_other_node_says_why(struct mesh *m)
     nodes_set_full(m, false);
 }
 
+static void
+a_prompt_that_is_shed_costs_nothing(struct mesh *m)
+{
+    static char text[CALL_BYTES + 100];
+    struct worker *w = worker_of(m, 0);
+    struct call *c;
+
+    (void)snprintf(text, sizeof(text), "{\"model\":\"m\",\"messages\":\"%*s\"}", CALL_BYTES, "");
+    c = ask_start(m, &(struct ask){ "POST", "/v1/chat/completions", .text = text, .pauses_ms = 9000,
+                                    .fields = "content-type: application/json\r\n" });
+    mesh_run(m, SECOND);
+    loop_touch(w->loop);
+    conn_shed(w->clients.conns.next);
+    mesh_until(m, c->over);
+    expect(m, c->status == 503 && node_counters(&m->nodes[0]).llm_no_usage == 0);
+}
+
 /* The link is slow enough to count as distant. */
 static void
 unread_streams_keep_their_window(struct mesh *m)
@@ -237,6 +254,8 @@ const struct scenario_of_path burst_scenarios[] = {
       .setup = { .timeouts.buffer_mb = 4 } },
     { "burst.the_other_node_says_why", the_other_node_says_why, .where = ONLY_THERE,
       .setup = { .instances = 1 } },
+    { "burst.a_prompt_that_is_shed_costs_nothing", a_prompt_that_is_shed_costs_nothing,
+      .where = ONLY_HERE },
     { "burst.unread_streams_keep_their_window", unread_streams_keep_their_window,
       .where = ONLY_THERE, .setup = { .instances = 1 } },
     { NULL },
