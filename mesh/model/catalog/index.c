@@ -6,7 +6,7 @@
 
 #include "mesh/model/records/host.h"
 
-#define KIND(id, number, ...) static_assert((number) < 64, "objects.unindexed has a bit for it");
+#define KIND(id, number, ...) _Static_assert((number) < 64, "objects.unindexed has a bit for it");
 #include <gossamer/kinds.def>
 
 size_t
