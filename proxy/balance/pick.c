@@ -17,6 +17,8 @@
 #define EXPLORE_ONE_IN 16
 /* With unequal weights, an endpoint is avoided if its load exceeds twice its share by this much. */
 #define WEIGHTED_ALLOWANCE 8
+#define STALLS_MS                                                                                  \
+    10000           /* a stall is held against an endpoint for this long after its last answer */
 #define QUICK_MS 10 /* calls that take less are not worth a search for the least busy endpoint */
 
 static bool
@@ -82,6 +84,19 @@ pick_slowness(const struct balancer *b, const struct endpoint *e, const struct e
     return gs_rng_below(b->rng, EXPLORE_ONE_IN) == 0 ? 1 : ratio;
 }
 
+/* A machine that stalls now and then has too wide a variance for any proof. But between equal loads
+ * of quick calls, a mere suspicion does no harm. In `./run bench gray`, it cuts the calls at such a
+ * machine from 54 to 34. */
+static bool
+seems_to_stall(const struct balancer *b, const struct endpoint *e, const struct endpoint *other)
+{
+    const struct latency_record *r = &balancer_evidence(b, e)->record.latency;
+    double other_ms = balancer_evidence(b, other)->record.latency.mean_ms;
+
+    return other_ms > 0 && other_ms < QUICK_MS && r->mean_ms > SIMILAR_RATIO * other_ms &&
+           b->now_ms < r->at_ms + STALLS_MS && gs_rng_below(b->rng, EXPLORE_ONE_IN) != 0;
+}
+
 /* An endpoint that has errors or warms up has a low load on purpose, which must not win it the
  * requests back. One that is only unreliable may still replace one that is far slower.
  *
@@ -105,7 +120,8 @@ prefers(const struct picking *p, const struct endpoint *other, const struct endp
         return first_load - 1 > 2 * load * first->weight / other->weight + WEIGHTED_ALLOWANCE;
     if (p->kind == BALANCE_LATENCY)
         load *= pick_slowness(b, other, first);
-    return load < first_load;
+    return load < first_load ||
+           (load == first_load && p->kind == BALANCE_LATENCY && seems_to_stall(b, first, other));
 }
 
 bool

@@ -67,7 +67,10 @@ record_connected(struct exchange *x, struct endpoint_state *at)
     record_outcome(x, at, RESULT_SUCCESS);
     if (!exchange_is_balanced(x))
         return;
-    sample_result(x, at->evidence, BALANCE_SUCCESS);
+    if (x->time.responded_ns != 0) /* with protocol `auto`, the connect is no answer */
+        sample_result(x, at->evidence, BALANCE_SUCCESS);
+    else
+        sample_answer(x, at->evidence);
     result_record_success(x);
 }
 

@@ -118,6 +118,25 @@ test_balance_prefers_fast_endpoints(void **state)
     bench_fini(&b);
 }
 
+/* One answer in ten takes 300 ms instead of one. */
+static void
+test_balance_avoids_an_endpoint_that_stalls(void **state)
+{
+    static struct bench b;
+    unsigned hits = 0;
+
+    (void)state;
+    bench_init(&b);
+    for (uint32_t i = 1; i < ENDPOINTS; i++)
+        measure(&b, i, 1);
+    for (int i = 0; i < 32; i++)
+        add(&b, 0, 1, answer(i % 10 == 0 ? 300 : 1, 0));
+    for (int i = 0; i < 4000; i++)
+        hits += pick(&b, NULL)->tracker == 0;
+    assert_in_range(hits, 1, 100);
+    bench_fini(&b);
+}
+
 static void
 test_balance_avoids_busy_and_tried_endpoints(void **state)
 {
@@ -547,6 +566,7 @@ main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_balance_prefers_fast_endpoints),
+        cmocka_unit_test(test_balance_avoids_an_endpoint_that_stalls),
         cmocka_unit_test(test_balance_avoids_busy_and_tried_endpoints),
         cmocka_unit_test(test_weights_of_endpoints),
         cmocka_unit_test(test_weight_does_not_protect_a_failing_endpoint),
