@@ -41,7 +41,7 @@ faded_rates(const struct balance_record *r, uint64_t now_ms)
 {
     uint64_t at_ms = r->rated_ms;
     float kept = now_ms < at_ms + 1000 ? 1 : exp2f(-(float)(now_ms - at_ms) / HALF_LIFE_MS);
-    struct error_rates rates = { .lasting = r->lasting_rate * kept };
+    struct error_rates rates = { .lasting = now_ms < at_ms + LATELY_MS ? r->lasting_rate : 0 };
 
     for (size_t i = 0; i < BALANCE_ERRORS; i++)
         rates.of[i] = r->rates[i] * kept;

@@ -10,6 +10,7 @@
 #define HARMLESS_MS 1000   /* a shorter wait shows no queue, unless calls are given up */
 #define SATURATED 0.6      /* an endpoint that is at its limit this often has a standing queue */
 #define OFTEN 0.1f         /* a lower rate of errors decides nothing */
+#define LATELY_MS 120000   /* an endpoint without a call in this time has no lasting rate */
 #define SAMPLE_EVERY_MS 10 /* of an endpoint's quick answers, one in this time is measured */
 
 struct balance_sample {

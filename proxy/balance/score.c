@@ -8,7 +8,6 @@
 #define SCORE_IGNORED 0.75   /* in an auction; that is the score after two errors in a row */
 #define LASTING_POWER 96     /* each recent failure about halves the reliability */
 #define RELIABILITY_MIN (1.0 / 8)
-#define LATELY_MS 120000 /* an endpoint without an answer in this time is not compared */
 
 /* An operator who turns ejection off wants failing endpoints to keep their share of the traffic. */
 static double

@@ -645,7 +645,7 @@ a_broken_canary_costs_little_with_rare_calls(struct mesh *m)
         mesh_run(m, failed < 3 || i % 20 == 0 ? 5 * SECOND : 0);
         mesh_run(m, failed > 3 ? 5 * SECOND : 0);
     }
-    expect(m, failed <= 7 && are_all(m, ALL, "rolled-back"));
+    expect(m, failed <= 6 && are_all(m, ALL, "rolled-back"));
 }
 
 /* A policy denies the callers of the canary, on their own node and on others. */
