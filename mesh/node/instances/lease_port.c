@@ -14,7 +14,8 @@
 static struct {
     struct lease_port port;
     struct gs_loop *loop;
-    struct gs_listener *refuser; /* accepts only while the node is considered down */
+    struct gs_listener *listener; /* of the Unix socket; it lasts until the process ends */
+    struct gs_listener *refuser;  /* accepts only while the node is considered down */
     struct gs_timer timer;
     size_t borrowers;
 } lender;
@@ -73,7 +74,8 @@ run(void *unused)
     gs_listener_pause(lender.refuser);
     gs_timer_init(&lender.timer, on_timer);
     gs_loop_arm(l, &lender.timer, NODE_WAIT_MS);
-    gs_listener_new(l, lender.port.unix_fd, &(struct gs_listener_events){ on_borrower, .arg = l });
+    lender.listener = gs_listener_new(l, lender.port.unix_fd,
+                                      &(struct gs_listener_events){ on_borrower, .arg = l });
     gs_loop_run(l);
     return unused;
 }
